@@ -14,6 +14,7 @@ import re
 import typing
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from numbers import Integral, Number
 from types import NoneType, SimpleNamespace, UnionType
 from typing import Any, Literal, NamedTuple, get_args, get_origin
@@ -247,6 +248,8 @@ class _Converter(NamedTuple):
                 return kind(*self._collection(tuple, fields, value))
             if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
                 return msgspec.convert(value, kind)
+        if self.is_strict and kind is Callable and callable(value):
+            return partial(_call_back, value)
         with suppress(TypeError):  # not a class: there is nothing to check
             # A cell that runs again defines a new class of the same name.
             names = (one.__name__ for one in type(value).__mro__)
@@ -306,6 +309,14 @@ class _Converter(NamedTuple):
         return type(value)(items) if type(value) in _CONTAINERS else items
 
 
+def _call_back(callback: Callable[..., Any], *args: Any) -> Any:
+    """Run a caller's callback inside a node, which its exception must not crash."""
+    try:
+        return callback(*args)
+    except Exception:
+        logging.getLogger("p2pkit").exception("the callback %r failed", callback)
+
+
 def _scalar(kind: type, value: Any) -> Any:
     """Convert a value without losing anything, or raise `TypeError` or `ValueError`."""
     if type(value).__module__ == "numpy" and value.ndim == 0:
@@ -315,6 +326,8 @@ def _scalar(kind: type, value: Any) -> Any:
         return value
     if kind is bytes and isinstance(value, bytes | bytearray | memoryview):
         return value if isinstance(value, bytes) else bytes(value)
+    if kind in (int, Id) and isinstance(value, bool):
+        raise TypeError
     if kind is Id and isinstance(value, str | bytes):
         if len(value) == (40 if isinstance(value, str) else 20):
             return Id.parse(value)

@@ -360,6 +360,8 @@ class Cluster:
         """
         if self._options.overlay is not None:
             reason = "a cluster with a topology does not grow: make one with more nodes"
+            if not self._options.is_given:
+                reason += f" ({self.protocol_class.__name__} has a topology by default)"
             raise ClusterError(reason)
         if require_int("nodes", nodes) < 0:
             reason = f"cannot add {nodes} nodes: to remove nodes, stop or kill them"

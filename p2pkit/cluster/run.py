@@ -409,6 +409,9 @@ class Run:
             }
             self.register_kinds([(seat.host, kind) for kind in sorted(kinds)])
         saved = seat.disk if keep_state else None
+        loss = getattr(self.kinds[seat.kind].protocol_class, "_state_loss", None)
+        if saved is None and loss is not None:
+            self._on_record(Record(self.carrier.now(), seat.name, loss))
         seat.restarts += 1
         listen = (seat.address[0], 0) if is_new else seat.address
         past = seat.restarts, seat.generation + is_new, seat.counters

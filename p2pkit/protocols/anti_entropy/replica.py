@@ -36,12 +36,12 @@ class Replica:
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
         self.ctx, self.config = ctx, config
-        self.unsent: set[bytes] = set()  # keys written here and sent to no peer yet
         # A node that restarts without its saved state has not seen its earlier writes,
         # so it must write under a new writer id.
         name = b"%d/%r" % (ctx.me.id, self._date_s())
         writer = blake2b(name, digest_size=WRITER_BYTES).digest()
         self.store = Store(merge_rule_for(config, ctx.emit), writer, config.max_keys)
+        self.unsent = self.store.unsent
 
     def merge(self, key: bytes, version: Version, sender: Address) -> None:
         """Merge a peer's version, unless it exceeds a limit."""

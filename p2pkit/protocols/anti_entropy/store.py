@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import Protocol
 
+from msgspec import Struct
+
 from p2pkit.core import Dropped, LocalProtocolError
 from p2pkit.protocols._saved import load
 from p2pkit.protocols.anti_entropy.messages import (
@@ -29,7 +31,13 @@ from p2pkit.protocols.anti_entropy.messages import (
     paginate,
 )
 
-SavedState = tuple[bytes, list[tuple[bytes, Version]]]
+
+class SavedState(Struct, array_like=True):
+    """A store's persistent state."""
+
+    writer: bytes
+    held: list[tuple[bytes, Version]]
+    unsent: list[bytes] = []
 
 
 class Store:
@@ -42,6 +50,7 @@ class Store:
     def __init__(self, merge: MergeRule, writer: bytes, limit: int) -> None:
         self.merge, self.writer, self.limit = merge, writer, limit
         self.current: dict[bytes, Siblings] = {}
+        self.unsent: set[bytes] = set()  # keys written here and sent to no peer yet
         self._buckets: list[dict[bytes, Clock]] = [{} for _ in range(BUCKETS)]
         self._checksums = [0] * BUCKETS
 
@@ -83,13 +92,16 @@ class Store:
         return len(self.current) < self.limit or key in self.current
 
     def save(self) -> bytes:
-        """Serialize all current versions and the writer id."""
-        return encode((self.writer, list(self.versions(self.current))))
+        """Serialize all current versions, the writer id and the unsent keys."""
+        held = list(self.versions(self.current))
+        return encode((self.writer, held, sorted(self.unsent)))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        self.writer, held = load(saved, SavedState)
-        for key, version in held:
+        state = load(saved, SavedState)
+        self.writer = state.writer
+        self.unsent.update(state.unsent)
+        for key, version in state.held:
             self.merge_version(key, version)
 
     def clock(self, key: bytes) -> Clock:

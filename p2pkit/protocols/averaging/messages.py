@@ -10,7 +10,7 @@ from hashlib import blake2b
 from math import isfinite
 from typing import Annotated, Literal
 
-from msgspec import Meta
+from msgspec import Meta, Struct
 
 from p2pkit.core import (
     Address,
@@ -39,6 +39,23 @@ class Settle(Message, frozen=True, gc=False):
     taken: float
 
 
+class PendingOffer(Struct):
+    """An offer that has not been answered yet."""
+
+    peer: Address
+    offer: Offer
+    resends: int = 0
+
+
+class SavedExchanges(Struct, array_like=True):
+    """The persistent state of a node that averages pairwise."""
+
+    own: float
+    value: float
+    pending: PendingOffer | None = None
+    answered: list[tuple[Address, Settle]] = []
+
+
 Epoch = tuple[Number, Number]
 """How often an input has changed, and the periodic restarts since the last change."""
 
@@ -57,6 +74,10 @@ MAX_MAGNITUDE = 1e100
 UNSETTLED = Dropped(
     "an exchange that its peer never answered, which may have shifted the mean",
     "raise resends, or use PushSum, which recovers",
+)
+STATE_LOST = Dropped(
+    "its part of the sum by restarting without state, which shifts the mean",
+    "restart with keep_state=True, or use PushSum, which recovers",
 )
 
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, ClassVar
 
-from msgspec import Struct, msgpack
+from msgspec import msgpack
 
 from p2pkit.core import (
     Address,
@@ -26,10 +26,13 @@ from p2pkit.core import (
 )
 from p2pkit.protocols._saved import load
 from p2pkit.protocols.averaging.messages import (
+    STATE_LOST,
     UNSETTLED,
     Offer,
     PairwiseConfig,
+    PendingOffer,
     Roster,
+    SavedExchanges,
     Settle,
     check_number,
     require_number,
@@ -40,20 +43,13 @@ MAX_ANSWERED = 4096
 """Maximum peers whose last offer is remembered, so that a resend is applied once."""
 
 
-class PendingOffer(Struct):
-    """An offer that has not been answered yet."""
-
-    peer: Address
-    offer: Offer
-    resends: int = 0
-
-
 class PairwiseAveraging(Rounds):
     """A node that estimates the global mean by averaging with one peer at a time."""
 
     codec: ClassVar[MsgpackCodec] = MsgpackCodec(Offer, Settle)
     Config = PairwiseConfig
     config: PairwiseConfig
+    _state_loss = STATE_LOST  # what a cluster reports at a restart without state
 
     def __init__(self, ctx: Context, config: PairwiseConfig) -> None:
         super().__init__(ctx, config)
@@ -78,12 +74,15 @@ class PairwiseAveraging(Rounds):
         return {"own": self.own, "estimate": self.value}
 
     def save(self) -> bytes:
-        """Serialize the input and estimate; losing them would change the global sum."""
-        return msgpack.encode((self.own, self.value))
+        """Serialize the values and open exchanges; losing any changes the sum."""
+        answered = list(self._answered.items())
+        return msgpack.encode((self.own, self.value, self.pending, answered))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
-        self.own, self.value = load(saved, tuple[float, float])
+        state = load(saved, SavedExchanges)
+        self.own, self.value, self.pending = state.own, state.value, state.pending
+        self._answered.update(state.answered)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Keep `contacts` as the view, and act from the next round on."""

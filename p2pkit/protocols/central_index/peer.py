@@ -64,11 +64,13 @@ class Membership:
         )
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
-        """Log in to an index; resolves to 1 on success."""
-        operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
+        """Log in to an index; resolves to 1 on success, or if already logged in."""
+        operation = self._joining or Operation("bootstrap", began_s=self.ctx.now())
         self._joining = operation
         for contact in contacts[:MAX_KNOWN_INDEXES]:
             self.known[contact] = None
+        if self.index is not None:
+            self._finish_join(None)
         self._retry()
         return operation
 

@@ -313,19 +313,25 @@ class PingHandler:
         self.ctx, self.hosts, self.library = ctx, hosts, library
         self._pending: dict[bytes, Operation[float]] = {}
 
-    def ping(self, link: Link, ttl: int) -> bytes:
+    def ping(self, link: Link, ttl: int, guid: bytes = b"") -> bytes:
         """Ping a peer; with a TTL of 2, it also returns Pongs from its host cache."""
-        guid = new_guid(self.ctx.rng)
-        link.pongs_due = (
-            min(link.pongs_due, MAX_TRY_HOSTS) + 1 + MAX_TRY_HOSTS * (ttl > 1)
-        )
+        guid = guid or new_guid(self.ctx.rng)
+        due = min(link.pongs_due, MAX_TRY_HOSTS + len(self._pending))
+        link.pongs_due = due + 1 + MAX_TRY_HOSTS * (ttl > 1)
         self.ctx.send_stream(link.stream, Ping(guid=guid, ttl=ttl))
         return guid
 
     def measure_rtt(self, link: Link, limit_s: float) -> Operation[float]:
         """Ping a peer; resolves to the round-trip time in seconds."""
+        return self.ping_any([link], new_guid(self.ctx.rng), limit_s)
+
+    def ping_any(
+        self, links: list[Link], guid: bytes, limit_s: float
+    ) -> Operation[float]:
+        """Ping these peers; resolves to the round-trip time of the first to answer."""
         operation: Operation[float] = Operation("ping", began_s=self.ctx.now())
-        guid = self.ping(link, ttl=1)
+        for link in links:
+            self.ping(link, 1, guid)
         self._pending[guid] = operation
         error = RequestTimeout(f"no Pong in {limit_s:g} s: the peer may be gone")
         timer = self.ctx.after(limit_s, lambda: operation.fail(error))

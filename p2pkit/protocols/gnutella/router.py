@@ -27,6 +27,7 @@ from p2pkit.protocols.gnutella.config import GnutellaConfig, HitRouted, QueryHea
 from p2pkit.protocols.gnutella.expanding_ring import ExpandingRing
 from p2pkit.protocols.gnutella.flooding import Flood
 from p2pkit.protocols.gnutella.links import Link
+from p2pkit.protocols.gnutella.maintenance import PingHandler
 from p2pkit.protocols.gnutella.messages import (
     Hit,
     Query,
@@ -85,8 +86,11 @@ class Router:
         return [link for link in self.links() if link is not came_by]
 
     def send(self, links: Iterable[Link], query: Query) -> None:
+        search = self.searches.get(query.guid)
         for link in links:
             self.ctx.send_stream(link.stream, query)
+            if search is not None:
+                search.asked.add(link)
 
     def forget(self, search: Search) -> None:
         """Forget a finished search; hits that arrive later are dropped."""
@@ -172,6 +176,7 @@ class Search(Operation[list[Hit]]):
         self.text, self.want = text, want
         self.hits: list[Hit] = []
         self.queries: list[bytes] = []  # GUIDs; an expanding ring sends several
+        self.asked: set[Link] = set()
         self._seen: set[tuple[bytes, int]] = set()
         self._answers: list[Step] = []
 
@@ -198,9 +203,13 @@ class Searches:
     """The active searches of one servent."""
 
     def __init__(
-        self, ctx: BothContext, config: GnutellaConfig, router: Router
+        self,
+        ctx: BothContext,
+        config: GnutellaConfig,
+        router: Router,
+        pongs: PingHandler | None = None,
     ) -> None:
-        self.ctx, self.config, self.router = ctx, config, router
+        self.ctx, self.config, self.router, self._pongs = ctx, config, router, pongs
         self._started = 0
         self._timers: dict[Search, Timer] = {}
 
@@ -215,7 +224,7 @@ class Searches:
         self._started += 1
         search = Search(self.ctx.now(), self._started, text, want)
         lasts_s = rule.lasts_s(self.config)
-        self._timers[search] = self.ctx.after(lasts_s, search.end)
+        self._timers[search] = self.ctx.after(lasts_s, lambda: self._expire(search))
 
         def ended(operation: Operation[list[Hit]]) -> None:
             self._timers.pop(search).cancel()
@@ -230,6 +239,26 @@ class Searches:
             search.fail(PeerUnreachable(reason + "connect it, or try again later"))
         return search
 
+    def _expire(self, search: Search) -> None:
+        """End a search; without hits, only once a queried neighbor answers a Ping.
+
+        A query has no negative reply, so a cut link looks like a missing file.
+        """
+
+        def end(ping: Operation[float]) -> None:
+            if ping.error is None:
+                search.end()
+            else:
+                reason = f"cannot search for {search.text!r}: no queried neighbor "
+                search.fail(PeerUnreachable(reason + "answers; try again later"))
+
+        if search.hits or self._pongs is None or not search.queries:
+            search.end()
+        else:
+            asked = [x for x in self.router.links() if x in (search.asked or [x])]
+            limit_s = self.config.handshake_s if asked else 0.0
+            self._pongs.ping_any(asked, search.queries[0], limit_s).then(end)
+
     def stop(self) -> None:
         for timer in self._timers.values():
             timer.cancel()
@@ -240,6 +269,8 @@ def rule_of(rule: Rule | str, ttl: int | None) -> Rule:
 
     Raises `LocalProtocolError` if the name is unknown or the rule has no TTL to set.
     """
+    if ttl == 0:  # to `Flood`, 0 means the default
+        raise LocalProtocolError("ttl=0 would reach no peer: pass 1 or more, or None")
     if isinstance(rule, str):
         if rule not in RULES:
             reason = f"there is no rule {rule!r}: say {', '.join(RULES)}, or give one"

@@ -85,7 +85,7 @@ class Gnutella(Protocol):
             The search strategy: a name from `router.RULES`, or a rule with its own
             settings.
         ttl : int, optional
-            The time to live, if the rule has one.
+            The time to live, if the rule has one: at least 1, and capped at `max_ttl`.
         want : int
             Stop at this many hits; with fewer, the search runs until its timeout.
         """
@@ -195,7 +195,7 @@ class Gnutella(Protocol):
         self.router = self.router_class(
             ctx, config, self.links.open, self.answers.hits_for, self.courses
         )
-        self.searches = Searches(ctx, config, self.router)
+        self.searches = Searches(ctx, config, self.router, self.pongs)
         self.uploads = Uploads(ctx, config, self.streams, self.library)
         self.pushes = PushHandler(
             ctx, self.streams, self.links, self.router, self.uploads

@@ -44,6 +44,13 @@ if TYPE_CHECKING:
 ITEM_DROPPED = Dropped("a stored value: the store is full", "raise max_keys")
 TORRENT_DROPPED = Dropped("a torrent's peers: the store is full", "raise max_keys")
 PEER_DROPPED = Dropped("an announced peer: its torrent has too many", "raise max_peers")
+_FORKED = Dropped(
+    "one of two signed values with the same seq, so readers may disagree",
+    "write the key again, and from one node at a time",
+)
+_LEFT = Dropped(
+    "the renewal of a value put after leave(), so it will expire", "bootstrap it again"
+)
 PUBLISHED_DROPPED = Dropped(
     "a value from those that it republishes, so it will expire", "raise max_keys"
 )
@@ -167,32 +174,38 @@ class Values:
         self.node = node
 
     def put(self, item: messages.Item, operation: Operation[Id]) -> None:
-        """Look up the item's key and store it at the k closest nodes."""
-        conflicts: list[int] = []  # the sequence numbers that peers will not give up
+        """Look up the item's key and store it at the k closest nodes.
 
-        def take(reply: messages.Reply) -> bool:
-            held = reply.item
+        A superseded item is not sent at all, since a node that lacks the key takes it.
+        """
+        storage, conflicts = self.node.storage, list[int]()  # their sequence numbers
+
+        def compare(held: messages.Item | None) -> bool:
             if item.public and held and held.public == item.public:
                 is_fork = held.seq == item.seq and held.encoded != item.encoded
-                if is_fork or held.seq > item.seq:
-                    conflicts.append(held.seq)
+                # Both values of a fork are renewed, or both would expire.
+                if held.seq > item.seq or (is_fork and operation.verb != "republish"):
+                    held = msgspec.structs.replace(held, salt=item.salt)
+                    if not self.node.config.check_values or held.is_valid():
+                        conflicts.append(held.seq)
             return False
 
         def end(walk: Walk) -> None:
-            why = ""
+            now = self.node.ctx.now()
+            if own := storage.item(item.target, now):
+                compare(own.item)
             if conflicts:
-                why = (
-                    f"peers hold seq {max(conflicts)}, and this value has seq "
-                    f"{item.seq}; use a higher one"
-                )
-            now, storage = self.node.ctx.now(), self.node.storage
+                why = f"peers hold seq {max(conflicts)}, and this value has seq "
+                why += f"{item.seq}; use a higher one"
+                operation.fail(_Superseded(item.target, why))
+                return
             we_hold = walk.holders()[1] and storage.error_for(item, None, now) is None
             if we_hold:
                 storage.add_item(item, 0, now)
             query = partial(self.put_query, item=item)
-            walk.publish(query, we_hold, operation, lambda _: Id(item.target), why)
+            walk.publish(query, we_hold, operation, lambda _: Id(item.target))
 
-        self.walk(item.target, end, take)
+        self.walk(item.target, end, lambda reply: compare(reply.item))
 
     def get(
         self,
@@ -210,7 +223,7 @@ class Values:
         held = self.node.storage.item(target, self.node.ctx.now())
         best = held.item if held is not None else None
         is_checked = self.node.config.check_values
-        needs_salt = False
+        needs_salt, forks = False, set[int]()
         if is_checked and salt is None and best and best.public and best.salt:
             best, needs_salt = None, True
 
@@ -229,11 +242,15 @@ class Values:
             if is_foreign or (is_checked and not item.is_valid()):
                 reason = "item that does not fit its key"
                 raise RemoteProtocolError(reason)
+            if best and item.seq == best.seq and item.encoded != best.encoded:
+                forks.add(item.seq)
             if best is None or item.seq > best.seq:
                 best = item
             return not item.public
 
         def end(walk: Walk) -> None:
+            if best and best.seq in forks:
+                self.node.ctx.emit(_FORKED)
             if best is None and needs_salt:
                 reason = (
                     f"the signed value under {Id(target)!r} cannot be verified without "
@@ -269,6 +286,10 @@ class Values:
         """Return a put query."""
         me, read_only = self.node.ctx.me.id, self.node.config.read_only
         return messages.Put(tid, me, read_only, token=token, **fields)
+
+
+class _Superseded(NotStored):
+    """A signed item was not sent, because a node holds a newer one or a rival."""
 
 
 class TorrentOperations:
@@ -376,6 +397,8 @@ class Replication:
 
     def publish(self, item: messages.Item, is_due: bool = False) -> None:
         """Register one of our items for republishing, within the hour or if due."""
+        if self.node.has_left:
+            self.node.ctx.emit(_LEFT)
         if is_due:
             self.due[item.target] = None
         self.published.pop(item.target, None)
@@ -472,7 +495,10 @@ class Replication:
 
     def _republish(self, item: messages.Item, on_end: Callable[[], None]) -> None:
         def end(put: Operation[Id]) -> None:
-            if put.error is not None:
+            if isinstance(put.error, _Superseded):  # or it returns once that expires
+                if self.published.get(item.target) is item:
+                    del self.published[item.target]
+            elif put.error is not None:
                 self.due[item.target] = None
             on_end()
 

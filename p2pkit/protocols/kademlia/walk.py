@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.core import Contact, Id, Operation, PeerUnreachable, RemoteProtocolError
 from p2pkit.protocols.kademlia.hardened import make_lookup
 from p2pkit.protocols.kademlia.lookup import ANSWERED, FAILED, SLOW, Candidate
-from p2pkit.protocols.kademlia.messages import Query, Reply
+from p2pkit.protocols.kademlia.messages import OLD_SEQ, Error, Query, Reply
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
@@ -48,6 +48,7 @@ class Walk:
         self.overdue: set[Candidate] = set()
         self.has_reply = False
         self.resend_s = node.peers.round_trips.resend_s()
+        self._outdated = 0  # peers that refused a store for its sequence number
         self.tokens: dict[int, bytes] = {}  # write tokens, by node id
         self.lookup = make_lookup(target, node.ctx.me, node.config, alpha)
 
@@ -224,7 +225,10 @@ class Walk:
         operation.steps = self.lookup.steps()
 
         def stored(taken: int) -> None:
-            if taken or (is_held and not near and not self.is_cut_off):
+            if self._outdated and self._outdated >= taken + is_held:
+                race = "a concurrent write took this seq or a higher one; write again"
+                operation.fail(NotStored(self.lookup.target, race))
+            elif taken or (is_held and not near and not self.is_cut_off):
                 operation.finish(result(taken + is_held))
             else:
                 operation.fail(NotStored(self.lookup.target, why))
@@ -246,10 +250,14 @@ class Walk:
             if not left:
                 on_end(taken)
 
+        def on_refusal(error: Error) -> None:
+            self._outdated += error.code == OLD_SEQ
+            count(False)
+
         for peer in peers:
             ask = partial(query, token=self.tokens[peer.contact.id])
-            took, refused = (lambda _: count(True)), (lambda: count(False))
-            self.node.peers.ask(peer.contact, ask, took, refused)
+            took, failed = (lambda _: count(True)), (lambda: count(False))
+            self.node.peers.ask(peer.contact, ask, took, failed, on_refusal=on_refusal)
         if not peers:
             on_end(0)
 

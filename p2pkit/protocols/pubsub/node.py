@@ -87,6 +87,7 @@ class PubSub(Protocol):
             self._on_publish(sender, message)
         else:
             self.topics.on_subscriptions(sender, message)
+            self.dialing.on_dial_result(sender)  # only now can we publish to it
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these neighbors; resolves to the number connected."""
@@ -177,7 +178,6 @@ class PubSub(Protocol):
 
     def _on_up(self, peer: Address) -> None:
         self.topics.on_up(peer)
-        self.dialing.on_dial_result(peer)
 
     def _on_down(self, peer: Address) -> None:
         if peer in self.topics.by_peer:  # a link broke; otherwise a dial failed
@@ -235,10 +235,9 @@ class Topics:
             topics[topic] = None
 
     def on_up(self, peer: Address) -> None:
-        """Send our subscriptions to a new neighbor."""
+        """Send our subscriptions to a new neighbor, even if none: it waits for them."""
         self.by_peer[peer], self.had_neighbors = {}, True
-        if self.subscribed:
-            self.links.send(peer, Subscriptions(add=tuple(self.subscribed)))
+        self.links.send(peer, Subscriptions(add=tuple(self.subscribed)))
 
     def on_down(self, peer: Address) -> None:
         """Remove the subscriptions of a disconnected neighbor."""
