@@ -214,12 +214,10 @@ class Walk:
         is_held: bool,
         operation: Operation[Any],
         result: Callable[[int], Any],
-        why: str = "",
     ) -> None:
         """Store at the `holders`; finish with the `result` for the number of copies.
 
-        Our own copy, `is_held`, is enough only if no peer should have one. `why`
-        explains a failure, if the caller expects one.
+        Our own copy, `is_held`, is enough only if no peer should have one.
         """
         near = self.holders()[0]
         operation.steps = self.lookup.steps()
@@ -231,7 +229,7 @@ class Walk:
             elif taken or (is_held and not near and not self.is_cut_off):
                 operation.finish(result(taken + is_held))
             else:
-                operation.fail(NotStored(self.lookup.target, why))
+                operation.fail(NotStored(self.lookup.target))
 
         self.store(near, query, stored)
 

@@ -7,6 +7,7 @@ from typing import Any
 from p2pkit.core import Address, RemoteProtocolError
 from p2pkit.protocols.gnutella import Gnutella, GnutellaConfig
 from p2pkit.protocols.gnutella import messages as m
+from p2pkit.protocols.gnutella.maintenance import _pong
 from p2pkit.protocols.gnutella.wire import Greeting, Text
 from tests.support.recorder import Recorder
 
@@ -109,6 +110,11 @@ class OneServent:
             (to, one) for to, one in sent if to != where or one not in mine
         ]
         return mine
+
+    def answer_ping(self, where: Address) -> None:
+        """Answer the last Ping sent on a stream."""
+        ping = self.taken(where, m.Ping)[-1]
+        self.deliver(where, _pong(ping, HOME, 0, 0, 0))
 
     def lines(self, where: Address) -> list[str]:
         """Remove the text messages sent on a stream; return their first lines."""

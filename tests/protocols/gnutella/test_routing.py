@@ -166,6 +166,7 @@ def test_search_returns_its_results_so_far_on_timeout(servent: OneServent) -> No
     search = servent.node.search("world", want=5)
 
     servent.ctx.advance(3.1)
+    servent.answer_ping(stream(1))
 
     assert search.result == []
     assert search.event() in servent.ctx.events

@@ -128,7 +128,9 @@ def test_origin_stops_unknown_or_expired_walkers(servent: OneServent) -> None:
         assert REPLY_FORMAT.unpack(answer.data) == (1, wanted)
         servent.ctx.sent.clear()
 
+    asked = servent.ctx.stream_messages[0][0]
     servent.ctx.advance(61)
+    servent.answer_ping(asked)
     servent.node.receive(HOME, vendor_message(first.guid, CHECK_REQUEST, b"\1\0"))
 
     assert search.done
