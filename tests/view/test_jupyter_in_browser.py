@@ -159,6 +159,19 @@ def test_the_view_follows_the_theme_and_stays_drawn(notebook, visitor):
 
 
 @pytest.mark.slow
+def test_a_cell_presents_and_saves_a_recording(notebook, visitor):
+    visitor.click("Present")
+    visitor.until("view => document.fullscreenElement === view.root && view.scale > 1")
+    visitor.tab.keyboard.press("Escape")
+    visitor.until("view => !document.fullscreenElement && view.scale === 1")
+
+    for name, start in (("picture", b"\x89PNG"), ("recording", b"<!doctype html>")):
+        with visitor.tab.expect_download() as download:
+            visitor.click(f"Save {name}")
+        assert download.value.path().read_bytes().startswith(start)
+
+
+@pytest.mark.slow
 def test_no_external_requests_and_no_console_errors(notebook, visitor):
     assert visitor.hosts() == {"127.0.0.1"}
     assert visitor.errors == []

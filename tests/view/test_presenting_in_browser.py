@@ -10,6 +10,11 @@ from tests.support.browser import Visitor
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
 ZOOM = "(view) => view.stage.network.getScale()"
+NAME_OFFSET_PX = """({ labels, stage, scale }, name) => {
+    labels.paint();
+    const [x, y] = labels.at(name), node = stage.network.canvasToDOM(stage.at(name));
+    return Math.hypot(x * scale - node.x, y * scale - node.y);
+}"""
 
 
 @pytest.fixture
@@ -78,6 +83,11 @@ def test_presentation_enlarges_type_and_is_driven_by_keys(visitor, view):
 
     tab.keyboard.press("PageDown")
     visitor.until("(view, began_s) => view.about.now_s > began_s", began_s)
+    # Canvases are magnified too, and their names stay beside the nodes.
+    assert (
+        visitor.evaluate("(v) => v.labels.canvas.getContext('2d').getTransform().a") > 2
+    )
+    assert visitor.evaluate(NAME_OFFSET_PX, "n01") < 1
     for is_running in (True, False):
         tab.keyboard.press("Space")
         visitor.until("(view, on) => view.about.is_running === on", is_running)
