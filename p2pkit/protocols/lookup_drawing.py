@@ -12,8 +12,13 @@ from p2pkit.core.description import Key, Look, Overview, Script, Stage, Trail, e
 ROUTE = "route: each node names the next"
 """The category of a lookup's arrows. In an iterative lookup, they are not messages."""
 
+REPLICAS = "a key and its replicas"
+
 MAX_SMALL_NODES = 64
 """Up to this size a scene has small tables, or most lookups would take one hop."""
+
+READER_CHOICES = 8
+"""Random nodes among which the workload looks for the one with the longest lookup."""
 
 RECENT_KEYS = 16
 """How many of its newest keys a node reports."""
@@ -22,12 +27,19 @@ Distance = Callable[[int, int], float]
 """From a node's id to a key, as a fraction of the id space."""
 
 
+def _nearest_known(node: Any, key: int, distance: Distance) -> float:
+    return min((distance(one.to.id, key) for one in node.neighbors()), default=0.0)
+
+
 def put_then_get_from_afar(stage: Stage, distance: Distance) -> Script:
-    """Store a value, and fetch it at a node that is half the id space away."""
+    """Store a value, and fetch it at a node that knows no peer near its key."""
     writer, value = stage.pick(), stage.word()
     key = yield writer.put(value.encode())
     yield 0.5
-    reader = stage.pick([x for x in stage.alive if distance(x.id, key) >= 0.5] or None)
+    far = [one for one in stage.alive if distance(one.id, key) >= 0.5]
+    some = [stage.pick(far or None) for _ in range(READER_CHOICES)]
+    gaps = yield [one.apply(_nearest_known, key, distance) for one in some]
+    reader = some[gaps.index(max(gaps))]
     found = yield reader.get(key)
     expect(found == value.encode(), f"{reader} did not find {value!r}")
     return f"{writer} stored {value!r} and {reader} found it."
@@ -68,7 +80,7 @@ def draw_lookup(overview: Overview, distance: Distance, keys: int) -> dict[str, 
     if not latest:
         return {}
     source, done = next(iter(latest.values()))
-    marks = {key: Key(key, "", "key and its replicas") for key in latest}
+    marks = {key: Key(key, "", REPLICAS) for key in latest}
     marks[done.target] = Key(done.target, "key", "red")
     looks = {
         name: look._replace(keys=[marks[key] for key in look.data if key in marks])

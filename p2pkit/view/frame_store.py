@@ -131,7 +131,8 @@ class FrameStore:
 
     def relayout(self, layout: str | None) -> dict[str, Any]:
         """Recompute the layout; return the message that sends the new positions."""
-        moved = self._layouter.relayout(layout)
+        moved = self._layouter.update(self.film.scene())  # it may hold old edges
+        moved |= self._layouter.relayout(layout)
         places = {**moved, **self.key_position()}
         return {"type": "places", "places": places, "is_free": self._layouter.is_free}
 

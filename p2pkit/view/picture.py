@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import hypot
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from msgspec.structs import replace
+
 from p2pkit.core import (
     Finished,
     LocalProtocolError,
@@ -147,10 +149,11 @@ def picture(
     if not isinstance(layout, Mapping):
         layout = layout_name(layout) or choose_layout(graph)
     where = places(graph, layout)
+    is_by_id = isinstance(layout, str) and layout in ID_LAYOUTS
     hops = [] if path is None else path_hops(graph, path, trace, source)
     lines = hop_lines(graph, hops)
     if scene and kinds is None:
-        kinds = _shown_kinds(scene, isinstance(layout, str) and layout in ID_LAYOUTS)
+        kinds = _shown_kinds(scene, is_by_id)
     strands, edge_caption = _edge_groups(graph, kinds)
     key = key_of(path)
     target = None
@@ -164,7 +167,7 @@ def picture(
         graph, where, color_by, size_by, _node_borders(hops, lines)
     )
     if scene and color_by == "state":
-        dots, legend = _own_colors(scene, dots, legend, lines)
+        dots, legend = _own_colors(scene, dots, legend, lines, is_by_id)
     legend += _edge_legend(strands) + path_legend(hops, lines)
     if key is not None and target is not None:
         legend += (Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),)
@@ -225,6 +228,7 @@ def _own_colors(
     dots: Sequence[NodeMarker],
     legend: Sequence[Swatch],
     path: Sequence[Line],
+    is_by_id: bool,
 ) -> tuple[tuple[NodeMarker, ...], tuple[Swatch, ...]]:
     viewer = viewer_of(scene, path)
     sees = viewer.sees if viewer else None
@@ -237,7 +241,11 @@ def _own_colors(
     }
     dots = tuple(dot._replace(fill=fills.get(dot.name) or dot.fill) for dot in dots)
     used = {dot.fill for dot in dots}
-    own = [Swatch("dot", color, name) for name, color in scene.legend.colors.items()]
+    # Keys and ranges are drawn only in the id space, and trails only without a path.
+    hidden = (() if is_by_id else ("keys", "ranges")) + ("trails",) * bool(path)
+    looks = (replace(x, **dict.fromkeys(hidden, ())) for x in scene.looks.values())
+    drawn = {color for look in looks for color in look.colors()}
+    own = [Swatch("dot", x, k) for k, x in scene.legend.colors.items() if k in drawn]
     if scene.legend.scale:
         label = "{} {:,.4g} to {:,.4g}".format(*scene.legend.scale)
         own.append(Swatch("wave", ",".join(SPREAD_RAMP), label))

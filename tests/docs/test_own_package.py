@@ -49,6 +49,27 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
+def test_ten_more_lines_draw_colors_badges_and_a_chart(tmp_path, monkeypatch):
+    for name in ("highscore.py", "colorful.py"):
+        (tmp_path / name).write_text(FILES[name])
+    monkeypatch.chdir(tmp_path)
+    (command,) = (line for line in LINES if "colorful.py:Colorful" in line)
+    draw = (
+        "from colorful import Colorful; from p2pkit import Cluster\n"
+        "from p2pkit.view import still\n"
+        "with Cluster(Colorful, 4, carrier='virtual', seed=1) as cluster:\n"
+        "    cluster.wait_ready()[1].announce(77); cluster.advance(1)\n"
+        "    print(still(cluster).svg())"
+    )
+
+    svg = run([sys.executable, "-c", draw])
+    run([sys.executable, "-m", *command, "--no-browser"])
+
+    assert len([line for line in FILES["colorful.py"].splitlines() if line]) <= 10
+    for text in ("77", "high", "low", "Nodes by best score"):
+        assert f">{text}<" in svg
+
+
 def test_demo_runs_a_file_that_is_not_installed(tmp_path, monkeypatch):
     (tmp_path / "highscore.py").write_text(FILES["highscore.py"])
     monkeypatch.chdir(tmp_path)

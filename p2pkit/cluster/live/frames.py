@@ -317,6 +317,10 @@ class Member:
             Link, int
         ] = {}  # out-edge counts; two contacts may be one node
 
+    def is_other(self, node_id: int, address: Address) -> bool:
+        """Return whether these are of another node that has or had this one's name."""
+        return node_id != self.id and address != self.address
+
     def frame(self) -> NodeFrame | None:
         """Return the node's entry in a live frame; None until it has an address."""
         if self.address is None:
@@ -373,6 +377,10 @@ class OverlayTracker:
         """Register a node; it counts as dead until its state is set."""
         self.names.add(name, node_id, address)
         member = self.members[name]
+        if member.address and member.is_other(node_id, address):
+            for one in self.members.values():  # their entries are for its predecessor
+                for edge in [edge for edge in one.edge_counts if edge[1] == name]:
+                    self._drop(one, edge)
         member.id, member.address, member.is_attacker = node_id, address, is_attacker
         self._changed[name] = None
 
@@ -443,7 +451,7 @@ class OverlayTracker:
 
     def _link(self, member: Member, kind: str, contact: Contact) -> None:
         name = self.names.of_contact(contact)
-        if name == member.name:
+        if name == member.name or self._has_departed(name, contact):
             return
         if name not in self.members and not self._add_external(name, contact):
             return
@@ -456,11 +464,17 @@ class OverlayTracker:
 
     def _unlink(self, member: Member, kind: str, contact: Contact) -> None:
         edge = (member.name, self.names.of_contact(contact), kind)
+        if self._has_departed(edge[1], contact):
+            return
         uses = member.edge_counts.get(edge, 0)
         if uses > 1:
             member.edge_counts[edge] = uses - 1
         elif uses:
             self._drop(member, edge)
+
+    def _has_departed(self, name: str, contact: Contact) -> bool:
+        now = self.members.get(name)
+        return now is not None and now.is_other(contact.id, contact.address)
 
     def _unlink_all(self, member: Member) -> None:
         for edge in list(member.edge_counts):

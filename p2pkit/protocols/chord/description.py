@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import groupby
 
 from msgspec import msgpack
@@ -24,8 +25,8 @@ from p2pkit.core.description import (
 from p2pkit.protocols.chord.member import Chord, SavedState
 from p2pkit.protocols.lookup_drawing import (
     MAX_SMALL_NODES,
+    REPLICAS,
     ROUTE,
-    Distance,
     draw_lookup,
     put_then_get_from_afar,
     recent_keys,
@@ -51,12 +52,12 @@ def get(node: Actor, value: str = "hello") -> Script:
     return f"{node} found {'no value' if found is None else repr(value)}."
 
 
-def _clockwise(bits: int) -> Distance:
-    return lambda node_id, key: (key - node_id) % (1 << bits) / (1 << bits)
+def _clockwise(bits: int, node_id: int, key: int) -> float:
+    return (key - node_id) % (1 << bits) / (1 << bits)
 
 
 def _workload(stage: Stage) -> Script:
-    return put_then_get_from_afar(stage, _clockwise(stage.config.id_bits))
+    return put_then_get_from_afar(stage, partial(_clockwise, stage.config.id_bits))
 
 
 def _options(nodes: int) -> dict[str, int]:
@@ -74,7 +75,7 @@ def _look(node: Chord) -> Look:
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
-    return draw_lookup(overview, _clockwise(overview.id_bits), keys=3)
+    return draw_lookup(overview, partial(_clockwise, overview.id_bits), keys=3)
 
 
 def _tables(node: Chord) -> Iterator[PanelTable]:
@@ -121,7 +122,7 @@ DESCRIPTIONS = {
         drawing=Drawing(
             _look,
             Chart("Distance left to the key (%)", "bars"),
-            colors={ROUTE: "red", "keys that it owns": "orange"},
+            colors={ROUTE: "red", REPLICAS: "green", "keys that it owns": "orange"},
             edges={
                 "finger": "selected",
                 "successor": "selected",

@@ -148,10 +148,11 @@ class Display {
     this.dead = box("Show dead nodes", true, (on) => view.set({ show_dead: on }));
     this.kinds = make("fieldset", { className: "p2p-kinds" }, make("legend", { textContent: "Edges" }));
     this.physics = box("Spring layout", false, (on) => view.stage.setPhysics(on));
+    const all = box("Edges of all nodes", false, (on) => view.drawing.showAllEdges(on));
     const fit = button("Fit", "Show the whole overlay", () => { view.isMoved = false; view.fit(); });
     this.tidy = button("Tidy", "Lay the overlay out again", () => view.command("tidy"));
     this.element = section("Display", false, this.color, this.size, this.kinds,
-      make("div", { className: "p2p-row" }, this.dead, this.physics), make("div", { className: "p2p-row" }, fit, this.tidy),
+      make("div", { className: "p2p-row" }, this.dead, all, this.physics), make("div", { className: "p2p-row" }, fit, this.tidy),
       make("p", { className: "p2p-note", textContent: "Ctrl and the mouse wheel zoom; dragging moves the drawing." }));
   }
 

@@ -328,13 +328,14 @@ class View {
     const isCut = sides.has(from) && sides.has(to) && sides.get(from) !== sides.get(to);
     const isPoisoned = !isCut && (this.scene.isAttacker(from) || this.scene.isAttacker(to)) &&
       [...this.scene.pairs.get(key)].some((one) => this.scene.isPoisoned(this.scene.edges.get(one)));
-    return { id: key, from, to, ...(isPoisoned ? this.looks.poisonedEdge() : this.looks.edge(this.scene, kind, isCut)) };
+    return { id: key, from, to, smooth: this.drawing.edgeCurve(from, to), ...(isPoisoned ? this.looks.poisonedEdge() : this.looks.edge(this.scene, kind, isCut)) };
   }
 
   // The rarest of a pair's kinds that is shown, which says most.
   kindOf(key) {
     const edges = [...(this.scene.pairs.get(key) ?? [])].map((one) => this.scene.edges.get(one)[2]);
-    const kinds = edges.filter((kind) => this.isKindShown(kind) && !this.drawing.isLocal(kind));
+    const isAttacked = key.split(APART).some((name) => this.scene.isAttacker(name));
+    const kinds = edges.filter((kind) => this.isKindShown(kind) && (isAttacked || !this.drawing.isLocal(kind)));
     return this.looks.kindOrder.findLast((kind) => kinds.includes(kind)) ?? kinds[0];
   }
 }

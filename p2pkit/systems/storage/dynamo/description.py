@@ -131,7 +131,7 @@ DESCRIPTIONS = {
         drawing=Drawing(
             _look,
             Chart("Keys stored", "bars"),
-            colors={FRESH: "orange", HANDOFF: "blue"},
+            colors={FRESH: "orange"},
             edges={"member": "selected"},
             combine=_combine,
         ),

@@ -1,7 +1,7 @@
 // The id space as a ring or a row: where any id lies between the nodes. As `IdAxis` in
 // layout.py. Positions are in the layout's units, from -1 to 1.
 
-const TREE_HEIGHT = 0.56;
+const TREE_HEIGHT = 0.6;
 const MAX_DEPTH = 50; // bits of an id that a fraction holds
 
 const turnOf = ([x, y]) => (Math.atan2(x, -y) / (2 * Math.PI) + 1) % 1;

@@ -60,6 +60,18 @@ export class Drawing {
     return !this.showsAllEdges && (style ? style === "selected" : this.complete.includes(kind));
   }
 
+  showAllEdges(on) {
+    this.showsAllEdges = on;
+    this.view.follow();
+  }
+
+  // For vis-network: straight edges between the nodes of a row would cover each other.
+  edgeCurve(from, to) {
+    if (!this.axis?.isRow) return false;
+    const { places } = this.view, type = places[from]?.[0] < places[to]?.[0] ? "curvedCCW" : "curvedCW";
+    return { enabled: true, type, roundness: 0.25 };
+  }
+
   findAxis() {
     const { scene, places } = this.view, looks = [...scene.looks].filter(([name]) => places[name]);
     const isMoving = this.view.isFree && looks.some(([, look]) => look.position);
@@ -88,11 +100,12 @@ export class Drawing {
     this.colorsAll = this.living.length > 0 && this.living.every(([name]) => this.fills.get(name));
   }
 
-  // A neighbor of the viewer takes the color of the range that it is in.
+  // A neighbor of the viewer takes the color of the range that it is in; the others are gray.
   rangeColor(name, { at }) {
     const { viewer, view: { scene } } = this;
     const range = this.axis?.isRow && viewer?.ranges?.find(([first, last]) => first <= at && at < last);
-    return range && scene.hasEdge(viewer.name, name) ? range[3] : undefined;
+    if (!range || name === viewer.name) return undefined;
+    return scene.hasEdge(viewer.name, name) ? range[3] : "gray";
   }
 
   // Of an edge that is drawn for one node only: the first such kind stands out.
@@ -192,9 +205,10 @@ export class Drawing {
     const mark = (name) => (has("trails", name) ? "line" : has("keys", name) ? "diamond" : "dot");
     const rows = Object.entries(colors).slice(0, MAX_LEGEND_ROWS).map(([name, color]) => [mark(name), color, name]);
     if (this.axis?.isRow && this.viewer?.ranges) {
+      rows.push(["dot", this.color("gray"), `unknown to ${this.viewer.name}`]);
       rows.push([
         "ramp",
-        [0, -1].map((i) => this.color(this.viewer.ranges.at(i)[3])).join(","),
+        [0, 1, 2].map((i) => this.color((this.viewer.ranges[i] ?? this.viewer.ranges[0])[3])).join(","),
         `known to ${this.viewer.name}`,
       ]);
     }
