@@ -8,6 +8,7 @@ from p2pkit.core import topologies
 from p2pkit.observe.frames import Frame, NodeFrame, Scene
 from p2pkit.view.forces import force_layout, hop_counts
 from p2pkit.view.layout import (
+    ID_LAYOUTS,
     LAYOUTS,
     Layouter,
     angle_in_turns,
@@ -218,7 +219,19 @@ def test_names_sort_in_natural_order():
 # --- incremental layout -----------------------------------------------------------
 
 
-@pytest.mark.parametrize("layout", [None, *LAYOUTS])
+@pytest.mark.parametrize("layout", ID_LAYOUTS)
+def test_nodes_move_aside_for_a_newcomer_in_the_id_space(layout):
+    graph = overlay_of_pairs(20, topologies.regular(20, 4, 5), "bucket")
+    layouter = Layouter(layout)
+    layouter.update(graph.subgraph([name for name in graph if name != "n07"]).copy())
+
+    layouter.update(graph)
+
+    assert layouter.places == LAYOUTS[layout](graph)
+    assert layouter.update(graph) == {}
+
+
+@pytest.mark.parametrize("layout", [None, *(x for x in LAYOUTS if x not in ID_LAYOUTS)])
 @pytest.mark.parametrize("kind", ["neighbor", "bucket", "successor", "eager"])
 def test_nodes_stay_put_when_one_joins_and_one_leaves(layout, kind):
     graph = overlay_of_pairs(20, topologies.regular(20, 4, 5), kind)

@@ -42,7 +42,7 @@ def cluster():
 
 @pytest.fixture
 def session(cluster):
-    session = Session(cluster, None, Settings())
+    session = Session(cluster, "circle", Settings())
     session.start()
     yield session
     session.close()

@@ -11,6 +11,7 @@ import math
 import pickle
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -64,7 +65,7 @@ class LookTracker:
     def __init__(self, drawing: Drawing, id_bits: int, names: Names) -> None:
         self._drawing, self._id_bits, self._names = drawing, id_bits, names
         self._reported: dict[str, Look] = {}
-        self._resolved: dict[str, tuple[Look, int]] = {}  # with the node's id
+        self._resolved: dict[str, tuple[tuple[Look, int], NodeLook]] = {}
         self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
         self._errors: dict[str, str] = {}  # of the look function, by node
         self._low, self._high = math.inf, -math.inf
@@ -104,16 +105,19 @@ class LookTracker:
                 looks |= combine(whole)
         except Exception as error:  # noqa: BLE001  # the picture shows it
             errors.append(f"combine: {type(error).__name__}: {error}")
+        known = {name: one.id for name, one in members.items() if one.address}
+        errors += [f"combine: there is no node {x!r}" for x in looks if x not in known]
         changed = {}
-        for name, look in looks.items():
+        for name, node_id in known.items():
+            if name not in looks and name in scene.looks:
+                continue  # a dead node keeps its last look
             try:
-                if self._resolved.get(name) != (pair := (look, members[name].id)):
-                    new = self._resolve(_checked(look), pair[1])
-                    self._resolved[name] = pair
-                    if new != scene.looks.get(name):
-                        changed[name] = new
+                new = self._resolve_cached(name, looks.get(name, blank), node_id)
             except Exception as error:  # noqa: BLE001  # the picture shows it
                 errors.append(f"look at {name}: {type(error).__name__}: {error}")
+                new = self._resolve(blank, node_id)
+            if new is not (old := scene.looks.get(name)) and new != old:
+                changed[name] = new
         shown = scene.looks | changed
         legend = self._legend(scene.legend, shown, errors[0] if errors else "")
         sample = self._sample({name: shown[name] for name in ids if name in shown})
@@ -123,6 +127,14 @@ class LookTracker:
             "legend": None if legend == scene.legend else legend,
             "samples": ((now_s, sample),) if is_new else (),
         }
+
+    def _resolve_cached(self, name: str, look: Look, node_id: int) -> NodeLook:
+        given, old = (look, node_id), self._resolved.get(name)
+        with suppress(ValueError):  # arrays have no truth value; resolve them again
+            if old is not None and old[0] == given:
+                return old[1]
+        self._resolved[name] = given, self._resolve(_checked(look), node_id)
+        return self._resolved[name][1]
 
     def _resolve(self, look: Look, node_id: int) -> NodeLook:
         """Return a look as plain data, with names for peers and fractions for ids."""
