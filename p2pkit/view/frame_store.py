@@ -9,9 +9,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.observe.frames import Film, Frame, Mark
+from p2pkit.observe.frames import Film, Frame, Mark, Scene
 from p2pkit.view.browser import overlay_model
-from p2pkit.view.layout import EAGER, Layouter, Position
+from p2pkit.view.layout import EAGER, ID_LAYOUTS, Layouter, Position
 from p2pkit.view.messages import plain_frame
 from p2pkit.view.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
 
@@ -45,6 +45,15 @@ class FrameStore:
     def places(self) -> dict[str, Position | None]:
         """The position of each node and of the target key."""
         return {**self._layouter.places, **self.key_position()}
+
+    def layout_for_still(self, scene: Scene) -> str | dict[str, Position] | None:
+        """Return the layout in which a still of `scene` looks like the view."""
+        if self._layouter.layout in ID_LAYOUTS:
+            return self._layouter.layout
+        if self._layouter.is_free and any(x.position for x in scene.looks.values()):
+            return None
+        placed = {name: place for name, place in self.places.items() if place}
+        return dict.fromkeys(scene.nodes, (0.0, 0.0)) | placed
 
     def key_position(self) -> dict[str, Position | None]:
         """Map the marker of a lookup's target key to its position, or to None."""

@@ -370,10 +370,9 @@ class LiveView:
             return still(self._cluster, self._path, self._layout, **style)
         reel = self._session.frame_store
         scene = reel.film.scene(shown["at_s"])
-        places = dict.fromkeys(scene.nodes, (0.0, 0.0))
-        places |= {name: place for name, place in reel.places.items() if place}
         trace = getattr(self._cluster, "trace", ())
-        return still(scene, self._session.path, places, trace=trace, **style)
+        layout = reel.layout_for_still(scene)
+        return still(scene, self._session.path, layout, trace=trace, **style)
 
 
 def _require_html_suffix(path: Path) -> None:
