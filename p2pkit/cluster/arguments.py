@@ -14,7 +14,6 @@ import re
 import typing
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from functools import partial
 from numbers import Integral, Number
 from types import NoneType, SimpleNamespace, UnionType
 from typing import Any, Literal, NamedTuple, get_args, get_origin
@@ -248,8 +247,6 @@ class _Converter(NamedTuple):
                 return kind(*self._collection(tuple, fields, value))
             if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
                 return msgspec.convert(value, kind)
-        if self.is_strict and kind is Callable and callable(value):
-            return partial(_call_back, value)
         with suppress(TypeError):  # not a class: there is nothing to check
             # A cell that runs again defines a new class of the same name.
             names = (one.__name__ for one in type(value).__mro__)
@@ -307,14 +304,6 @@ class _Converter(NamedTuple):
         if self.is_strict and kind in _CONTAINERS:
             return kind(items)
         return type(value)(items) if type(value) in _CONTAINERS else items
-
-
-def _call_back(callback: Callable[..., Any], *args: Any) -> Any:
-    """Run a caller's callback inside a node, which its exception must not crash."""
-    try:
-        return callback(*args)
-    except Exception:
-        logging.getLogger("p2pkit").exception("the callback %r failed", callback)
 
 
 def _scalar(kind: type, value: Any) -> Any:

@@ -31,6 +31,7 @@ from p2pkit.core import (
     Contact,
     Counters,
     Crashed,
+    Dropped,
     LocalProtocolError,
     Node,
     Operation,
@@ -163,9 +164,13 @@ class Population:
     ) -> Any:
         """Call a public method of a node; arguments and result pass by value."""
         call, copy = getattr(self._protocol(name, cause), verb), self._copy
-        value = self._call_guarded(
-            name, call, args and copy(args), kwargs and copy(kwargs), mismatches
-        )
+        args, kwargs = args and copy(args), kwargs and copy(kwargs)
+        has_callback = any(map(callable, (*args, *kwargs.values())))
+        if has_callback and call.__module__.startswith("p2pkit.protocols."):
+            shield = partial(_shield, self.nodes[name])
+            args = tuple(map(shield, args))
+            kwargs = {key: shield(one) for key, one in kwargs.items()}
+        value = self._call_guarded(name, call, args, kwargs, mismatches)
         if not isinstance(value, Operation):
             return copy(tuple(value) if hasattr(value, "__next__") else value)
         if value.done and value.error is None:
@@ -513,6 +518,19 @@ class Population:
 @cache
 def _method_of(command: str) -> str:
     return intern(f"do_{command}")  # speeds up getattr
+
+
+def _shield(node: Node, argument: Any) -> Any:
+    """Wrap a caller's function so that its exception is a warning, not a crash."""
+
+    def call_back(*args: Any) -> Any:
+        try:
+            return argument(*args)
+        except Exception as error:  # noqa: BLE001  # a bug in the caller's code
+            what = f"the result of a callback that raised {type(error).__name__}"
+            node.emit(Dropped(what, f"fix it: {Crashed.of(error).where}"))
+
+    return call_back if callable(argument) else argument
 
 
 def _as_operation(verb: str, value: Any) -> Operation[Any]:

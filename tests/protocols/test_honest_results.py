@@ -165,12 +165,17 @@ def test_direct_explains_why_it_cannot_grow(start):
         start(Direct, 3).add(1)
 
 
-def test_failing_callback_is_logged_and_the_node_lives(start, caplog):
-    cluster = start(Chord, 4)
-    for node in cluster:
-        node.find(5, lambda _: 1 / 0)
-    cluster.advance(2)
-    assert len(cluster.alive) == caplog.text.count("ZeroDivisionError") == 4
+@pytest.mark.parametrize(
+    "carrier",
+    ["virtual", pytest.param("real", marks=[pytest.mark.sockets, pytest.mark.slow])],
+)
+def test_failing_callback_warns_and_the_node_lives(carrier, caplog):
+    with Cluster(Chord, 3, carrier=carrier, seed=1) as cluster:
+        for node in cluster:
+            node.find(5, lambda _: 1 / 0)
+        cluster.wait_until(lambda _: len(warnings(cluster)) == 3)
+        assert len(cluster.alive) == 3
+    assert "ZeroDivisionError" in caplog.text
 
 
 def test_unsent_write_is_still_reported_after_a_restart(start):
@@ -183,12 +188,10 @@ def test_unsent_write_is_still_reported_after_a_restart(start):
     assert "before it had sent them" in warnings(cluster)[0]
 
 
-@pytest.mark.parametrize(
-    ("protocol", "fields"), [(AntiEntropy, 2), (PairwiseAveraging, 2)]
-)
-def test_state_without_the_newer_fields_still_loads(start, protocol, fields):
+@pytest.mark.parametrize("protocol", [AntiEntropy, PairwiseAveraging])
+def test_state_without_the_newer_fields_still_loads(start, protocol):
     node = start(protocol, 2)[0]
-    old = msgspec.msgpack.encode(msgspec.msgpack.decode(node.save())[:fields])
+    old = msgspec.msgpack.encode(msgspec.msgpack.decode(node.save())[:2])
     protocol(Recorder(), protocol.Config()).restore(old)
 
 

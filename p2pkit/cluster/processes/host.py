@@ -26,7 +26,7 @@ from p2pkit.cluster.population import Population, import_error
 from p2pkit.cluster.processes import wire
 from p2pkit.cluster.processes.pickling import unpack
 from p2pkit.cluster.processes.sockets import connect_dealer
-from p2pkit.core import ClusterError, Counters, Crashed, Operation, Record
+from p2pkit.core import ClusterError, Counters, Crashed, Dropped, Operation, Record
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Plan
 from p2pkit.net import Network
@@ -217,7 +217,7 @@ class Host:
     def _on_record(self, record: Record) -> None:
         if not self._records:
             self._loop.call_later(BATCH_S, self._send_records)
-        if len(self._records) < MAX_RECORDS or isinstance(record.event, Crashed):
+        if len(self._records) < MAX_RECORDS or type(record.event) in (Crashed, Dropped):
             self._records.append(record)
         else:
             self._dropped += 1
