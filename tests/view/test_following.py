@@ -103,6 +103,18 @@ def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
     assert played["cost"]["hops"] == 2
 
 
+def test_each_step_of_a_walker_is_one_hop_and_its_checks_are_none():
+    with start_scene("gnutella", 12, carrier="virtual") as cluster:
+        cluster[7].share("rare", b"data")
+        played = follow(CommandRunner(cluster), "search", words="rare", strategy="walk")
+
+    steps = [one for one in played["hops"] if one["label"] == "Query"]
+    assert [one["depth"] for one in steps] == list(range(1, len(steps) + 1))
+    assert [x["source"] for x in steps[1:]] == [x["target"] for x in steps[:-1]]
+    assert played["cost"]["hops"] == len(steps) > 4
+    assert count(played, role="edge") <= 1
+
+
 def test_requests_that_a_lookup_no_longer_needed_are_not_failures():
     with Cluster(PROTOCOLS["kademlia"], 24, carrier="virtual", seed=7) as cluster:
         director(cluster.wait_ready()).act("put", 5)

@@ -62,7 +62,7 @@ class _Message:
     lost: str = ""
     is_ambiguous: bool = False  # an equal message was in flight on the same link
     is_continued: bool = False  # it led to a message that is not a reply
-    # The nodes on the chain of its causes, with the type of message that each sent
+    # The nodes on the chain of its causes, with the type that each passed on, if any
     chain: dict[str, str] = field(default_factory=dict)
     parent: _Message | None = None
     depth: int = 1
@@ -73,7 +73,9 @@ class _Message:
         self.chain = dict(parent.chain if parent else {})
         # A walker or a flood that meets an earlier node again is not a reply.
         self.is_return = self.chain.get(self.target, kind) != kind
-        self.chain.setdefault(self.sent.node, kind)
+        self.chain.setdefault(self.sent.node, "")
+        if not self.is_return:
+            self.chain[self.sent.node] = kind
         while parent and not parent.is_continued and not self.is_return:
             parent.is_continued, parent = True, parent.parent
 
