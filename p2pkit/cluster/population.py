@@ -323,7 +323,11 @@ class Population:
     ) -> tuple[int, Address]:
         kind = self.kinds[number]
         identity = f"{name}#{generation}" if generation else ""
-        earlier = self.count(name) if name in self.nodes else earlier
+        if name in self.nodes:
+            self.plan._discard(
+                self.nodes[name].me.address, self.driver.now(), abrupt=True
+            )
+            earlier = self.count(name)
         try:
             node = self.driver.add(
                 name, kind.protocol_class, listen, config=kind.config, saved=saved,

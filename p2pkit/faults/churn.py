@@ -45,6 +45,10 @@ class Churn(Settings, frozen=True):
     session: Always | Memoryless | HeavyTail
     downtime: Always | Memoryless | HeavyTail
 
+    def __post_init__(self) -> None:
+        for one in self.session, self.downtime:
+            _require_duration(one, hasattr(one, "draw"))
+
     @property
     def alive(self) -> float:
         """The long-run fraction of nodes that are alive, 0 to 1."""
@@ -96,12 +100,7 @@ class Turnover(Settings, frozen=True):
             self.session,
             self.session if self.downtime is None else self.downtime,
         ):
-            if getattr(one, "mean_s", inf) == inf or not hasattr(one, "_residual"):
-                reason = (
-                    "session and downtime are distributions with a finite mean, such "
-                    f"as Memoryless(mean_s=3600), not {brief(one)}"
-                )
-                raise LocalProtocolError(reason)
+            _require_duration(one, hasattr(one, "_residual") and one.mean_s < inf)
 
     def changes(
         self, rng: Rng, nodes: Iterable[int], until_s: float
@@ -120,6 +119,15 @@ class Turnover(Settings, frozen=True):
             else:
                 coming.append(Change(session._residual(rng), node, KILL))
         yield from _alternate(self, rng, coming, ARRIVE, until_s)
+
+
+def _require_duration(value: object, is_valid: bool) -> None:
+    if not is_valid:
+        reason = (
+            "session and downtime are distributions with a finite mean, such as "
+            f"Memoryless(mean_s=3600), not {brief(value)}"
+        )
+        raise LocalProtocolError(reason)
 
 
 def _alternate(

@@ -248,6 +248,9 @@ class Bandwidth:
                 f"{bytes_per_s:g} bytes/s, {burst_bytes} and {queue_bytes} bytes"
             )
             raise LocalProtocolError(reason)
+        if per not in ("link", "source", "target"):
+            reason = f'per is "link", "source" or "target", not {brief(per)}'
+            raise LocalProtocolError(reason)
         self.bytes_per_s, self.per = bytes_per_s, per
         self.burst_bytes, self.queue_bytes = burst_bytes, queue_bytes
         self._free_s: Recent[Address | tuple[Address, Address], float]
@@ -305,6 +308,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         for name in ("loss", "duplication", "reordering", "corruption"):
             require_odds(name, getattr(self, name))
+        _require_ordered("reordering_s", 0.0, self.reordering_s)
         if not (self.bandwidth is None or hasattr(self.bandwidth, "wait_s")):
             reason = f"bandwidth is a Bandwidth(rate), not {brief(self.bandwidth)}"
             raise LocalProtocolError(reason)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Callable, Mapping
 from numbers import Integral, Real
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -14,6 +15,9 @@ from p2pkit.faults.link import MAX_LATENCY_S, Packet, Verdict
 
 QUEUE_BYTES = 65_536
 """The backlog at a node's access link beyond which datagrams are dropped."""
+
+DISCARDED = "queued at a dead node"
+"""The reason under which a datagram counts as dropped by `ModelState.discard`."""
 
 
 class NetworkModel(msgspec.Struct, frozen=True, kw_only=True):
@@ -146,12 +150,13 @@ class AccessLinks:
     """One direction of every node's access link, as the intervals when it is busy.
 
     A packet reserves its time when it is sent. One from nearby may arrive before
-    another that was sent earlier, so it uses the gaps between reservations.
+    another that was sent earlier, so it uses the gaps between reservations. `end` is
+    the field of a packet that names the link: a new address has a new link.
     """
 
-    def __init__(self, rates: tuple[float, ...] | None) -> None:
-        self._rates = rates or (math.inf,)
-        self._busy: dict[int, list[tuple[float, float]]] = {}
+    def __init__(self, rates: tuple[float, ...] | None, end: str = "source") -> None:
+        self._rates, self._end = rates or (math.inf,), end
+        self._busy: dict[Address, list[tuple[float, float]]] = {}
 
     def reserve(self, node: int, packet: Packet, after_s: float) -> float | None:
         """Return the time that a packet takes here, if it arrives `after_s` from now.
@@ -163,8 +168,8 @@ class AccessLinks:
             return 0.0
         start_s = arrives_s = packet.at_s + after_s
         end_s, waited_s = arrives_s + packet.size / rate, 0.0
-        earlier, later = [], []
-        for from_s, to_s in self._busy.get(node, ()):
+        address, earlier, later = getattr(packet, self._end), [], []
+        for from_s, to_s in self._busy.get(address, ()):
             if from_s > end_s:
                 later.append((from_s, to_s))
             elif to_s >= arrives_s:  # wait for this interval, and merge with it
@@ -175,8 +180,25 @@ class AccessLinks:
                 earlier.append((from_s, to_s))
         if waited_s * rate > QUEUE_BYTES and not packet.stream:
             return None
-        self._busy[node] = [*earlier, (start_s, end_s), *later]
+        self._busy[address] = [*earlier, (start_s, end_s), *later]
         return end_s - arrives_s
+
+    def release(self, node: int, packet: Packet, end_s: float) -> None:
+        """Free the time of a packet whose reservation ends at `end_s`."""
+        start_s = end_s - packet.size / self._rates[node % len(self._rates)]
+        busy = self._busy.get(getattr(packet, self._end), [])
+        parts = [((a, min(b, start_s)), (max(a, end_s), b)) for a, b in busy]
+        busy[:] = [(a, b) for pair in parts for a, b in pair if b - a > 1e-9]
+
+
+class Transfer(NamedTuple):
+    """A packet: when it has left its sender, reaches the download queue, and leaves."""
+
+    packet: Packet
+    uploaded_s: float
+    queued_s: float
+    downloaded_s: float
+    on_discard: list[Callable[[], None]]
 
 
 class ModelState:
@@ -186,20 +208,54 @@ class ModelState:
         self.model = model
         self.indices: dict[Address, int] = {}
         self._uploads = AccessLinks(model.upload_bytes_per_s)
-        self._downloads = AccessLinks(model.download_bytes_per_s)
+        self._downloads = AccessLinks(model.download_bytes_per_s, "to")
+        self._transfers: deque[Transfer] = deque()
+        self.on_discard: list[Callable[[], None]] = []  # of the latest packet
 
     def delay(self, packet: Packet, verdict: Verdict) -> Verdict:
         """Add the model's delays to a verdict; a lost datagram is uploaded too."""
         if packet.stream and not verdict.deliveries:
             return verdict  # a stalled stream holds its data back
         source, to = self.indices.get(packet.source), self.indices.get(packet.to)
-        more_s = 0.0 if source is None else self._uploads.reserve(source, packet, 0.0)
-        if more_s is None:
+        up_s = 0.0 if source is None else self._uploads.reserve(source, packet, 0.0)
+        if up_s is None:
             return Verdict((), "upload queue full")
+        more_s, down_s, now_s = up_s, 0.0, packet.at_s
         if to is not None and verdict.deliveries:
             more_s += 0.0 if source is None else self.model.between_s(source, to)
             wait_s = self._downloads.reserve(to, packet, more_s + verdict.deliveries[0])
             if wait_s is None:
-                return Verdict((), "download queue full")
-            more_s += wait_s
-        return verdict._delayed(more_s)
+                verdict = Verdict((), "download queue full")
+            down_s = wait_s or 0.0
+        self.on_discard = []
+        if up_s or down_s:
+            while self._transfers and self._transfers[0].downloaded_s <= now_s:
+                self._transfers.popleft()
+            queued_s = now_s + more_s + sum(verdict.deliveries[:1])
+            times_s = now_s + up_s, queued_s, queued_s + down_s
+            self._transfers.append(Transfer(packet, *times_s, self.on_discard))
+        return verdict._delayed(more_s + down_s)
+
+    def discard(self, address: Address, now_s: float, *, abrupt: bool) -> None:
+        """Drop what waits for a dead node, and if `abrupt`, what it has yet to send."""
+        kept: deque[Transfer] = deque()
+        for one in reversed(self._transfers):
+            packet = one.packet
+            is_unsent = abrupt and packet.source == address and now_s < one.uploaded_s
+            is_unread = packet.to == address and now_s < one.downloaded_s
+            if not (
+                is_unsent or (is_unread and (packet.stream or one.queued_s <= now_s))
+            ):
+                kept.appendleft(one)
+                continue
+            if now_s < one.uploaded_s and packet.source in self.indices:
+                self._uploads.release(
+                    self.indices[packet.source], packet, one.uploaded_s
+                )
+            if one.queued_s < one.downloaded_s:
+                self._downloads.release(
+                    self.indices[packet.to], packet, one.downloaded_s
+                )
+            for call in one.on_discard:
+                call()
+        self._transfers = kept

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from copy import deepcopy
-from functools import reduce
+from functools import partial, reduce
 from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.core import Address, LocalProtocolError
+from p2pkit.core import Address, LocalProtocolError, brief
 from p2pkit.faults.link import (
     MAX_LATENCY_S,
     Chance,
@@ -129,6 +129,16 @@ class Plan:
         if self._model is not None:
             self._model.indices |= indices
 
+    def _on_discard(self, call: Callable[..., None], *arguments: Any) -> None:
+        """Register how to take back the packet just judged, if `_discard` drops it."""
+        if self._model is not None:
+            self._model.on_discard.append(partial(call, *arguments))
+
+    def _discard(self, address: Address, now_s: float, *, abrupt: bool) -> None:
+        """Empty the network model's queues of a dead node, newest packet first."""
+        if self._model is not None:
+            self._model.discard(address, now_s, abrupt=abrupt)
+
     def judge(self, packet: Packet, rng: Chance) -> Verdict:
         """Return the verdict of the rules, the link and the model on `packet`."""
         if self.internet is not None:
@@ -193,7 +203,7 @@ class Partition:
     """
 
     def __init__(self, groups: Iterable[Iterable[Address]]) -> None:
-        self.groups = tuple(frozenset(group) for group in groups)
+        self.groups = tuple(map(_require_addresses, groups))
         self._group = {
             address: number
             for number, group in enumerate(self.groups)
@@ -225,7 +235,7 @@ class Isolate:
     """Drops all packets to and from these nodes, including those between them."""
 
     def __init__(self, addresses: Iterable[Address]) -> None:
-        self._addresses = frozenset(addresses)
+        self._addresses = _require_addresses(addresses)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Drop packets from or to an isolated node."""
@@ -277,7 +287,7 @@ class Flapping:
         if not every_s > 0:
             reason = f"a flapping rule changes after more than 0 s, not {every_s:g}"
             raise LocalProtocolError(reason)
-        self.rule, self.every_s = rule, every_s
+        self.rule, self.every_s = _require_rule(rule), every_s
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Apply the wrapped rule during the active intervals only."""
@@ -301,7 +311,7 @@ class Only:
     def __init__(
         self, rule: Rule, sources: Addresses = None, targets: Addresses = None
     ) -> None:
-        self.rule = rule
+        self.rule = _require_rule(rule)
         self._sources, self._targets = _address_set(sources), _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
@@ -372,7 +382,26 @@ def _impair_link(link: Link, impairments: list[Impairment], packet: Packet) -> L
 
 
 def _address_set(addresses: Addresses) -> frozenset[Address] | None:
-    return None if addresses is None else frozenset(addresses)
+    return None if addresses is None else _require_addresses(addresses)
+
+
+def _require_addresses(addresses: Iterable[Address]) -> frozenset[Address]:
+    found: frozenset[Any] = frozenset(addresses)
+    if wrong := [
+        one
+        for one in found
+        if not isinstance(one, tuple) or not isinstance(one[0], str)
+    ]:
+        reason = f"a rule takes a list such as [cluster[0].address], not {brief(wrong)}"
+        raise LocalProtocolError(reason)
+    return found
+
+
+def _require_rule(rule: Rule) -> Rule:
+    if isinstance(rule, type) or not hasattr(rule, "judge"):
+        reason = f"{brief(rule)} is not a fault rule: give one such as Loss(0.1)"
+        raise LocalProtocolError(reason)
+    return rule
 
 
 def _matches(

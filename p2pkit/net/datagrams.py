@@ -23,6 +23,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 from p2pkit.faults import flip_one_bit
+from p2pkit.faults.model import DISCARDED
 from p2pkit.net.node import (
     NetContext,
     NetNode,
@@ -218,17 +219,21 @@ class DatagramNode(NetNode):
                 self.send_now(to, data)
             elif len(wheel) < MAX_DELAYED:
                 self._delayed += 1
-                wheel.add(delay_s, self.send_delayed, to, data)
+                copies = [data]
+                wheel.add(delay_s, self.send_delayed, to, copies)
+                self.network.faults._on_discard(copies.clear)
+                self.network.faults._on_discard(self.lose, to, data, DISCARDED)
             else:
                 self.lose(to, data, "too many delayed")
 
-    def send_delayed(self, to: Address, data: bytes) -> None:
-        """Send a datagram whose delay has elapsed."""
+    def send_delayed(self, to: Address, copies: list[bytes]) -> None:
+        """Send a datagram whose delay has elapsed; none if it was discarded."""
         self._delayed -= 1
-        if self.network.gate.is_blocked(to):
-            self.lose(to, data, self.network.gate.drop_reason)
-        else:
-            self.send_now(to, data)
+        for data in copies:
+            if self.network.gate.is_blocked(to):
+                self.lose(to, data, self.network.gate.drop_reason)
+            else:
+                self.send_now(to, data)
         if self.state is NodeState.DEAD and not self._delayed:
             self.close_socket()
 

@@ -69,6 +69,7 @@ class NetNode(Node):
         if self._pump_task is not None:
             self._pump_task.cancel()
         self.held_timers.clear()
+        self.network.faults._discard(self.me.address, self.network.now(), abrupt=abrupt)
         self._free_socket()
 
     def _free_socket(self) -> None:

@@ -357,10 +357,21 @@ class DelayQueue:
         self._due_s = max(self._due_s, now_s + delay_s)
         self._wheel.add(self._due_s - now_s, self._release)
 
-    def _release(self) -> None:
-        data = self._waiting.popleft()
+    def discard(self, before_s: float) -> None:
+        """Drop the newest message; the one before it is due at `before_s`."""
+        is_ended, data = False, None
+        while self._waiting and (data := self._waiting.pop()) is None:
+            is_ended = True
         self.waiting_bytes -= len(data or b"")
-        self._deliver(data)
+        self._due_s = before_s
+        if is_ended:
+            self.put(0.0, None)
+
+    def _release(self) -> None:
+        if self._waiting:  # `discard` leaves timers behind
+            data = self._waiting.popleft()
+            self.waiting_bytes -= len(data or b"")
+            self._deliver(data)
 
 
 class NetStream(asyncio.Protocol):
@@ -510,7 +521,11 @@ class NetStream(asyncio.Protocol):
         self, lane: DelayQueue, source: Address, to: Address
     ) -> Retransmitter:
         def delay_s(size: int) -> float | None:
-            return self.node.link_delay_s(source, to, size) if self.is_outgoing else 0.0
+            if not self.is_outgoing:
+                return 0.0
+            if (found_s := self.node.link_delay_s(source, to, size)) is not None:
+                self.node.network.faults._on_discard(lane.discard, lane._due_s)
+            return found_s
 
         return Retransmitter(
             delay_s, lane.put, self.node.network.wheel.add, self._break

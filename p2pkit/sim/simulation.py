@@ -47,6 +47,7 @@ from p2pkit.core.driver import (
 )
 from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
+from p2pkit.faults.model import DISCARDED
 from p2pkit.faults.retransmission import Retransmitter
 from p2pkit.sim.storms import StormGuard
 
@@ -344,13 +345,14 @@ class Scheduler:
 
     def deliver_at(
         self, at_s: float, to: Address | StreamEnd, sender: Address, data: bytes
-    ) -> None:
+    ) -> Entry:
         entry = (at_s, next(self._order), to, sender, data)
         if at_s >= self._last_s:
             self._last_s = at_s
             self._fifo.append(entry)
         else:
             heappush(self._heap, entry)
+        return entry
 
     @property
     def in_flight(self) -> int:
@@ -381,7 +383,7 @@ class Scheduler:
             self.listeners[sender].lose(to, data, reason)
         if entry in self._fifo:
             self._fifo.remove(entry)
-        else:
+        elif entry in self._heap:
             self._heap.remove(entry)
             heapify(self._heap)
 
@@ -542,7 +544,9 @@ class SimNode(Node):
                 return
             me = seen_as
         for delay_s in verdict.deliveries:
-            sim.scheduler.deliver_at(now_s + delay_s, to, me, data)
+            entry = sim.scheduler.deliver_at(now_s + delay_s, to, me, data)
+            sim.faults._on_discard(sim.scheduler.withdraw, entry)
+            sim.faults._on_discard(self.lose, to, data, DISCARDED)
 
     def arrive(self, data: bytes, sender: Address) -> None:
         """Inject a datagram that arrives now, as if `sender` had sent it."""
@@ -563,6 +567,7 @@ class SimNode(Node):
         self._held.clear()
         self.held_timers.clear()
         self.sim.forget(self)
+        self.sim.faults._discard(self.me.address, self.sim.now(), abrupt=abrupt)
 
     def _on_pause(self) -> None:
         self.is_listening = False
@@ -775,12 +780,19 @@ class StreamEnd:
 
     def _send(self, delay_s: float, data: bytes | None) -> None:
         other, scheduler = self.other, self.node.sim.scheduler
-        self.due_s = max(self.due_s, scheduler.now_s + delay_s)
+        before_s, self.due_s = self.due_s, max(self.due_s, scheduler.now_s + delay_s)
         if data is None:
             close = partial(other.node.run_or_defer, other.close_local)
             scheduler.call_at(self.due_s, close)
         else:
-            scheduler.deliver_at(self.due_s, other, NO_ADDRESS, data)
+            entry = scheduler.deliver_at(self.due_s, other, NO_ADDRESS, data)
+            self.node.sim.faults._on_discard(self._discard, entry, before_s)
+
+    def _discard(self, entry: Entry, before_s: float) -> None:
+        self.node.sim.scheduler.withdraw(entry)
+        self.due_s = before_s
+        if not self.is_open:  # the end of the stream was waiting behind it
+            self.transmit(None)
 
 
 class SimStreamNode(SimNode):

@@ -25,6 +25,7 @@ from p2pkit.faults import (
     Only,
     Packet,
     Plan,
+    Turnover,
     Verdict,
 )
 from p2pkit.faults.model import AccessLinks
@@ -408,7 +409,29 @@ def test_a_trial_runs_on_the_model():
 both_carriers = pytest.mark.parametrize(
     "carrier", ["virtual", pytest.param("real", marks=SLOW)]
 )
+UP, DOWN = "upload_bytes_per_s", "download_bytes_per_s"
 BIG_S = len(Probe.codec.encode(Say(0, bytes(1000)))) / 1000  # at 1000 bytes/s
+
+
+def dial(cluster, a, b):
+    if cluster.run.task.protocol_class is StreamProbe:
+        peers = [cluster[b].address]
+        cluster[a].dial(peers)
+        cluster.wait_until(lambda _: cluster[a].is_connected(peers))
+
+
+def delay_s(cluster, a, b, number=99):
+    """Return the delay of one small message."""
+    dial(cluster, a, b)
+    sent_s = cluster[a].say([cluster[b].address], number)
+    cluster.wait_until(lambda _: number in cluster[b].arrivals())
+    return cluster[b].arrivals()[number] - sent_s
+
+
+def flood(cluster, a, b):
+    """Queue about 50 s of data at 1000 bytes/s."""
+    dial(cluster, a, b)
+    cluster[a].say([cluster[b].address] * 50, 1, 1000)
 
 
 @both_carriers
@@ -432,6 +455,93 @@ def test_lost_datagrams_use_the_upload_rate(carrier, limit, fault):
         assert_delays(net, {0: took_s}, {0: wanted_s})
 
 
+@pytest.mark.parametrize(
+    ("carrier", "rates"),
+    [("virtual", rates) for rates in ([UP], [DOWN], [UP, DOWN])]
+    + [pytest.param("real", [UP, DOWN], marks=SLOW)],
+)
+@pytest.mark.parametrize("protocol", [Probe, StreamProbe])
+@pytest.mark.parametrize("end", ["kill", "restart", "arrive"])
+def test_a_new_node_does_not_wait_for_the_queues_of_the_old(
+    carrier, protocol, rates, end
+):
+    model = NetworkModel(**dict.fromkeys(rates, 1000))
+    with probes(model, 3, carrier, protocol, processes=1) as net:
+        idle_s = delay_s(net, 2, 0, 98)
+        flood(net, *((1, 0) if UP in rates else (0, 1)))
+        net.advance(0.05)
+
+        if end == "arrive":
+            with net.churn(Turnover(session=Always(mean_s=0.1)), [1]) as churn:
+                net.wait_until(lambda _: churn.arrived)
+            net.advance(0.1)
+        if end == "kill":
+            net.kill(1)
+        if end != "arrive" or net[1].name not in {one.name for one in net.alive}:
+            net.restart(1)
+
+        took_s = delay_s(net, 1, 0), delay_s(net, 2, 1)
+        if carrier == "virtual":
+            assert took_s == pytest.approx([idle_s] * 2)
+            net.advance(100)
+            assert 1 not in net[0].arrivals() | net[1].arrivals()
+        assert max(took_s) < 25  # half of the backlog
+
+
+@both_carriers
+@pytest.mark.parametrize("end", ["kill", "stop"])
+def test_only_a_stopped_node_finishes_its_upload(carrier, end):
+    with probes(NetworkModel(upload_bytes_per_s=1000), 2, carrier, processes=1) as net:
+        net[1].say([net[0].address], 1, 1500)
+        getattr(net, end)(1)
+        net.advance(1.7)
+        if end == "stop":
+            net.wait_until(lambda _: net[0].arrivals())
+        else:
+            assert net[0].arrivals() == {}
+            assert net.counters.dropped == {"queued at a dead node": 1}
+
+
+def test_what_was_uploaded_before_a_crash_arrives():
+    with probes(NetworkModel(latency_s=[[5]], upload_bytes_per_s=1000), 2) as net:
+        for number in range(5):
+            net[1].say([net[0].address], number, 1000)
+        net.advance(2.5 * BIG_S)
+        net.kill(1)
+        net.advance(60)
+        assert list(net[0].arrivals()) == [0, 1]
+
+
+@both_carriers
+@pytest.mark.parametrize("victim", [0, 1])
+@pytest.mark.parametrize("sender", [0, 1])
+def test_a_stream_with_a_backlog_closes_when_either_end_dies(carrier, victim, sender):
+    class Replier(StreamProbe):
+        def flood(self):
+            self.say([*self._open] * 50, 1, 1000)
+
+        def streams(self):
+            return len(self._open)
+
+    model = NetworkModel(upload_bytes_per_s=1000)
+    with probes(model, 3, carrier, Replier, processes=1) as net:
+        other = net[1 - victim]
+        net[0].dial([net[1].address])
+        net.wait_until(lambda _: net[0].streams() and net[1].streams())
+        net[sender].flood()
+        net.advance(0.05)
+        began_s = net.now()
+
+        net.kill(victim)
+
+        net.wait_until(lambda _: not other.streams())
+        other.dial([net[2].address])
+        net.wait_until(lambda _: other.streams())
+        other.say([net[2].address], 2)
+        net.wait_until(lambda _: net[2].arrivals())
+        assert net.now() - began_s < 25  # half of the backlog
+
+
 def test_labeled_inputs_are_matched_by_label():
     matrix = pd.DataFrame(MATRIX, ["us", "eu"], ["us", "eu"])
     rates = pd.Series({"eu": 2.0, "us": 1.0})
@@ -452,7 +562,14 @@ def test_labeled_inputs_are_matched_by_label():
         (lambda: NetworkModel(upload_bytes_per_s=math.nan), "above 0"),
         (lambda: Link(bandwidth=125_000), "Bandwidth"),
         (lambda: Link(latency=Constant), "distribution"),
+        (lambda: Link(reordering_s=math.nan), "reordering_s"),
         (lambda: Bandwidth(math.nan), "above 0"),
+        (lambda: Bandwidth(1000, per="node"), "source"),
+        (lambda: Isolate([0, 1]), "address"),
+        (lambda: Loss(0.1, ONE), "address"),
+        (lambda: Only(0.1), "not a fault rule"),
+        (lambda: Flapping(Loss, 1.0), "not a fault rule"),
+        (lambda: Churn(session=60, downtime=10), "distributions"),
     ],
 )
 def test_rejects_arguments_that_would_be_misread(make, message):
