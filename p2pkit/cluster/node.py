@@ -122,6 +122,14 @@ class Node:
     def __dir__(self) -> list[str]:
         return [*super().__dir__(), *public_methods(self._protocol_class)]
 
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Node):
+            return NotImplemented
+        return self._cluster is other._cluster and self._index == other._index
+
+    def __hash__(self) -> int:
+        return self._index
+
     def __repr__(self) -> str:
         where = format_address(self.address)
         return f"<Node {self.name} {short(self.id)} at {where}, {self.state}>"

@@ -234,3 +234,13 @@ def test_unwritable_run_folder_does_not_mask_the_users_error(tmp_path):
     assert any(
         f"run folder {folder} could not" in one for one in caught.value.__notes__
     )
+
+
+def test_handles_of_one_node_are_equal():
+    with (
+        Cluster("kademlia", nodes=2, carrier="virtual") as one,
+        Cluster("kademlia", nodes=2, carrier="virtual") as other,
+    ):
+        one.kill(1)
+        assert [node in one.alive for node in one] == [True, False]
+        assert len({one[0], one[0], one[-1], one[1], other[0]}) == 3
