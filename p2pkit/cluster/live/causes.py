@@ -84,8 +84,8 @@ class CauseLog:
 
     def _log(self, name: str, way: Any, *details: Any) -> None:
         if self._left and name in self._nodes:
+            way, cause = "full" if self._left == 1 else way, self._nodes[name].cause
             self._left -= 1
-            way, cause = way if self._left > 0 else "full", self._nodes[name].cause
             self._entries.append(LogEntry(self._now(), name, way, cause, *details))
 
 
