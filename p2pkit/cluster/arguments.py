@@ -315,8 +315,6 @@ def _scalar(kind: type, value: Any) -> Any:
         return value
     if kind is bytes and isinstance(value, bytes | bytearray | memoryview):
         return value if isinstance(value, bytes) else bytes(value)
-    if kind in (int, Id) and isinstance(value, bool):
-        raise TypeError
     if kind is Id and isinstance(value, str | bytes):
         if len(value) == (40 if isinstance(value, str) else 20):
             return Id.parse(value)

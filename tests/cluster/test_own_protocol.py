@@ -17,6 +17,7 @@ from p2pkit.core import (
     Protocol,
 )
 from p2pkit.faults import Link
+from p2pkit.protocols import Kademlia
 
 pytestmark = pytest.mark.sockets
 
@@ -238,8 +239,8 @@ def test_unwritable_run_folder_does_not_mask_the_users_error(tmp_path):
 
 def test_handles_of_one_node_are_equal():
     with (
-        Cluster("kademlia", nodes=2, carrier="virtual") as one,
-        Cluster("kademlia", nodes=2, carrier="virtual") as other,
+        Cluster(Kademlia, nodes=2, carrier="virtual") as one,
+        Cluster(Kademlia, nodes=2, carrier="virtual") as other,
     ):
         one.kill(1)
         assert [node in one.alive for node in one] == [True, False]

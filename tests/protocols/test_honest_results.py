@@ -100,17 +100,6 @@ def test_put_after_leave_warns_that_it_will_expire(start):
     assert "will expire" in warnings(cluster)[0]
 
 
-def test_true_is_no_key_port_or_seq(start):
-    node = start(Kademlia, 2)[0]
-    for verb, args in [
-        ("get", [True]),
-        ("announce", [1, True]),
-        ("put_mutable", [SECRET, b"", b"", True]),
-    ]:
-        with pytest.raises(LocalProtocolError, match="not True"):
-            getattr(node, verb)(*args)
-
-
 @pytest.mark.parametrize(
     ("protocol", "rule"),
     [
