@@ -79,14 +79,15 @@ def _id_space(drawing: Drawing, scene: Scene) -> Iterator[str]:
         return [drawing.point(axis.point(one, inset)) for one in ids]
 
     if axis.is_ring:
-        yield _path(span(0, 1, 0), "#e3e6eb", 14)
+        yield _path(span(0, 1, 0), "#9aa3b0", 14, 'fill="none" stroke-opacity="0.25"')
     viewer = viewer_of(scene, drawing.picture.path)
     for first, last, label, color in viewer.ranges if viewer else ():
         points = span(first, (last - first) % 1 or 1, 0)
         hue = look_color(scene, color) or INK
         yield _path(points, hue, 22, 'fill="none" stroke-opacity="0.4"')
-        if abs(points[0][0] - points[-1][0]) > 6 * len(label):
-            yield _text(label, points[24][0], points[24][1] - 24)
+        (left, _), (x, y), (right, _) = points[::24]
+        if abs(right - left) > 6 * len(label):
+            yield _text(label, x if axis.is_ring else (left + right) / 2, y - 30)
     holders: dict[tuple[float, str, str], list[float]] = {}
     for look in scene.living_looks().values():
         for key in look.keys:
@@ -163,10 +164,10 @@ def chart(scene: Scene, top: float) -> Iterator[str]:
     for i, name in reversed(list(enumerate(names))):
         color = look_color(scene, name) or hues[i % len(hues)]
         points = [
-            (x, bottom - height * (value - low) / (high - low))
+            (x, bottom - height * (level - low) / (high - low))
             for held, row in zip(pairwise(xs), rows, strict=True)
             for x in held
-            if (value := row[i]) is not None
+            if (level := row[i]) is not None
         ]
         if kind == "colors":
             area = [(left, bottom), *points, (right, bottom)]

@@ -414,7 +414,8 @@ def _edge_groups(
     if len(pairs) > MAX_EDGES:
         # Sample evenly over the list, and so over the nodes, deterministically.
         drawn = [drawn[i * len(pairs) // MAX_EDGES] for i in range(MAX_EDGES)]
-        label += f"; {MAX_EDGES:,} of them are drawn"
+    if len(drawn) < links:
+        label += f"; {len(drawn):,} of them are drawn"
     looks = [(kind, *_edge_style(i, len(order))) for i, kind in enumerate(order)]
     if scene := graph.graph.get("scene"):
         styles, hues = scene.legend.edges, scene.legend.hues | {"faint": EDGE_COLOR}

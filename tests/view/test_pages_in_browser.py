@@ -77,7 +77,7 @@ def test_static_picture_is_shown_as_an_image(visitor, cluster):
 
 
 def test_a_killed_node_turns_gray_on_the_canvas(visitor, small):
-    with watch(small, where="browser", show=False) as view:
+    with watch(small, layout="circle", where="browser", show=False) as view:
         visitor.open(view.url)
         assert visitor.evaluate(PAINTED) > 1_000
         assert visitor.evaluate(PIXELS_AT, "n03") > 20

@@ -45,7 +45,7 @@ def read_look(function: Callable[[Any], Look], protocol: Any) -> bytes:
         return pickle.dumps(f"{type(error).__name__}: {error}")
 
 
-def _checked(look: Look) -> Look:
+def _checked(look: object) -> Look:
     if not isinstance(look, Look):
         reason = f"expected a Look, such as Look(color='done'), not {look!r:.60}"
         raise TypeError(reason)
