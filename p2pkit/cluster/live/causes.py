@@ -78,7 +78,8 @@ class CauseLog:
         if isinstance(event, Finished) and event.steps:
             self._log(record.node, "lookup", kind, event)
         elif (heard := receipt_of(event)) is not None:
-            what = heard.what if isinstance(heard.what, bytes) else repr(heard.what)
+            what: object = heard.what  # a user's own event may have any id
+            what = what if isinstance(what, bytes) else repr(what)
             way = "origin" if heard.sender is None else "receipt"
             self._log(record.node, way, kind, what)
 
