@@ -6,6 +6,8 @@ and stop an eclipse attack on its key, and switch the defenses of all honest nod
 
 from __future__ import annotations
 
+from cmath import rect
+from math import pi, sqrt
 from typing import ClassVar
 
 from p2pkit.attacks.eclipse import Eclipse
@@ -13,7 +15,11 @@ from p2pkit.core import Id, short
 from p2pkit.core.description import (
     Actor,
     Attack,
+    Chart,
     Description,
+    Drawing,
+    Look,
+    Overview,
     Scene,
     Script,
     Stage,
@@ -24,6 +30,7 @@ from p2pkit.protocols.kademlia import Kademlia, KademliaConfig
 from p2pkit.protocols.kademlia.description import DESCRIPTIONS
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.switchable import SwitchableKademlia
+from p2pkit.protocols.lookup_drawing import ROUTE, draw_lookup
 
 PAGE = b"a page that the attacker wants to censor"
 KEY = Id(Item(encode_value(PAGE)).target)
@@ -40,6 +47,12 @@ FAST_REFRESH = {"look_around_s": 5, "refresh_s": 5, "questionable_s": 5}
 
 READS = 3
 """Reads in each round of the workload."""
+
+HOLDER, HONEST = "honest, stores the value", "honest"
+CLOSEST = "the k closest to the key"
+
+GOLDEN_ANGLE = pi * (3 - sqrt(5))
+"""Points that are this far apart fill a spiral evenly."""
 
 
 def setup(stage: Stage) -> Script:
@@ -148,6 +161,25 @@ def _apply_defenses(stage: Stage) -> Script:
         defended.update(due)
 
 
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Place the nodes around the key in the order of their distance, the dead last."""
+    routes = draw_lookup(overview, lambda one, key: (one ^ key) / 2**160, keys=1)
+    names = sorted(overview.ids, key=lambda name: overview.ids[name] ^ KEY)
+    known, looks = {**overview.looks, **overview.dead}, {}
+    for rank, name in enumerate([*names, *overview.dead]):
+        color, is_close = known[name].color, rank < min(CONFIG.k, len(names))
+        radius = sqrt(0.5 + (rank - CONFIG.k) / len(known)) if not is_close else 0.3
+        at = rect(radius, rank * (2 * pi / CONFIG.k if is_close else GOLDEN_ANGLE))
+        looks[name] = Look(
+            color,
+            values={HONEST: is_close and bool(color), "Sybils": is_close and not color},
+            position=(1.2 * at.real, at.imag),
+            group=CLOSEST * is_close,
+            trails=routes[name].trails if name in routes else (),
+        )
+    return looks
+
+
 class EclipseScene(SwitchableKademlia):
     """An honest node of the scene."""
 
@@ -158,8 +190,8 @@ class EclipseScene(SwitchableKademlia):
         "places next to its key make it disappear, unless a defense keeps them out.",
         hints=(
             "Start the attack, and watch the reads fail as the old copies expire.",
-            "Select a node at a red line to see its k-buckets. Then set a defense.",
-            "Stop the attack. Which defenses hold against 8 subnets, or valid ids?",
+            "Set the defense one per subnet: the reads succeed again.",
+            "Stop the attack, and start one from 8 subnets: that defense fails.",
         ),
         actions=(start_attack, stop_attack, set_defenses, read),
         scene=Scene(
@@ -169,6 +201,13 @@ class EclipseScene(SwitchableKademlia):
             nodes=64,
             options={"config": CONFIG},
             meters=True,
+        ),
+        drawing=Drawing(
+            lambda node: Look(HOLDER if KEY in node.storage.items else HONEST),
+            Chart("Who is closest to the key", "total"),
+            colors={HOLDER: "green", HONEST: "blue", "Sybils": "red", ROUTE: "orange"},
+            edges={"bucket": "selected"},
+            combine=_combine,
         ),
         tables=DESCRIPTIONS[Kademlia].tables,
         colors=DESCRIPTIONS[Kademlia].colors,

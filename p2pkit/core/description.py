@@ -351,6 +351,7 @@ class Overview(NamedTuple):
     records: Sequence[Record]  # the latest events since watching began, oldest first
     now_s: float
     id_bits: int = 160
+    dead: Mapping[str, Look] = {}  # the last looks of the other nodes
 
 
 class Chart(NamedTuple):

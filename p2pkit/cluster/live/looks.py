@@ -102,7 +102,8 @@ class LookTracker:
         try:
             if combine is not None and looks:
                 whole = Overview(dict(looks), ids, self._records, now_s, self._id_bits)
-                looks |= combine(whole)
+                dead = {k: x for k, x in self._reported.items() if k not in ids}
+                looks |= combine(whole._replace(dead=dead))
         except Exception as error:  # noqa: BLE001  # the picture shows it
             errors.append(f"combine: {type(error).__name__}: {error}")
         known = {name: one.id for name, one in members.items() if one.address}

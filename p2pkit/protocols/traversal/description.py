@@ -19,11 +19,31 @@ from p2pkit.core import (
     RequestTimeout,
     format_address,
 )
-from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, Script
-from p2pkit.protocols.registry import tables_of
+from p2pkit.core.description import (
+    Actor,
+    Description,
+    Drawing,
+    Look,
+    Overview,
+    PanelTable,
+    Peer,
+    Scene,
+    Script,
+    Stage,
+    Trail,
+)
+from p2pkit.protocols.placement import line_up
+from p2pkit.protocols.registry import find_description, tables_of
 from p2pkit.protocols.scripts import star
 from p2pkit.protocols.traversal.layer import TraversalWrapper
+from p2pkit.protocols.traversal.messages import is_private
 from p2pkit.protocols.traversal.node import Turn
+
+PUBLIC, CONE, SYMMETRIC = "public address", "port-restricted NAT", "symmetric NAT"
+DIRECT, PUNCHED, RELAYED = "direct", "hole punching", "TURN relay"
+
+SHOWN_CALLS = 4
+"""How many of the latest calls are drawn."""
 
 
 def discover(node: Actor, server: Actor | None = None) -> Script:
@@ -74,14 +94,15 @@ class Phone(Protocol):
     def __init__(self, ctx: Any, config: Any = None) -> None:
         super().__init__(ctx, config)
         self.requests = Requests(ctx, resend_s=1.0, timeout_s=15.0)
-        self.called = Recent[Address, None](2)
+        self.called = Recent[Address, float](2)  # and when
+        self.nat = ""  # its type, once the scene has discovered it
 
     def ring(self, peer: Address) -> Operation[PickUp]:
         """Call a peer; resolves when it answers."""
         operation = Operation[Any]("ring")
         late = RequestTimeout(f"{format_address(peer)} did not pick up")
         self.requests.ask(peer, Ring, operation.finish, lambda: operation.fail(late))
-        self.called.put(peer, None)
+        self.called.put(peer, self.ctx.now())
         return operation
 
     def receive(self, sender: Address, message: Ring | PickUp) -> None:
@@ -95,6 +116,14 @@ class Phone(Protocol):
         """Yield the rendezvous server and the most recently called peers."""
         yield from super().neighbors()
         yield from (Edge("call", Contact(0, peer)) for peer in self.called)
+
+    def save(self) -> bytes:
+        """Save the type of the NAT."""
+        return self.nat.encode()
+
+    def restore(self, saved: bytes) -> None:
+        """Load what `save` returned."""
+        self.nat = saved.decode()
 
 
 def call(node: Actor, peer: Actor | None = None) -> Script:
@@ -110,6 +139,47 @@ def call(node: Actor, peer: Actor | None = None) -> Script:
 
 def _is_relayed(node: TraversalWrapper, peer: Address) -> bool:
     return node._layer.paths.path_to(peer).is_relayed
+
+
+def _discover_nats(stage: Stage) -> Script:
+    yield [one.apply(_discover_nat, stage[0].address) for one in stage.alive]
+
+
+def _discover_nat(node: TraversalWrapper, server: Address) -> Operation[Any]:
+    found, phone = node.traversal_discover(server), node._layer.protocol
+    found.then(lambda it: setattr(phone, "nat", it.result.kind if it.result else ""))
+    return found
+
+
+def _look(node: TraversalWrapper) -> Look:
+    """Report a phone's NAT and the paths of its calls, or another protocol's look."""
+    layer, phone, me = node._layer, node._layer.protocol, node._layer.ctx.me.address
+    if not isinstance(phone, Phone):
+        look = find_description(type(phone))[1].drawing.look
+        return look(phone) if look else Look()
+    calls = []
+    for peer, at_s in phone.called.items():
+        if (path := layer.paths.by_peer.get(peer)) is None or path.heard_s == -inf:
+            continue
+        to, by_our_relay = path.route
+        via = [layer.relay.server if by_our_relay else to] * path.is_relayed
+        how = RELAYED if via else PUNCHED if is_private(peer[0]) else DIRECT
+        calls.append((at_s, Trail([me, *filter(None, via), peer], how, how)))
+    if not is_private(me[0]):
+        badge = "TURN" * bool(layer.turn.allocations)
+        return Look(PUBLIC, badge, group="public Internet", data=calls)
+    return Look(f"{phone.nat} NAT".strip(), group=f"NAT of {me[0]}", data=calls)
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    lines = {PUBLIC: (-1, -1, 1, -1), SYMMETRIC: (1.3, -0.7, 1.3, 1.3)}
+    looks = line_up(
+        overview, lambda x: lines.get(str(x.color), (-1.3, -0.7, -1.3, 1.3))
+    )
+    calls = [(*one, name) for name, x in overview.looks.items() for one in x.data or ()]
+    for _, trail, name in sorted(calls, key=lambda one: one[0])[-SHOWN_CALLS:]:
+        looks[name] = looks[name]._replace(trails=[*looks[name].trails, trail])
+    return looks
 
 
 def _nat_options(nodes: int) -> dict[str, Any]:
@@ -144,17 +214,25 @@ DESCRIPTIONS = {
         "their NATs allow it, and through a TURN relay where they do not.",
         hints=(
             "Select a node behind a NAT to see its NAT table and its paths.",
-            "Have two nodes behind symmetric NATs call each other.",
+            "Call from one port-restricted NAT to another: hole punching works.",
+            "Call from one symmetric NAT to another: it takes a TURN relay.",
         ),
         actions=(call,),
         scene=Scene(
             lambda stage: call(stage.pick()),
+            _discover_nats,
             nodes=12,
             min_nodes=4,
             options=_nat_options,
         ),
+        drawing=Drawing(
+            colors={PUBLIC: "blue", CONE: "cyan", SYMMETRIC: "purple"}
+            | {DIRECT: "gray", PUNCHED: "green", RELAYED: "orange"},
+            edges={"contact": "selected", "call": "selected"},
+            combine=_combine,
+        ),
         tables=lambda _: (),
         colors=("Ring", "PickUp", "Punch", "SendIndication", "DataIndication"),
     ),
-    TraversalWrapper: Description(tables=_layer_tables),
+    TraversalWrapper: Description(tables=_layer_tables, drawing=Drawing(_look)),
 }

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    Drawing,
+    Look,
     PanelTable,
     Peer,
     Scene,
@@ -26,6 +28,8 @@ MAX_FUNDED = 16
 
 BLOCK_ROUNDS = 4
 """Workload rounds per mined block; the other rounds make payments."""
+
+PENDING = "transaction in the mempool"
 
 
 def mine(node: Actor, blocks: int = 1) -> Script:
@@ -62,6 +66,12 @@ def _pay_or_mine(stage: Stage) -> Script:
     return (yield from pay(miner, coins=stage.rng.randrange(1, 20) / 100))
 
 
+def _look(node: Bitcoin) -> Look:
+    """Draw the height and the mempool; the block tree gives the node its color."""
+    waiting = min(len(node.mempool.entries), 16)
+    return Look(badge=str(node.chain.tip.height), cells=[PENDING] * waiting)
+
+
 def _tables(node: Bitcoin) -> Iterator[PanelTable]:
     yield PanelTable("Wallet", ("balance (BTC)",), [(f"{node.balance() / COIN:.4f}",)])
     waiting = node.mempool.entries.items()
@@ -84,8 +94,9 @@ DESCRIPTIONS = {
         summary="Transactions flood into every mempool; miners put them into blocks, "
         "and every node follows the chain with the most work.",
         hints=(
-            "Pay a node, then watch the transaction leave the mempool with a block.",
-            "Partition the network, mine on both sides, and heal it: one branch wins.",
+            "Pause the workload, pay a node, and mine: the block empties the mempools.",
+            "Partition the network, mine more blocks on one side than on the other, "
+            "and heal it: the longer branch wins.",
         ),
         actions=(mine, pay),
         scene=Scene(
@@ -95,6 +106,7 @@ DESCRIPTIONS = {
             nodes=12,
             options={"maturity": 1},
         ),
+        drawing=Drawing(_look, colors={PENDING: "orange"}, edges={"peer": "faint"}),
         tables=_tables,
         colors=("Block", "Transaction", "Inv", "GetData", "Headers"),
         service="p2pkit.systems.bitcoin.cli:prepare",

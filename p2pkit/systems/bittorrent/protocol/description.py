@@ -13,12 +13,16 @@ from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
 )
+from p2pkit.protocols.placement import Line, line_up
 from p2pkit.protocols.scripts import star
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
 from p2pkit.systems.bittorrent.protocol.download import PieceVerified
@@ -33,6 +37,9 @@ from p2pkit.systems.bittorrent.protocol.tracker import Tracker, TrackerConfig
 
 PIECES = 48
 """Pieces of the sample file, one block each."""
+
+SEEDER, LEECHER, FREE_RIDER = "seeder", "leecher", "free rider"
+TRACKER = "tracker"
 
 
 def download(node: Actor) -> Script:
@@ -97,6 +104,12 @@ def _keep_downloading(stage: Stage) -> Script:
     yield 0.5
     pieces = yield from stage.until(lambda: stage.events(PieceVerified), "a piece")
     return f"{len(dict(pieces))} leechers verified {len(pieces)} pieces{note}."
+
+
+def _look(node: BitTorrent) -> Look:
+    if node.exchange and not node.exchange.content.missing:
+        return Look(SEEDER)
+    return Look(FREE_RIDER if node.config.choking == "free-rider" else LEECHER)
 
 
 def _tables(node: BitTorrent) -> Iterator[PanelTable]:
@@ -167,8 +180,36 @@ def announce(node: Actor, torrent: str = "amber", as_seeder: bool = False) -> Sc
 
 
 def _announce(stage: Stage) -> Script:
-    node = stage.pick(one for one in stage.alive if one.index)
-    return announce(node, stage.rng.choice(SAMPLE_WORDS[:3]), node.index % 4 == 0)
+    peers = [one for one in stage.alive if one.index] or [stage.pick([])]
+    node = peers[stage.number % len(peers)]
+    return announce(node, SAMPLE_WORDS[node.index % 3], node.index % 4 == 0)
+
+
+def _tracker_look(node: Tracker) -> Look:
+    """Report the node's address, and the swarm in which each peer announced last."""
+    entries = sorted(
+        (at_s, peer, f"swarm of infohash {key.hex()[:6]}", LEECHER if left else SEEDER)
+        for key, peers in node.torrents.items()
+        for peer, (at_s, left) in peers.items()
+    )
+    listed = {peer: Look(role, group=swarm) for _, peer, swarm, role in entries}
+    badge = f"lists {len(listed)} peers" * bool(listed)
+    return Look(TRACKER * bool(listed), badge, data=(node.ctx.me.address, listed))
+
+
+def _draw_swarms(overview: Overview) -> dict[str, Look]:
+    known = {k: x for k, x in {**overview.dead, **overview.looks}.items() if x.data}
+    listed = {peer: x for one in known.values() for peer, x in one.data[1].items()}
+    looks = {name: listed.get(one.data[0], one) for name, one in known.items()}
+    swarms = sorted({one.group for one in looks.values() if one.color != TRACKER})
+
+    def line_of(look: Look) -> Line:
+        if look.color == TRACKER:
+            return -1.3, 0, -1.3, 0
+        y = 2.4 * (swarms.index(look.group) + 0.5) / len(swarms) - 1.2
+        return -0.3, y - 0.2, 1.5, y + 0.2
+
+    return line_up(overview._replace(looks=looks), line_of)
 
 
 def _tracker_tables(node: Tracker) -> Iterator[PanelTable]:
@@ -183,10 +224,16 @@ _TRACKER = Description(
     "receive the addresses of other peers in each swarm.",
     hints=(
         "Select n00 and point at a swarm to see its peers.",
-        "Kill n00: no peer can find a swarm any more.",
+        "Kill n00 and announce: no peer can find a swarm any more.",
     ),
     actions=(),
     scene=Scene(protocol=Announcer),
+    drawing=Drawing(
+        _tracker_look,
+        colors={TRACKER: "purple", SEEDER: "green", LEECHER: "blue"},
+        edges={"contact": "faint"},
+        combine=_draw_swarms,
+    ),
     tables=_tracker_tables,
     colors=("Announce", "Announced", "Connect", "Connected"),
     wire="p2pkit.systems.bittorrent.wire:TRACKER",
@@ -201,8 +248,9 @@ DESCRIPTIONS = {
         "peers that upload to them; n00 is the first seeder.",
         hints=(
             "Select a leecher to see which peers it chokes and which choke it.",
-            "Make a leecher a free rider and compare its progress with the others.",
-            "Kill n00: the swarm finishes if every piece has a copy somewhere.",
+            "Set a leecher's strategy to free-rider: its row of uploads empties.",
+            "Pause the workload, wait for a second seeder, and kill n00: the swarm "
+            "still finishes.",
         ),
         actions=(download, set_strategy),
         scene=Scene(
@@ -211,6 +259,11 @@ DESCRIPTIONS = {
             concurrency=1,
             nodes=12,
             options={"max_upload": 4.0 * BLOCK_BYTES, "round_s": 2.0},
+        ),
+        drawing=Drawing(
+            _look,
+            colors={SEEDER: "green", LEECHER: "blue", FREE_RIDER: "red"},
+            edges={"choked": "selected", "unchoked": "orange"},
         ),
         tables=_tables,
         colors=("Request", "Piece", "Choke", "Unchoke"),
@@ -225,7 +278,7 @@ DESCRIPTIONS = {
         actions=(announce,),
         scene=Scene(
             _announce,
-            period_s=0.5,
+            period_s=0.4,
             nodes=12,
             options=lambda nodes: {"topology": star(nodes)},
         ),

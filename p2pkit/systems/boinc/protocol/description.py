@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Literal
 
 from p2pkit.core.description import (
     Actor,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Scene,
     Script,
     expect,
 )
+from p2pkit.protocols.placement import line_up
 from p2pkit.protocols.scripts import random_workload, require_between
 from p2pkit.systems.boinc.protocol.node import Boinc
 
@@ -20,6 +25,13 @@ PROGRAM = b"compute = lambda data: data[::-1]"
 """What volunteers run on each input: it reverses the bytes."""
 
 Behavior = Literal["honest", "slow", "lying", "colluding", "vanishing", "greedy"]
+
+PROJECT, BUSY, IDLE = "project server", "computing", "idle"
+RESULTS = {"valid": "validated by a quorum", "invalid": "outvoted"}
+PENDING = "not validated"
+
+SHOWN_UNITS = 24
+"""How many of the latest work units are drawn."""
 
 
 def submit(node: Actor, text: str = "hello", units: int = 2) -> Script:
@@ -44,6 +56,32 @@ def become(node: Actor, behavior: Behavior = "lying") -> Script:
     """Change how this volunteer behaves."""
     yield node.become(behavior)
     return f"{node} is {behavior} from now on."
+
+
+def _look(node: Boinc) -> Look:
+    """Report a volunteer's host number, or the project's results by host number."""
+    if node.project is None:
+        it = node.inspect()
+        return Look(BUSY if it["task"] else IDLE, group="volunteers", data=it["host"])
+    db, results = node.project.db, dict[int, list[str]]()
+    units = list(islice(reversed(db.units.values()), SHOWN_UNITS))[::-1]
+    for task in (task for one in units for task in one.tasks):
+        results.setdefault(task.host, []).append(RESULTS.get(task.state, PENDING))
+    cells = [RESULTS["valid"] if x.state == "accepted" else PENDING for x in units]
+    hosts = {k: (x.credit, results.get(k, [])[-4:]) for k, x in db.hosts.items()}
+    return Look(PROJECT, f"{len(db.units)} work units", cells=cells, data=hosts)
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    looks = line_up(
+        overview, lambda x: (-1.6, 0.6, 1.6, 0.6) if x.group else (0, -0.7) * 2
+    )
+    hosts = next((x.data for x in looks.values() if x.color == PROJECT), {})
+    for name, look in looks.items():
+        if look.color != PROJECT and look.data in hosts:
+            credit, results = hosts[look.data]
+            looks[name] = look._replace(badge=f"{credit:.0f}", cells=results)
+    return looks
 
 
 def _tables(node: Boinc) -> Iterator[PanelTable]:
@@ -72,15 +110,23 @@ DESCRIPTIONS = {
         summary="Volunteer computing: the project, n00, sends each work unit to two "
         "volunteers and accepts a result when they agree.",
         hints=(
-            "Make a volunteer lie, then select n00 to see it outvoted and banned.",
-            "Kill a volunteer while it computes: its task is reissued later.",
+            "Make a volunteer lie: it is outvoted, and its number, the credit, stops "
+            "growing.",
+            "Kill a volunteer while it computes: its task is reissued after 10 s.",
         ),
         actions=(submit, become),
         scene=Scene(
             random_workload(submit),
             nodes=12,
             min_nodes=4,
-            options={"gflop": 1.0, "gflops": 1.0},
+            options={"gflop": 1.0, "gflops": 1.0, "deadline_s": 10.0},
+        ),
+        drawing=Drawing(
+            _look,
+            colors={PROJECT: "purple", BUSY: "orange", IDLE: "blue", PENDING: "yellow"}
+            | {RESULTS["valid"]: "green", RESULTS["invalid"]: "red"},
+            edges={"computing": "orange", "idle": "faint"},
+            combine=_combine,
         ),
         tables=_tables,
         colors=("Request", "Response"),

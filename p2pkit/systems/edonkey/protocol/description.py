@@ -9,17 +9,23 @@ from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
     Description,
+    Drawing,
+    Look,
     PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
+    Trail,
     expect,
 )
 from p2pkit.systems.edonkey.protocol.node import Edonkey
 from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 
 PART_BYTES = 10_240
+
+SERVER, HIGH, LOW = "index server", "high ID", "low ID (firewalled)"
+PART, SLOT, QUEUED = "verified part", "upload slot", "waits in the queue"
 
 
 def _content(name: str) -> bytes:
@@ -84,6 +90,21 @@ def _drop_copy(node: Edonkey, name: str) -> None:
             node.unshare(str(file.link))
 
 
+def _look(node: Edonkey) -> Look:
+    """Draw the parts of a peer's two newest files, its upload slots and its queue."""
+    if node.server:
+        return Look(SERVER, f"index of {len(node.server.index)} files")
+    me, uploads, files = node.ctx.me.address, node.uploads, list(node.files.values())
+    parts = [PART * (x.have >> i & 1) for x in files[-2:] for i in range(x.parts)[:8]]
+    trails = [
+        Trail((me, (x.peer.stream[0], x.peer.port)), kind, kind, dashed=kind == QUEUED)
+        for kind, peers in ((SLOT, uploads.slots), (QUEUED, uploads.queue))
+        for x in peers.values()
+    ]
+    kind = LOW if node.session.endpoint.is_low else HIGH
+    return Look(kind if node.session.id else "", cells=parts, trails=trails)
+
+
 def _server_tables(server: Ed2kServer) -> Iterator[PanelTable]:
     clients = (
         (Peer(x.address), x.endpoint.id, x.endpoint.is_low, len(x.offers))
@@ -137,9 +158,9 @@ _PEER = Description(
     summary="Peers search and find sources at the server, n00, then queue at each "
     "source for parts; a peer with a low id is reached by a callback.",
     hints=(
-        "Select n00 to see the index, and which peers have low ids.",
-        "Download 'ember' at n01: its owner n04 has a low id, and calls back.",
-        "Kill n00: running transfers finish, but no new source is found.",
+        "Select n00 to see the index, and which peers have low IDs.",
+        "Download 'ember' at n01: its owner n04 has a low ID, and calls back.",
+        "Kill n00 and search: without the server, no file can be found.",
     ),
     actions=(search, download, share, set_firewalled),
     scene=Scene(
@@ -158,6 +179,12 @@ _PEER = Description(
     tables=_tables,
     colors=("SendingPart", "FoundSources", "CallbackRequested", "SlotGiven"),
     layout="radial",
+    drawing=Drawing(
+        _look,
+        colors={SERVER: "purple", HIGH: "blue", LOW: "red"}
+        | {PART: "green", SLOT: "orange", QUEUED: "gray"},
+        edges={"upload": "selected"},
+    ),
     service="p2pkit.systems.edonkey.cli:prepare",
     wire="p2pkit.systems.edonkey.wire:WIRE",
     layers="p2pkit.observe.capture.layers.edonkey:Edonkey",
@@ -173,5 +200,6 @@ DESCRIPTIONS = {
         scene=Scene(protocol=Edonkey),
         tables=_server_tables,
         service=None,
+        drawing=Drawing(),
     ),
 }

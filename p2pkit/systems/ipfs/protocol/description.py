@@ -2,23 +2,37 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
+from typing import Any, cast
 
 from p2pkit.core import brief
 from p2pkit.core.description import (
     Actor,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
+    Trail,
     expect,
 )
+from p2pkit.systems.ipfs.protocol.bitswap import BlockReceived
+from p2pkit.systems.ipfs.protocol.cid import RAW
 from p2pkit.systems.ipfs.protocol.node import Ipfs
 
-FILES = 6
+FILES = 7
 """Files in each folder of the workload; each is one block."""
+
+SHOWN_BLOCKS = 24
+"""How many of a node's newest blocks are drawn."""
+
+INNER, LEAF, WANTED = "Merkle DAG node", "raw block", "on the want list"
+TRANSFER = "blocks fetched by CID"
 
 
 def add(node: Actor, text: str = "hello") -> Script:
@@ -41,6 +55,28 @@ def _add_then_get(stage: Stage) -> Script:
     reader = stage.pick(one for one in stage.alive if one.index != owner.index)
     expect((yield reader.get(cid)) == folder, f"{reader} received other content")
     return f"{owner} added a folder and {reader} fetched it by its CID {cid[:12]}…"
+
+
+def _look(node: Ipfs) -> Look:
+    held = [LEAF if x.codec == RAW else INNER for x in deque(node.blocks, SHOWN_BLOCKS)]
+    cells = held + [WANTED] * min(len(node.wants.searches), SHOWN_BLOCKS)
+    return Look(badge=str(len(node.blocks)), cells=cells[-SHOWN_BLOCKS:])
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Draw who sent the latest blocks; an arrow has the CID of the last one on it."""
+    got = [x for x in overview.records if isinstance(x.event, BlockReceived)]
+    trails: dict[str, dict[Any, Trail]] = {}
+    for record in got[-SHOWN_BLOCKS:]:
+        block = cast("BlockReceived", record.event)
+        trail = Trail(
+            (block.sender, record.node), f"{block.what[:12].decode()}…", TRANSFER
+        )
+        trails.setdefault(record.node, {})[block.sender] = trail
+    return {
+        name: look._replace(trails=list(trails.get(name, {}).values()))
+        for name, look in overview.looks.items()
+    }
 
 
 def _tables(node: Ipfs) -> Iterator[PanelTable]:
@@ -72,7 +108,14 @@ DESCRIPTIONS = {
             "Kill the node that added it and get it at a third: the copy serves it.",
         ),
         actions=(add, get),
-        scene=Scene(_add_then_get, latency_s=0.1, nodes=8),
+        scene=Scene(_add_then_get, period_s=1.5, latency_s=0.1, nodes=8),
+        layout="circle",
+        drawing=Drawing(
+            _look,
+            colors={INNER: "purple", LEAF: "cyan", WANTED: "red", TRANSFER: "green"},
+            edges={"peer": "selected"},
+            combine=_combine,
+        ),
         tables=_tables,
         colors=("Noise",),
         service="p2pkit.systems.ipfs.cli:prepare",

@@ -4,16 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import pairwise
 from typing import Any
 
-from p2pkit.core import topologies
+from p2pkit.core import Finished, Heard, topologies
 from p2pkit.core.description import (
     Actor,
+    Chart,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
+    Trail,
     expect,
 )
 from p2pkit.protocols.rumor import Learned, rumor_id
@@ -23,6 +29,11 @@ from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 
 STEM_WAIT_S = 60.0
 """Maximum wait for a diffusion to start; a lost stem waits for a random timer."""
+
+SOURCE, STEM, FLUFF, UNAWARE = "source", "stem phase", "fluff phase", "not reached"
+SENDER, IDLE = "sender", "other relay"
+LAYERS = "guard", "middle relay", "exit relay", "destination"
+"""The nodes of a circuit after the sender; a layer has the color of its remover."""
 
 
 def publish(node: Actor, text: str = "hello") -> Script:
@@ -58,6 +69,39 @@ def _sparse_options(nodes: int) -> dict[str, Any]:
     return {"topology": links, "delay_s": 0.5, "embargo_s": 4.0}
 
 
+def _draw_rumor(overview: Overview) -> dict[str, Look]:
+    """Draw how each node first received the rumor that was published last."""
+    heard = [(x.node, x.event) for x in overview.records if isinstance(x.event, Heard)]
+    begun = [x.what for _, x in heard if isinstance(x, Stemmed) and not x.sender]
+    looks: dict[str, Look] = {}
+    for name, event in heard:
+        if [event.what] != begun[-1:]:
+            continue
+        phase = STEM if isinstance(event, Stemmed) else FLUFF
+        if name not in looks:
+            trail = Trail((event.sender, name), "", phase, dashed=phase == FLUFF)
+            looks[name] = Look(phase, trails=[trail]) if event.sender else Look(SOURCE)
+        if phase == FLUFF and not event.sender:
+            looks[name] = looks[name]._replace(badge="starts the fluff", rings=[FLUFF])
+    return {name: looks.get(name, Look(UNAWARE)) for name in overview.looks}
+
+
+def _draw_circuit(overview: Overview) -> dict[str, Look]:
+    """Draw the latest circuit, and around each node the layers that it sent on."""
+    looks = dict.fromkeys(overview.looks, Look(IDLE))
+    names = {node_id: name for name, node_id in overview.ids.items()}
+    for record in reversed(overview.records):
+        if isinstance(done := record.event, Finished) and done.steps:
+            path = [record.node, *(names.get(one.peer, "") for one in done.steps)]
+            for hop, (name, to) in enumerate(pairwise([*path, ""])):
+                role, left = (SENDER, *LAYERS)[hop], LAYERS[hop:]
+                label = f"{len(left)} layer{'s' * (len(left) > 1)} of encryption"
+                trails = [Trail((name, to), label, outer) for outer in left[:1]]
+                looks[name] = Look(role, role, rings=left[::-1], trails=trails)
+            break
+    return {name: looks[name] for name in overview.looks}
+
+
 def _route_tables(node: Dandelion) -> Iterator[PanelTable]:
     rows = ((Peer(a) if a else "own rumors", Peer(b)) for a, b in node.routes.items())
     yield PanelTable("Stem routes", ("from", "to"), rows)
@@ -80,17 +124,25 @@ DESCRIPTIONS = {
         summary="A rumor travels along one path, the stem, before it is diffused, so "
         "it seems to start at another node.",
         hints=(
-            "Publish two texts at one node: both stems take the same route.",
-            "Kill a node's stem peer and publish: the embargo timer saves the rumor.",
+            "Pause the workload and publish two texts at one node: both stems start "
+            "with the same hop.",
+            "Kill the next node on that stem and publish again: the embargo timer "
+            "starts the fluff.",
         ),
         actions=(publish,),
         scene=Scene(
             random_workload(publish),
             period_s=3.0,
-            concurrency=2,
+            concurrency=1,
             latency_s=0.15,
             nodes=24,
             options=_sparse_options,
+        ),
+        drawing=Drawing(
+            chart=Chart("Spread of the latest rumor"),
+            colors={SOURCE: "red", STEM: "green", FLUFF: "yellow", UNAWARE: "gray"},
+            edges={"view": "faint", "stem": "faint"},
+            combine=_draw_rumor,
         ),
         tables=_route_tables,
         colors=("Stem", "Tell"),
@@ -101,17 +153,24 @@ DESCRIPTIONS = {
         summary="A message passes three relays, and each removes one layer of "
         "encryption, so no relay learns both the sender and the destination.",
         hints=(
-            "Send several messages from one node: the entry, its guard, stays.",
-            "Kill that guard and send again: the node does not pick another.",
+            "Pause the workload and send several messages from one node: its guard "
+            "stays the same.",
+            "Kill that guard and send again: it fails, as a new guard could be a spy.",
         ),
         actions=(send, publish),
         scene=Scene(
             random_workload(lambda node, text: send(node, text=text)),
-            period_s=1.5,
+            period_s=2.5,
             latency_s=0.25,
             nodes=12,
             min_nodes=HOPS + 2,
             edges=("guard",),
+        ),
+        drawing=Drawing(
+            colors={SENDER: "blue", LAYERS[0]: "red", LAYERS[1]: "orange"}
+            | {LAYERS[2]: "green", LAYERS[3]: "purple", IDLE: "gray"},
+            edges={"guard": "selected", "view": "selected"},
+            combine=_draw_circuit,
         ),
         tables=_relay_tables,
         colors=("Cell", "Receipt", "Tell", "Key"),

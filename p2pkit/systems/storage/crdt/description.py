@@ -9,7 +9,11 @@ from msgspec import msgpack
 from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
+    Chart,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Scene,
     Script,
@@ -19,6 +23,12 @@ from p2pkit.protocols.anti_entropy.store import SavedState
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import await_agreement, on_its_side, require_between
 from p2pkit.systems.storage.crdt.node import Crdt
+
+FRESH, STALE = "converged replica", "stale replica"
+ELEMENT = "element of the OR-set cart"
+
+MAX_ELEMENTS = 16
+"""Maximum elements of the set that are drawn."""
 
 
 def increment(node: Actor, counter: str = "likes", by: int = 1) -> Script:
@@ -60,6 +70,27 @@ def _update(stage: Stage) -> Script:
     return (yield from change(node, element) if stage.number % 2 else increment(node))
 
 
+def _look(node: Crdt) -> Look:
+    clocks = {key: held[-1].clock for key, held in node.gossip.store.current.items()}
+    likes, cart = node.count(b"likes"), node.elements(b"cart")
+    return Look(badge=f"{likes} like{'s' * (likes != 1)}", data=(clocks, cart))
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Call a replica stale if another one has a delta that it lacks."""
+    states = {name: x.data for name, x in overview.looks.items() if x.data}
+    # A delta has one writer, so its versions sort by age.
+    newest = dict(sorted(x for clocks, _ in states.values() for x in clocks.items()))
+    elements = sorted({x for _, cart in states.values() for x in cart})[:MAX_ELEMENTS]
+    return {
+        name: overview.looks[name]._replace(
+            color=FRESH if clocks == newest else STALE,
+            cells=[ELEMENT * (one in cart) for one in elements],
+        )
+        for name, (clocks, cart) in states.items()
+    }
+
+
 def _tables(node: Crdt) -> Iterator[PanelTable]:
     kinds = node.inspect().items()
     rows = ((name, kind, value) for kind, held in kinds for name, value in held.items())
@@ -79,12 +110,24 @@ DESCRIPTIONS = {
         summary="Conflict-free replicated data types: any node updates a counter or a "
         "set locally, and gossip merges the replicas into the same state.",
         hints=(
-            "Partition the network, increment on both sides, heal it: both count.",
-            "Add an element on one side of a partition and remove it on the other.",
+            "Partition the network, increment on both sides, and heal it: both count.",
+            "Add milk, partition, remove it on one side, add it on the other, and "
+            "heal: the add wins.",
         ),
         actions=(increment, add, remove),
         scene=Scene(
-            _update, concurrency=1, nodes=12, options={"round_s": 0.4, "stagger": 1.0}
+            _update,
+            period_s=2,
+            concurrency=1,
+            nodes=12,
+            options={"round_s": 0.4, "stagger": 1.0},
+        ),
+        layout="circle",
+        drawing=Drawing(
+            _look,
+            Chart("Replicas that merged every update"),
+            colors={FRESH: "green", STALE: "orange", ELEMENT: "purple"},
+            combine=_combine,
         ),
         tables=_tables,
         colors=("Versions", "Want", "Digest", "Summary"),

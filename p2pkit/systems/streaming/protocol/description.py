@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    Drawing,
+    Look,
     PanelTable,
     Peer,
     Scene,
@@ -15,11 +17,15 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.hyparview.description import views
 from p2pkit.protocols.scripts import await_spread
+from p2pkit.systems.streaming.protocol.messages import FULL_MASK
 from p2pkit.systems.streaming.protocol.node import Stream
 from p2pkit.systems.streaming.protocol.playback import Buffered
 
 SEGMENT_BYTES = 16_000
 """Size of one second of the sample stream."""
+
+SOURCE, VIEWER, STALLED = "live source", "viewer", "stalled viewer"
+COMPLETE, PARTIAL = "video segment", "segment with missing chunks"
 
 
 def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
@@ -40,6 +46,15 @@ def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
 
 def _is_source(node: Stream) -> bool:
     return bool(node.spreading.secret)
+
+
+def _look(node: Stream) -> Look:
+    """Draw the buffer map of the six newest segments."""
+    playback, buffer = node.spreading.playback, node.spreading.playback.buffer
+    masks = [buffer[one].mask if one in buffer else 0 for one in buffer.window[-6:]]
+    cells = [COMPLETE if one == FULL_MASK else PARTIAL * bool(one) for one in masks]
+    color = SOURCE if _is_source(node) else STALLED if playback.is_stalled else VIEWER
+    return Look(color, cells=cells)
 
 
 def _tables(node: Stream) -> Iterator[PanelTable]:
@@ -76,6 +91,12 @@ DESCRIPTIONS = {
             concurrency=32,
             nodes=12,
             options={"active": 4},
+        ),
+        drawing=Drawing(
+            _look,
+            colors={SOURCE: "purple", VIEWER: "blue", STALLED: "red"}
+            | {COMPLETE: "green", PARTIAL: "yellow"},
+            edges={"active": "faint"},
         ),
         tables=_tables,
         colors=("Chunk", "Pull", "Announce", "BufferMap"),

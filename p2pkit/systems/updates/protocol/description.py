@@ -7,6 +7,9 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     Actor,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Scene,
     Script,
@@ -22,6 +25,9 @@ SECRET = bytes(32)
 """The publisher's key in the scene; it protects nothing."""
 
 PACKAGE_BYTES = 200_000
+
+PUBLISHER, CURRENT = "publisher", "has the signed release"
+FETCHING, OUTDATED = "downloading it", "on an older version"
 
 
 def share(node: Actor, name: str = "hello.whl") -> Script:
@@ -51,6 +57,23 @@ def refresh(node: Actor) -> Script:
     return f"{node} knows of {', '.join(names) or 'no packages'}."
 
 
+def _look(node: Updates) -> Look:
+    depot, trust = node.spreading, node.spreading.trust
+    color = CURRENT if all(map(depot.has, trust.files.values())) else FETCHING
+    is_publisher = trust.files and set(trust.files.values()) <= set(
+        depot.directory.shared
+    )
+    return Look(
+        PUBLISHER if is_publisher else color, f"v{trust.version}", data=trust.version
+    )
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    newest = max(1, *(one.data or 0 for one in overview.looks.values()))
+    behind = {name: x for name, x in overview.looks.items() if x.data != newest}
+    return {name: look._replace(color=OUTDATED) for name, look in behind.items()}
+
+
 def _tables(node: Updates) -> Iterator[PanelTable]:
     depot = node.spreading
     rows = (
@@ -73,17 +96,24 @@ DESCRIPTIONS = {
         summary="The publisher, n00, signs a release; machines verify the signature "
         "and fetch its blocks from each other, not all from the publisher.",
         hints=(
-            "Kill a machine, wait for a release, and restart it: it catches up.",
+            "Kill n05, wait for a release, and restart it: it catches up.",
             "Pause the workload, release a package, and follow its blocks.",
         ),
         actions=(release, refresh, share),
         scene=Scene(
             lambda stage: release(stage[0], "app.whl"),
+            period_s=2.0,
             latency_s=0.1,
             edges=("active",),
             concurrency=1,
             nodes=12,
             options={**SMALL_VIEWS, "key": public_key(SECRET).hex(), "follow": True},
+        ),
+        drawing=Drawing(
+            _look,
+            colors={PUBLISHER: "purple", CURRENT: "green"}
+            | {FETCHING: "yellow", OUTDATED: "gray"},
+            combine=_combine,
         ),
         tables=_tables,
         colors=("Block", "GetBlock", "Release", "Want"),
