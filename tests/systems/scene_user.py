@@ -1,0 +1,72 @@
+"""A user of a demo scene in virtual time, who has the view's commands and picture."""
+
+from contextlib import closing, contextmanager
+
+from p2pkit.cluster.director import director
+from p2pkit.cluster.scenes import start_scene
+from p2pkit.view.messages import Settings
+from p2pkit.view.session import Session
+
+
+class User:
+    def __init__(self, cluster, session):
+        self.cluster, self.session = cluster, session
+
+    def do(self, command, **arguments):
+        return self.session.run_command(command, arguments)
+
+    def wait(self, seconds):
+        self.cluster.advance(seconds)
+
+    def until(self, check, timeout_s=30, step_s=0.25):
+        for _ in range(round(timeout_s / step_s)):
+            if found := check():
+                return found
+            self.wait(step_s)
+        raise AssertionError(f"still false after {timeout_s} s")
+
+    def pause_workload(self):
+        self.do("work", on=False)
+        self.wait(4)
+
+    def act(self, action, node, ok=True, **values):
+        """Press an action's button, and return the sentence that it ends with."""
+        ended, listeners = [], director(self.cluster).listeners
+        listeners.append(lambda one: one.name == action and ended.append(one))
+        self.do("act", action=action, node=node, values=values)
+        (outcome,) = self.until(lambda: ended, 90)
+        listeners.pop()
+        assert outcome.ok == ok, outcome.text
+        return outcome.text
+
+    def table(self, node, title):
+        sections = self.do("details", node=node)["value"]
+        return next(x["rows"] for x in sections if x["title"].startswith(title))
+
+    @property
+    def scene(self):
+        frames = self.session.controller.run.frame_builder
+        self.wait(0)
+        self.session.catch_up()
+        assert not frames.scene.legend.error
+        return frames.scene
+
+    @property
+    def looks(self):
+        return self.scene.living_looks()
+
+    def colored(self, color):
+        return sorted(name for name, one in self.looks.items() if one.color == color)
+
+    @property
+    def trails(self):
+        return [trail for one in self.looks.values() for trail in one.trails]
+
+
+@contextmanager
+def using(scene, nodes=None, seed=7):
+    with (
+        start_scene(scene, nodes, seed=seed, carrier="virtual") as cluster,
+        closing(Session(cluster, None, Settings())) as session,
+    ):
+        yield User(cluster, session)

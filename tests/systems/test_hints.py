@@ -1,0 +1,249 @@
+"""Every hint of these scenes can be carried out with the view's commands."""
+
+import re
+
+import pytest
+
+from p2pkit.cluster.director import director
+from p2pkit.systems.boinc.protocol.events import Issued, TaskFailed
+from p2pkit.systems.privacy.protocol.dandelion import Stemmed
+from tests.systems.scene_user import using
+
+STEPS = {}
+FAR_SIDE = ["n08", "n09", "n10", "n11"]
+
+
+def hints(scene, *beginnings):
+    """Register a function that carries out all hints of a scene, in their order."""
+    return lambda steps: STEPS.setdefault(scene, (beginnings, steps))
+
+
+def cells(rows):
+    return [row["cells"] for row in rows]
+
+
+@hints("turn", "Select a node behind", "Call from one port-", "Call from one symm")
+def _(user):
+    for nat, way in (("port-restricted", "directly"), ("symmetric", "TURN relay")):
+        caller, callee, *_ = user.colored(f"{nat} NAT")
+        assert way in user.act("call", caller, peer=callee)
+        assert user.table(caller, f"NAT table ({nat}")
+        assert callee in [row[0] for row in cells(user.table(caller, "Paths"))]
+
+
+@hints("eclipse", "Start the attack", "Set the defense one per", "Stop the attack")
+def _(user):
+    def last_reads(found):
+        latest = [x for x in director(user.cluster).outcomes if x.name == "workload"]
+        return [x.text[0] for x in latest[-3:]] == [str(found)] * 3
+
+    user.act("start_attack", "n00")
+    user.until(lambda: last_reads(0), 60)
+    user.act("set_defenses", "n00", one_per_subnet="true")
+    user.until(lambda: last_reads(3), 60)
+    user.act("stop_attack", "n00")
+    user.act("start_attack", "n00", subnets="8")
+    user.until(lambda: last_reads(0), 60)
+
+
+@hints("crdt", "Partition the network, increment", "Add milk")
+def _(user):
+    user.do("partition", nodes=FAR_SIDE)
+    for node in ("n00", "n11"):
+        assert user.act("increment", node, counter="mine").endswith("counts 1.")
+    user.do("heal")
+    user.until(lambda: {one.count(b"mine") for one in user.cluster} == {2})
+    user.act("add", "n00")
+    user.do("partition", nodes=FAR_SIDE)
+    user.act("add", "n11")
+    assert "milk" not in user.act("remove", "n00").partition(";")[2]
+    user.do("heal")
+    user.until(lambda: all(b"milk" in one.elements(b"cart") for one in user.cluster))
+
+
+@hints("dandelion", "Pause the workload and publish", "Kill the next node")
+def _(user):
+    user.pause_workload()
+    hops = set()
+    for text in ("one", "two"):
+        user.act("publish", "n03", text=text)
+        hops |= {x[0][1] for x in user.trails if x[0][0] == "n03" and not x[3]}
+    (hop,) = hops
+    user.do("kill", node=hop)
+    assert "n03 diffused it" in user.act("publish", "n03", text="three")
+    assert user.cluster.trace.of(Stemmed)[-1].node == "n03"
+
+
+@hints("onion", "Pause the workload and send", "Kill that guard")
+def _(user):
+    user.pause_workload()
+    guards = set()
+    for _ in range(3):
+        user.act("send", "n03", to="n05")
+        guards.update(user.colored("guard"))
+    (guard,) = guards
+    user.do("kill", node=guard)
+    assert "no receipt" in user.act("send", "n03", ok=False, to="n05")
+
+
+@hints("storage", "Put hello", "Kill a node with a fragment")
+def _(user):
+    def holders():
+        return [name for name, one in user.looks.items() if "hello" in one.values]
+
+    user.act("put", "n00")
+    first, second, third, _ = holders()
+    for node in (first, second):
+        user.do("kill", node=node)
+    assert "rebuilt 'hello'" in user.act("get", third)
+    user.until(lambda: len(holders()) == 4, 60, 1)
+    user.do("kill", node=third)
+    assert len(holders()) == 3
+    user.until(lambda: len(holders()) == 4, 60, 1)
+
+
+@hints("ipfs", "Add a file", "Kill the node that added")
+def _(user):
+    user.act("add", "n01")
+    assert "hello" in user.act("get", "n02")
+    user.do("kill", node="n01")
+    assert "hello" in user.act("get", "n03")
+
+
+@hints("edonkey", "Select n00", "Download 'ember'", "Kill n00 and search")
+def _(user):
+    assert user.table("n00", "Index")
+    low = [row[0] for row in cells(user.table("n00", "Clients")) if row[2] == "yes"]
+    assert sorted(low) == user.colored("low ID (firewalled)") == ["n04", "n08"]
+    assert "ember song 4" in user.act("download", "n01", words="ember")
+    assert user.cluster.counters_of(4).received["CallbackRequested"].messages
+    user.do("kill", node="n00")
+    user.wait(1)
+    user.act("search", "n01", ok=False)
+
+
+@hints("boinc", "Make a volunteer lie", "Kill a volunteer")
+def _(user):
+    user.act("become", "n03")
+    user.until(lambda: "outvoted" in user.looks["n03"].cells)
+    credit = user.looks["n03"].badge
+    user.wait(5)
+    assert user.looks["n03"].badge == credit
+    victim = user.until(lambda: [x for x in user.colored("computing") if x != "n03"])[0]
+    task = user.cluster[victim].inspect()["task"]
+    user.do("kill", node=victim)
+    trace = user.cluster.trace
+    (late,) = user.until(
+        lambda: [x for x in trace.of(TaskFailed) if x.event.task == task], 12
+    )
+    unit = task.rpartition("_")[0] + "_"
+    user.until(
+        lambda: any(
+            x.at_s >= late.at_s and x.event.task.startswith(unit)
+            for x in trace.of(Issued)
+        )
+    )
+
+
+@hints("updates", "Kill n05", "Pause the workload, release")
+def _(user):
+    user.do("kill", node="n05")
+    user.wait(4)
+    missed = user.cluster[0].inspect()["version"]
+    user.do("restart", node="n05")
+    user.until(lambda: "n05" in user.colored("has the signed release"))
+    assert user.cluster[5].inspect()["version"] >= missed
+    user.pause_workload()
+    assert "reached all 12" in user.act("release", "n00")
+
+
+@hints("bittorrent", "Select a leecher", "Set a leecher's", "Pause the workload")
+def _(user):
+    def uploads():
+        rows = cells(user.table("n03", "Choke state"))
+        return [row for row in rows if row[2].startswith("unchoked")]
+
+    user.until(uploads)
+    user.act("set_strategy", "n03")
+    user.until(lambda: not uploads(), 5)
+    assert user.colored("free rider") == ["n03"]
+    user.do("work", on=False)
+    user.until(lambda: len(user.colored("seeder")) > 1, 60, 1)
+    user.do("kill", node="n00")
+    user.until(lambda: len(user.colored("seeder")) == 11, 60, 1)
+
+
+@hints("tracker", "Select n00", "Kill n00")
+def _(user):
+    user.wait(5)
+    assert sum(len(row["nodes"]) for row in user.table("n00", "Swarms")) == 11
+    user.do("kill", node="n00")
+    assert "does not answer" in user.act("announce", "n01", ok=False)
+
+
+@hints("stream", "Select a viewer", "Partition the network")
+def _(user):
+    user.wait(5)
+    assert user.table("n05", "Playback")
+    assert "yes" in [row[2] for row in cells(user.table("n05", "Chunk exchange"))]
+    user.do("partition", nodes=FAR_SIDE)
+    user.until(lambda: set(FAR_SIDE) <= set(user.colored("stalled viewer")))
+
+
+@hints("bitcoin", "Pause the workload, pay", "Partition the network")
+def _(user):
+    user.pause_workload()
+    user.act("pay", "n00", to="n05")
+    user.until(lambda: all(one.cells for one in user.looks.values()))
+    user.act("mine", "n01")
+    user.until(lambda: not any(one.cells for one in user.looks.values()))
+    user.do("partition", nodes=FAR_SIDE)
+    user.act("mine", "n00")
+    user.act("mine", "n11", blocks="2")
+    longer = user.cluster[11].inspect()["tip"]
+    user.do("heal")
+    user.until(lambda: {x.inspect()["tip"] for x in user.cluster} == {longer}, 60)
+
+
+@hints("kademlia", "Select a node and look", "Point at a row", "Put a value")
+def _(user):
+    closest = re.findall(r"n\d\d", user.act("lookup", "n03"))[1:]
+    assert all(row["nodes"] for row in user.table("n03", "k-buckets")[:2])
+    reader = next(x.name for x in user.cluster if x.name not in closest)
+    user.act("put", reader)
+    user.do("kill", node=closest[0])
+    assert "found 'hello'" in user.act("get", reader)
+
+
+@hints("chord", "Select a node and look", "Point at the rows", "Kill a node")
+def _(user):
+    assert "owns it" in user.act("lookup", "n03")
+    assert all(row["nodes"] for row in user.table("n03", "Finger table"))
+    first, second, *_ = user.table("n03", "Ring")[1]["nodes"]
+    user.do("kill", node=first)
+    user.until(lambda: user.table("n03", "Ring")[1]["nodes"][0] == second, 60, 1)
+
+
+@hints("dynamo", "Put a value", "Kill one replica")
+def _(user):
+    user.do("work", on=False)
+    user.wait(2)
+    user.act("put", "n00")
+    user.wait(1)
+    *victims, last = user.colored("has the latest write")
+    assert len(victims) == 2
+    for node in victims:
+        user.do("kill", node=node)
+        assert "'milk'" in user.act("get", last)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scene", STEPS)
+def test_hints_can_be_carried_out(scene):
+    beginnings, steps = STEPS[scene]
+    with using(scene) as user:
+        written = director(user.cluster).about()["hints"]
+        for hint, beginning in zip(written, beginnings, strict=True):
+            assert hint.startswith(beginning)
+        user.wait(1)
+        steps(user)
