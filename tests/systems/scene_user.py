@@ -47,7 +47,7 @@ class User:
     def scene(self):
         frames = self.session.controller.run.frame_builder
         self.wait(0)
-        self.session.catch_up()
+        frames.emit_frame()
         assert not frames.scene.legend.error
         return frames.scene
 

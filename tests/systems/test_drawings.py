@@ -105,12 +105,9 @@ def test_fragments_are_drawn_at_their_holders():
     assert b"".join(encode(b"data", k=2, n=4)[:2]) == b"data"
     with using("storage") as user:
         for look, state in states(user):
-            drawn = dict(zip(look.values, look.badge.split(), strict=True))
-            assert state["fragments"] == {
-                key_of(value.encode()).hex(): ["D1", "D2", "P1", "P2"].index(name)
-                for value, name in drawn.items()
-            }
-        assert list(user.scene.samples[-1][1].values()) == [4, 4, 4]
+            index = state["fragments"].get(key_of(b"hello").hex(), 4)
+            assert look.badge == ["D1", "D2", "P1", "P2", ""][index]
+        assert len(user.colored("no fragment")) == 8
 
 
 def test_ipfs_draws_stored_blocks_and_their_sender():
@@ -118,7 +115,7 @@ def test_ipfs_draws_stored_blocks_and_their_sender():
         user.pause_workload()
         cid = user.act("add", "n01").split()[-1]
         user.act("get", "n02")
-        assert (("n01", "n02"), cid[:12] + "…") in [one[:2] for one in user.trails]
+        assert (("n01", "n02"), cid[:16] + "…") in [one[:2] for one in user.trails]
         for look, state in states(user):
             assert len(look.cells) == int(look.badge) == state["blocks"]
 
@@ -152,7 +149,7 @@ def test_updates_draw_versions_as_a_release_spreads():
             newest = user.cluster[0].inspect()["version"]
             for look, state in states(user):
                 seen.add(look.color)
-                assert look.badge == f"v{state['version']}"
+                assert look.badge.endswith(f"v{state['version']}")
                 assert ("older" in look.color) == (state["version"] < newest)
                 if look.color == "has the signed release":
                     assert state["pieces"] == state["count"]

@@ -86,20 +86,13 @@ def _(user):
     assert "no receipt" in user.act("send", "n03", ok=False, to="n05")
 
 
-@hints("storage", "Put hello", "Kill a node with a fragment")
+@hints("storage", "Kill two of the four", "Wait a minute")
 def _(user):
-    def holders():
-        return [name for name, one in user.looks.items() if "hello" in one.values]
-
-    user.act("put", "n00")
-    first, second, third, _ = holders()
-    for node in (first, second):
+    for node in user.colored("data fragment"):
         user.do("kill", node=node)
-    assert "rebuilt 'hello'" in user.act("get", third)
-    user.until(lambda: len(holders()) == 4, 60, 1)
-    user.do("kill", node=third)
-    assert len(holders()) == 3
-    user.until(lambda: len(holders()) == 4, 60, 1)
+    assert not user.colored("data fragment")
+    assert "rebuilt 'hello'" in user.act("get", user.colored("no fragment")[0])
+    user.until(lambda: len(user.colored("data fragment")) == 2, 60, 1)
 
 
 @hints("ipfs", "Add a file", "Kill the node that added")
@@ -170,7 +163,7 @@ def _(user):
     user.do("work", on=False)
     user.until(lambda: len(user.colored("seeder")) > 1, 60, 1)
     user.do("kill", node="n00")
-    user.until(lambda: len(user.colored("seeder")) == 11, 60, 1)
+    user.until(lambda: len(user.colored("seeder")) == 10, 60, 1)
 
 
 @hints("tracker", "Select n00", "Kill n00")
@@ -190,15 +183,15 @@ def _(user):
     user.until(lambda: set(FAR_SIDE) <= set(user.colored("stalled viewer")))
 
 
-@hints("bitcoin", "Pause the workload, pay", "Partition the network")
+@hints("bitcoin", "Pause the workload, pay", "Partition off")
 def _(user):
     user.pause_workload()
     user.act("pay", "n00", to="n05")
     user.until(lambda: all(one.cells for one in user.looks.values()))
     user.act("mine", "n01")
     user.until(lambda: not any(one.cells for one in user.looks.values()))
-    user.do("partition", nodes=FAR_SIDE)
-    user.act("mine", "n00")
+    user.do("partition", nodes=["n11", *user.table("n11", "Peers")[-1]["nodes"]])
+    user.act("mine", "n01")
     user.act("mine", "n11", blocks="2")
     longer = user.cluster[11].inspect()["tip"]
     user.do("heal")
@@ -232,9 +225,10 @@ def _(user):
     user.wait(1)
     *victims, last = user.colored("has the latest write")
     assert len(victims) == 2
-    for node in victims:
-        user.do("kill", node=node)
-        assert "'milk'" in user.act("get", last)
+    user.do("kill", node=victims[0])
+    assert "'milk'" in user.act("get", last)
+    user.do("kill", node=victims[1])
+    assert "needs 2 replicas" in user.act("get", last, ok=False)
 
 
 @pytest.mark.slow

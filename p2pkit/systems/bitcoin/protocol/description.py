@@ -95,8 +95,8 @@ DESCRIPTIONS = {
         "and every node follows the chain with the most work.",
         hints=(
             "Pause the workload, pay a node, and mine: the block empties the mempools.",
-            "Partition the network, mine more blocks on one side than on the other, "
-            "and heal it: the longer branch wins.",
+            "Partition off a node with some of its peers, mine on both sides, and "
+            "heal: the longer branch wins.",
         ),
         actions=(mine, pay),
         scene=Scene(
@@ -106,7 +106,7 @@ DESCRIPTIONS = {
             nodes=12,
             options={"maturity": 1},
         ),
-        drawing=Drawing(_look, colors={PENDING: "orange"}, edges={"peer": "faint"}),
+        drawing=Drawing(_look, colors={PENDING: "orange"}),
         tables=_tables,
         colors=("Block", "Transaction", "Inv", "GetData", "Headers"),
         service="p2pkit.systems.bitcoin.cli:prepare",

@@ -107,9 +107,11 @@ def _keep_downloading(stage: Stage) -> Script:
 
 
 def _look(node: BitTorrent) -> Look:
-    if node.exchange and not node.exchange.content.missing:
-        return Look(SEEDER)
-    return Look(FREE_RIDER if node.config.choking == "free-rider" else LEECHER)
+    if node.config.choking == "free-rider":  # it never seeds
+        return Look(FREE_RIDER)
+    return Look(
+        SEEDER if node.exchange and not node.exchange.content.missing else LEECHER
+    )
 
 
 def _tables(node: BitTorrent) -> Iterator[PanelTable]:
@@ -193,7 +195,7 @@ def _tracker_look(node: Tracker) -> Look:
         for peer, (at_s, left) in peers.items()
     )
     listed = {peer: Look(role, group=swarm) for _, peer, swarm, role in entries}
-    badge = f"lists {len(listed)} peers" * bool(listed)
+    badge = f"tracker of {len(listed)} peers" * bool(listed)
     return Look(TRACKER * bool(listed), badge, data=(node.ctx.me.address, listed))
 
 
@@ -231,7 +233,6 @@ _TRACKER = Description(
     drawing=Drawing(
         _tracker_look,
         colors={TRACKER: "purple", SEEDER: "green", LEECHER: "blue"},
-        edges={"contact": "faint"},
         combine=_draw_swarms,
     ),
     tables=_tracker_tables,

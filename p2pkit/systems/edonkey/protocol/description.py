@@ -183,7 +183,7 @@ _PEER = Description(
         _look,
         colors={SERVER: "purple", HIGH: "blue", LOW: "red"}
         | {PART: "green", SLOT: "orange", QUEUED: "gray"},
-        edges={"upload": "selected"},
+        edges={"upload": "selected", "high id": "blue", "low id": "red"},
     ),
     service="p2pkit.systems.edonkey.cli:prepare",
     wire="p2pkit.systems.edonkey.wire:WIRE",

@@ -60,17 +60,17 @@ def _add_then_get(stage: Stage) -> Script:
 def _look(node: Ipfs) -> Look:
     held = [LEAF if x.codec == RAW else INNER for x in deque(node.blocks, SHOWN_BLOCKS)]
     cells = held + [WANTED] * min(len(node.wants.searches), SHOWN_BLOCKS)
-    return Look(badge=str(len(node.blocks)), cells=cells[-SHOWN_BLOCKS:])
+    return Look("blue", str(len(node.blocks)), cells=cells[-SHOWN_BLOCKS:])
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
     """Draw who sent the latest blocks; an arrow has the CID of the last one on it."""
     got = [x for x in overview.records if isinstance(x.event, BlockReceived)]
     trails: dict[str, dict[Any, Trail]] = {}
-    for record in got[-SHOWN_BLOCKS:]:
+    for record in got[-FILES - 1 :]:
         block = cast("BlockReceived", record.event)
         trail = Trail(
-            (block.sender, record.node), f"{block.what[:12].decode()}…", TRANSFER
+            (block.sender, record.node), f"{block.what[:16].decode()}…", TRANSFER
         )
         trails.setdefault(record.node, {})[block.sender] = trail
     return {
@@ -108,7 +108,13 @@ DESCRIPTIONS = {
             "Kill the node that added it and get it at a third: the copy serves it.",
         ),
         actions=(add, get),
-        scene=Scene(_add_then_get, period_s=1.5, latency_s=0.1, nodes=8),
+        scene=Scene(
+            _add_then_get,
+            period_s=1.5,
+            latency_s=0.1,
+            nodes=8,
+            options={"profile": "cid-v1"},
+        ),
         layout="circle",
         drawing=Drawing(
             _look,

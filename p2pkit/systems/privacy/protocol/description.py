@@ -95,9 +95,9 @@ def _draw_circuit(overview: Overview) -> dict[str, Look]:
             path = [record.node, *(names.get(one.peer, "") for one in done.steps)]
             for hop, (name, to) in enumerate(pairwise([*path, ""])):
                 role, left = (SENDER, *LAYERS)[hop], LAYERS[hop:]
-                label = f"{len(left)} layer{'s' * (len(left) > 1)} of encryption"
-                trails = [Trail((name, to), label, outer) for outer in left[:1]]
-                looks[name] = Look(role, role, rings=left[::-1], trails=trails)
+                badge = f"{role}: {len(left)} layer{'s' * (len(left) != 1)}"
+                trails = [Trail((name, to), "", outer) for outer in left[:1]]
+                looks[name] = Look(role, badge, rings=left[::-1], trails=trails)
             break
     return {name: looks[name] for name in overview.looks}
 
@@ -138,6 +138,7 @@ DESCRIPTIONS = {
             nodes=24,
             options=_sparse_options,
         ),
+        layout="force",
         drawing=Drawing(
             chart=Chart("Spread of the latest rumor"),
             colors={SOURCE: "red", STEM: "green", FLUFF: "yellow", UNAWARE: "gray"},

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from heapq import nsmallest
 
 from msgspec import msgpack
 
 from p2pkit.core import Id
 from p2pkit.core.description import (
-    SAMPLE_WORDS,
     Actor,
-    Chart,
     Description,
     Drawing,
     Look,
@@ -23,6 +20,7 @@ from p2pkit.core.description import (
     Stage,
     expect,
 )
+from p2pkit.protocols.placement import line_up
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import put
 from p2pkit.systems.storage.protocol.holders import rebuild
@@ -30,11 +28,11 @@ from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.messages import Fragment, key_of
 from p2pkit.systems.storage.protocol.node import SavedState, Storage
 
-VALUES = SAMPLE_WORDS[:3]
-"""What the scene stores."""
+SHOWN_KEY = key_of(b"hello")
+"""The value that the scene stores and draws."""
 
-SHOWN_VALUES = 6
-"""How many values are drawn: those with the lowest keys."""
+DATA, PARITY = "data fragment", "parity fragment"
+SPARE, OTHER = "no fragment", "fragment of another value"
 
 
 def get(node: Actor, value: str = "hello") -> Script:
@@ -43,37 +41,32 @@ def get(node: Actor, value: str = "hello") -> Script:
     return f"{node} {'found no value' if found is None else f'rebuilt {value!r}'}."
 
 
-def _store(stage: Stage) -> Script:
-    yield [stage.pick().put(one.encode()) for one in VALUES]
-
-
 def _read(stage: Stage) -> Script:
-    node, value = stage.pick(), stage.rng.choice(VALUES)
-    found = yield node.get(Id.from_bytes(key_of(value.encode())))
-    expect(found == value.encode(), f"{node} did not find {value!r}")
-    return f"{node} rebuilt {value!r} from {stage.config.k} fragments."
+    node = stage.pick()
+    found = yield node.get(Id.from_bytes(SHOWN_KEY))
+    expect(found == b"hello", f"{node} did not find 'hello'")
+    return f"{node} rebuilt 'hello' from {stage.config.k} fragments."
 
 
 def _look(node: Storage) -> Look:
-    """Name the fragments: the first k are the data itself, and the others parity."""
-    k, held = node.config.k, node.disk.fragments
-    indices = {key: held[key].index for key in nsmallest(SHOWN_VALUES, held)}
-    return Look(
-        data={x: f"D{i + 1}" if i < k else f"P{i - k + 1}" for x, i in indices.items()}
+    """Draw the fragment of 'hello', and a cell for each of another value."""
+    k, n, held = node.config.k, node.config.n, node.disk.fragments
+    others = [OTHER] * min(len(held) - (SHOWN_KEY in held), 16)
+    if SHOWN_KEY not in held:
+        return Look(SPARE, cells=others, group="spare nodes, for repair")
+    index, group = (
+        held[SHOWN_KEY].index,
+        f"'hello': any {k} of {n} fragments rebuild it",
     )
+    color, badge = (
+        (DATA, f"D{index + 1}") if index < k else (PARITY, f"P{index - k + 1}")
+    )
+    return Look(color, badge, cells=others, group=group)
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
-    keys = sorted({key for one in overview.looks.values() for key in one.data or ()})
-    names = {key_of(one.encode()): one for one in (*VALUES, "hello")}
-    labels = {key: names.get(key, key.hex()[:8]) for key in keys[:SHOWN_VALUES]}
-    looks = {}
-    for name, look in overview.looks.items():
-        held = {labels[x]: it for x, it in (look.data or {}).items() if x in labels}
-        color, *rings = held or ["no fragment"]
-        badge = " ".join(held.values())
-        looks[name] = Look(color, badge, dict.fromkeys(held, 1), rings=rings)
-    return looks
+    lines = {DATA: (-1, -0.5, 0, -0.5), PARITY: (0, -0.5, 1, -0.5)}
+    return line_up(overview, lambda x: lines.get(str(x.color), (-1.1, 0.4, 1.1, 0.4)))
 
 
 def members(known: Members) -> PanelTable:
@@ -113,17 +106,16 @@ DESCRIPTIONS = {
         summary="Each value is coded into n fragments on n nodes; any k of them "
         "rebuild it, and lost fragments are repaired.",
         hints=(
-            "Put hello, kill two of the four nodes with its fragments, and get it.",
-            "Kill a node with a fragment: within a minute, another node has rebuilt "
-            "it.",
+            "Kill two of the four nodes with a fragment, and get hello.",
+            "Wait a minute: spare nodes receive the rebuilt fragments.",
         ),
         actions=(put, get),
-        scene=Scene(_read, _store, latency_s=0.05, nodes=12, min_nodes=4),
-        layout="circle",
+        scene=Scene(
+            _read, lambda stage: put(stage[0]), latency_s=0.05, nodes=12, min_nodes=4
+        ),
         drawing=Drawing(
             _look,
-            Chart("Fragments left (D: data, P: parity)", "bars"),
-            colors={"no fragment": "gray"},
+            colors={DATA: "blue", PARITY: "orange", SPARE: "gray", OTHER: "green"},
             edges={"member": "selected"},
             combine=_combine,
         ),

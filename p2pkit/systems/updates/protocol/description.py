@@ -63,9 +63,9 @@ def _look(node: Updates) -> Look:
     is_publisher = trust.files and set(trust.files.values()) <= set(
         depot.directory.shared
     )
-    return Look(
-        PUBLISHER if is_publisher else color, f"v{trust.version}", data=trust.version
-    )
+    if is_publisher:
+        return Look(PUBLISHER, f"signed v{trust.version}", data=trust.version)
+    return Look(color, f"v{trust.version}", data=trust.version)
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
@@ -109,10 +109,12 @@ DESCRIPTIONS = {
             nodes=12,
             options={**SMALL_VIEWS, "key": public_key(SECRET).hex(), "follow": True},
         ),
+        layout="circle",
         drawing=Drawing(
             _look,
             colors={PUBLISHER: "purple", CURRENT: "green"}
             | {FETCHING: "yellow", OUTDATED: "gray"},
+            edges={"passive": "selected"},
             combine=_combine,
         ),
         tables=_tables,

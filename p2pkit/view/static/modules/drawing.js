@@ -6,6 +6,7 @@ import { paintGroups, paintIdSpace, paintNodeParts, paintTrails, uncoverNodes } 
 import { brief, font } from "./shapes.js";
 
 const SCALE = 400; // units of vis-network in one of the layout
+const BOX_MARGIN = 0.12; // for the box of a group and its label, in units of the layout
 const MIN_COMPLETE_NODES = 6;
 const COMPLETE_SHARE = 0.8; // of all possible edges, from which they are only a gray disc
 const MAX_LEGEND_ROWS = 12;
@@ -139,7 +140,13 @@ export class Drawing {
   }
 
   corners() {
-    return (this.axis?.corners() ?? []).map(([x, y]) => ({ x: x * SCALE, y: y * SCALE }));
+    const ys = (this.living ?? []).filter(([, look]) => look.group && look.position).map(([, look]) =>
+      look.position[1]
+    );
+    const boxes = ys.length && this.view.isFree
+      ? [[0, Math.min(...ys) - BOX_MARGIN], [0, Math.max(...ys) + BOX_MARGIN]]
+      : [];
+    return (this.axis?.corners() ?? boxes).map(([x, y]) => ({ x: x * SCALE, y: y * SCALE }));
   }
 
   // In pixels, with its margin.
@@ -161,7 +168,9 @@ export class Drawing {
   // The direction from a node to its name, if that is not outward.
   nameSide(name) {
     if (this.axis?.isRow) return [0, 1];
-    return this.view.scene.looks.get(name)?.cells ? [0, -1] : undefined;
+    const { cells, badge } = this.view.scene.looks.get(name) ?? {};
+    if (badge?.length > 3) return [-1, 0]; // such a badge is at the upper right
+    return cells ? [0, -1] : undefined;
   }
 
   // A node's radius with its rings, in pixels.
