@@ -147,7 +147,7 @@ def _discover_nats(stage: Stage) -> Script:
 
 def _discover_nat(node: TraversalWrapper, server: Address) -> Operation[Any]:
     found, phone = node.traversal_discover(server), node._layer.protocol
-    found.then(lambda it: setattr(phone, "nat", it.result.kind if it.result else ""))
+    found.then(lambda it: setattr(phone, "nat", "" if it.error else it.result.kind))
     return found
 
 
@@ -226,8 +226,14 @@ DESCRIPTIONS = {
             options=_nat_options,
         ),
         drawing=Drawing(
-            colors={PUBLIC: "blue", CONE: "cyan", SYMMETRIC: "purple"}
-            | {DIRECT: "gray", PUNCHED: "green", RELAYED: "orange"},
+            colors={
+                PUBLIC: "blue",
+                CONE: "cyan",
+                SYMMETRIC: "purple",
+                DIRECT: "gray",
+                PUNCHED: "green",
+                RELAYED: "orange",
+            },
             edges={"contact": "selected", "call": "selected"},
             combine=_combine,
         ),

@@ -76,7 +76,9 @@ def _combine(overview: Overview) -> dict[str, Look]:
     looks = line_up(
         overview, lambda x: (-1.6, 0.6, 1.6, 0.6) if x.group else (0, -0.7) * 2
     )
-    hosts = next((x.data for x in looks.values() if x.color == PROJECT), {})
+    hosts: dict[int, tuple[float, list[str]]] = next(
+        (x.data for x in looks.values() if x.color == PROJECT), {}
+    )
     for name, look in looks.items():
         if look.color != PROJECT and look.data in hosts:
             credit, results = hosts[look.data]
@@ -123,8 +125,14 @@ DESCRIPTIONS = {
         ),
         drawing=Drawing(
             _look,
-            colors={PROJECT: "purple", BUSY: "orange", IDLE: "blue", PENDING: "yellow"}
-            | {RESULTS["valid"]: "green", RESULTS["invalid"]: "red"},
+            colors={
+                PROJECT: "purple",
+                BUSY: "orange",
+                IDLE: "blue",
+                PENDING: "yellow",
+                RESULTS["valid"]: "green",
+                RESULTS["invalid"]: "red",
+            },
             edges={"computing": "orange", "idle": "faint"},
             combine=_combine,
         ),

@@ -181,8 +181,14 @@ _PEER = Description(
     layout="radial",
     drawing=Drawing(
         _look,
-        colors={SERVER: "purple", HIGH: "blue", LOW: "red"}
-        | {PART: "green", SLOT: "orange", QUEUED: "gray"},
+        colors={
+            SERVER: "purple",
+            HIGH: "blue",
+            LOW: "red",
+            PART: "green",
+            SLOT: "orange",
+            QUEUED: "gray",
+        },
         edges={"upload": "selected", "high id": "blue", "low id": "red"},
     ),
     service="p2pkit.systems.edonkey.cli:prepare",

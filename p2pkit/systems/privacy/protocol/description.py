@@ -168,8 +168,14 @@ DESCRIPTIONS = {
             edges=("guard",),
         ),
         drawing=Drawing(
-            colors={SENDER: "blue", LAYERS[0]: "red", LAYERS[1]: "orange"}
-            | {LAYERS[2]: "green", LAYERS[3]: "purple", IDLE: "gray"},
+            colors={
+                SENDER: "blue",
+                LAYERS[0]: "red",
+                LAYERS[1]: "orange",
+                LAYERS[2]: "green",
+                LAYERS[3]: "purple",
+                IDLE: "gray",
+            },
             edges={"guard": "selected", "view": "selected"},
             combine=_draw_circuit,
         ),

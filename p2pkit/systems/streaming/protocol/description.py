@@ -94,8 +94,13 @@ DESCRIPTIONS = {
         ),
         drawing=Drawing(
             _look,
-            colors={SOURCE: "purple", VIEWER: "blue", STALLED: "red"}
-            | {COMPLETE: "green", PARTIAL: "yellow"},
+            colors={
+                SOURCE: "purple",
+                VIEWER: "blue",
+                STALLED: "red",
+                COMPLETE: "green",
+                PARTIAL: "yellow",
+            },
             edges={"active": "faint"},
         ),
         tables=_tables,

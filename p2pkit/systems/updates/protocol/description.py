@@ -112,8 +112,12 @@ DESCRIPTIONS = {
         layout="circle",
         drawing=Drawing(
             _look,
-            colors={PUBLISHER: "purple", CURRENT: "green"}
-            | {FETCHING: "yellow", OUTDATED: "gray"},
+            colors={
+                PUBLISHER: "purple",
+                CURRENT: "green",
+                FETCHING: "yellow",
+                OUTDATED: "gray",
+            },
             edges={"passive": "selected"},
             combine=_combine,
         ),
