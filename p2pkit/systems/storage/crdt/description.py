@@ -98,7 +98,7 @@ def _tables(node: Crdt) -> Iterator[PanelTable]:
 
 
 def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
-    tables = (msgpack.decode(disk, type=SavedState)[1] for disk in disks)
+    tables = (msgpack.decode(disk, type=SavedState).held for disk in disks)
     entries = tuple(dict.fromkeys(one for held in tables for one in held))
     yield RestoreCall("merge", (entries,), at_all=True)
 
