@@ -64,8 +64,8 @@ class DatagramNode(NetNode):
 
     A datagram that the fault plan delays counts as sent, and arrives even if its node
     dies meanwhile. The socket therefore stays open, unread, until the last such
-    datagram is sent or the address is needed again. Killing the host process loses
-    them.
+    datagram is sent or a new node at the address takes them over. Killing the host
+    process loses them.
 
     `sendto` passes a datagram to the kernel, directly or through the wire tap.
     """
@@ -81,6 +81,7 @@ class DatagramNode(NetNode):
         "_on_message",
         "_recvfrom",
         "_single_until_s",
+        "_successor",
         "_undecoded",
         "sendto",
     )  # fmt: skip
@@ -98,6 +99,7 @@ class DatagramNode(NetNode):
         self._on_message: Callable[[Address, Any], None] = lambda sender, message: None
         self._kernel_drops = 0
         self._delayed = 0
+        self._successor: DatagramNode | None = None
         self._single_until_s = 0.0  # end of single reads, see `on_readable`
         # Correction from tallied messages to datagrams given to the kernel: minus each
         # one diverted from the direct path, plus each copy that was sent after all.
@@ -228,6 +230,9 @@ class DatagramNode(NetNode):
 
     def send_delayed(self, to: Address, copies: list[bytes]) -> None:
         """Send a datagram whose delay has elapsed; none if it was discarded."""
+        if self._successor is not None:
+            self._successor.send_delayed(to, copies)
+            return
         self._delayed -= 1
         for data in copies:
             if self.network.gate.is_blocked(to):
@@ -236,6 +241,11 @@ class DatagramNode(NetNode):
                 self.send_now(to, data)
         if self.state is NodeState.DEAD and not self._delayed:
             self.close_socket()
+
+    def _hand_over(self, successor: DatagramNode) -> None:
+        """Leave the delayed datagrams to the node that now has this address."""
+        self._successor = successor
+        successor._delayed += self._delayed
 
     def close_socket(self) -> None:
         """Close a dead node's socket, even if delayed datagrams are pending."""

@@ -168,8 +168,9 @@ class Network:
             raise TransportError(reason)
         config = protocol_class.Config() if config is None else config
         carrier = protocol_class.carrier
-        if carrier != "stream" and listen in self.lingering:
-            self.lingering[listen].close_socket()
+        previous = None if carrier == "stream" else self.lingering.get(listen)
+        if previous is not None:
+            previous.close_socket()
         with self.namespaces.get(listen[0], nullcontext)():
             socks = _sockets(carrier, listen)
         try:
@@ -188,6 +189,8 @@ class Network:
             for sock in socks:
                 sock.close()
             raise
+        if previous is not None and isinstance(node, DatagramNode):
+            previous._hand_over(node)
         node.open()
         self.replace(name, node)
         return node

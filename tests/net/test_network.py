@@ -285,3 +285,23 @@ def test_killed_nodes_socket_closes_once_delayed_datagrams_are_sent(runner):
         assert sockets() == before - 2
 
     runner.run(with_timeout(main()))
+
+
+@pytest.mark.parametrize("restarts", [1, 3])
+def test_a_delayed_datagram_arrives_after_its_sender_restarts(runner, restarts):
+    async def main():
+        async with Network(seed=7) as network:
+            one, two = pair(network, Speaker)
+            network.faults.link = Link(latency=Constant(0.01))
+            one.protocol.ask(two.me.address)
+            for _ in range(restarts):
+                one.kill()
+                one = network.add("n00", Speaker, one.me.address)
+            one.kill()
+
+            assert await network.run_until(lambda: not network.lingering, 5.0)
+            assert await network.run_until(lambda: two.wire_count().received, 5.0)
+            assert network.wire_count("n00").sent == two.wire_count().received == 1
+            assert one.sock.fileno() == -1
+
+    runner.run(with_timeout(main()))
