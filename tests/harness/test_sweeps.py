@@ -2,6 +2,7 @@
 
 import importlib
 import os
+import random
 import signal
 import sys
 import threading
@@ -210,6 +211,53 @@ TABLE = pd.DataFrame(
     for seed in range(4)
     for extra in range(seed + 1)
 )
+
+
+IMPORTED = """
+from random import random, uniform
+from numpy.random import rand
+from scipy.stats import uniform as distribution
+frozen = distribution()
+def run(seed):
+    return dict(a=random(), b=uniform(0, 1), c=rand(), d=distribution.rvs(),
+                e=frozen.rvs())
+"""
+
+
+@pytest.mark.slow
+def test_global_generators_are_seeded_however_they_are_imported(caplog):
+    table = sweep(notebook(IMPORTED), {}, 2, workers=1)
+
+    for seed, *draws in table.itertuples(index=False):
+        plain, legacy = random.Random(seed), np.random.RandomState(seed)
+        assert draws == [plain.random(), plain.random(), *legacy.rand(3)]
+    assert not caplog.messages
+
+
+def test_the_fingerprint_ignores_the_state_of_global_generators():
+    run = notebook(IMPORTED)
+    before = fingerprint(run)
+
+    run(0)
+
+    assert fingerprint(run) == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("make", "result", "warnings"),
+    [
+        ("random.Random()", "rng.random() + seed", ["made outside"]),
+        ("numpy.random.default_rng(1)", "rng.random()", ["made outside", "same res"]),
+    ],
+)
+def test_warns_of_draws_that_ignore_the_seed(make, result, warnings, caplog):
+    run = notebook(f"import random, numpy\nrng = {make}\nrun = lambda seed: {result}")
+
+    table = sweep(run, {}, 2, workers=1)
+
+    assert table.result[0] == run(0)
+    assert all(x in text for x, text in zip(warnings, caplog.messages, strict=True))
 
 
 def test_intervals_are_students_t_over_the_means_of_seeds():

@@ -12,6 +12,7 @@ import io
 import linecache
 import os
 import pickle
+import pkgutil
 import sys
 import threading
 import typing
@@ -34,6 +35,8 @@ unpack = pickle.loads
 _PROCESS_ID = uuid.uuid4().hex
 _LRU_CACHE_TYPE = type(functools.cache(int))
 _SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__")
+_GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
+_GENERATOR_TYPES = {"random": "Random", "numpy.random": "BitGenerator"}
 _registry_lock = threading.RLock()
 
 
@@ -47,6 +50,7 @@ class Packer:
         self._modules = ModulePolicy(by_value)
         self._shared: set[str] = set()  # modules that every receiver has
         self._sent: set[type] = set()  # kept alive, because replies refer to them
+        self.has_copied_generator = False
 
     def pack(self, value: Any, *, first: bool = False) -> bytes:
         """Return a pickle of `value` for `unpack`.
@@ -65,6 +69,7 @@ class Packer:
                 raise pickle.PicklingError(culprit) from error
             raise
         self._sent |= pickler.classes
+        self.has_copied_generator |= pickler.has_copied_generator
         if first:
             self._shared |= pickler.imported
             for name in sorted(filter(modules.is_stale, pickler.imported)):
@@ -111,6 +116,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._policy, self._shared = policy, shared
         self.classes: set[type] = set()  # pickled by value
         self.imported: set[str] = set()  # the user's modules and protocols, by name
+        self.has_copied_generator = False
         self._functions: list[FunctionType] = []  # pickled by value
         self._names: set[str] = set()  # the globals and attributes that those use
         self._packages: list[ModuleType] = []
@@ -163,6 +169,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                 {"attrname": value.attrname},
             )
         if not isinstance(value, (type, FunctionType, _LRU_CACHE_TYPE, typing.NewType)):
+            if name := global_generator(value):
+                return pkgutil.resolve_name, (name,)
+            for home, kind in _GENERATOR_TYPES.items():
+                if isinstance(value, getattr(sys.modules.get(home), kind, ())):
+                    self.has_copied_generator = True
             reducer = struct_reducer(type(value))
             return reducer(value) if reducer else NotImplemented
         if (
@@ -260,6 +271,14 @@ def _by_value(module: ModuleType | None) -> Iterator[None]:
             yield
         finally:
             cloudpickle.unregister_pickle_by_value(module)
+
+
+def global_generator(value: Any) -> str:
+    """Name a global random generator, which ``from random import choice`` binds."""
+    for home, name in _GLOBAL_GENERATORS.items():
+        if value is not None and getattr(sys.modules.get(home), name, None) is value:
+            return f"{home}:{name}"
+    return ""
 
 
 def _names_in(function: FunctionType) -> set[str]:

@@ -128,6 +128,10 @@ def sweep(
         )  # fmt: skip
         return tabulate(labels, done)
     if not failed:
+        seed_count = len({cell["seed"] for cell in cells})  # the seed varies fastest
+        repeats = (repr(done[i]) == repr(done[i - i % seed_count]) for i in done)
+        if seed_count > 1 and all(repeats):
+            log.warning("all seeds gave the same results: does the function use seed?")
         return tabulate(labels, done)
     failures = [(cells[index], failed[index]) for index in sorted(failed)]
     lines = [f"  {describe(cell)}: {why.splitlines()[-1]}" for cell, why in failures]

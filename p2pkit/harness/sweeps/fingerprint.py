@@ -58,7 +58,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [value.func]
         kinds = (type, FunctionType, ModuleType, pickling._LRU_CACHE_TYPE)
         if not isinstance(value, kinds):
-            return None
+            return pickling.global_generator(value).encode() or None  # not its state
         if id(value) in self._seen:
             return [self._seen[id(value)][0]]
         self._seen[id(value)] = len(self._seen), value

@@ -7,6 +7,7 @@ and modules of earlier sweeps, so it starts a new interpreter.
 from __future__ import annotations
 
 import importlib
+import logging
 import os
 import pickle
 import subprocess
@@ -39,11 +40,16 @@ def run_cells(
     client: Any,
 ) -> Generator[tuple[int, Outcome], None, None]:
     """Yield the key and the outcome of each cell, in order of completion."""
-    if not cells:
-        return
     packer, keys, left = Packer(by_value=True), list(cells), set(cells)
     work = packer.pack(function, first=True)
     packed = [packer.pack(cell, first=True) for cell in cells.values()]
+    if packer.has_copied_generator:
+        logging.getLogger("p2pkit").warning(
+            "the sweep uses a random generator made outside its function, so all seeds "
+            "draw the same numbers from it: make it inside, as random.Random(seed)"
+        )
+    if not cells:
+        return
     if client is None:
         results = map_parallel(partial(_run_forked, work), packed, workers, hash_seed=0)
     else:
