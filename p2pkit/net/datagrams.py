@@ -242,11 +242,6 @@ class DatagramNode(NetNode):
         if self.state is NodeState.DEAD and not self._delayed:
             self.close_socket()
 
-    def _hand_over(self, successor: DatagramNode) -> None:
-        """Leave the delayed datagrams to the node that now has this address."""
-        self._successor = successor
-        successor._delayed += self._delayed
-
     def close_socket(self) -> None:
         """Close a dead node's socket, even if delayed datagrams are pending."""
         lingering = self.network.lingering

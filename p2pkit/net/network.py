@@ -190,7 +190,8 @@ class Network:
                 sock.close()
             raise
         if previous is not None and isinstance(node, DatagramNode):
-            previous._hand_over(node)
+            previous._successor = node  # which sends its delayed datagrams
+            node._delayed += previous._delayed
         node.open()
         self.replace(name, node)
         return node
