@@ -91,7 +91,9 @@ def test_replay_edge_lists_its_messages_and_packets(packets):
 def test_replay_offers_no_commands_that_change_nodes(packets):
     session = Session(Replay(packets), None, Settings())
 
-    assert set(commands.commands_for(session)) == {"message", "traffic", "tidy"}
+    read_only = {"message", "traffic", "tidy", "recording"}
+    assert set(commands.commands_for(session)) == read_only
+    assert "<html" in commands.Recording().execute(session)["value"]
 
 
 def test_a_capture_is_watched_like_a_cluster(packets):

@@ -1,7 +1,6 @@
-"""Evaluates a protocol's `Drawing`: reads the nodes' looks, and prepares them to draw.
+"""Evaluates a protocol's `Drawing`: prepares the looks that hosts report for drawing.
 
-`read_look` runs in a node's host, and `LookTracker` in the frame builder. An exception
-in a function of the user becomes a line in the picture, and affects no node.
+An exception in a user's function becomes a line in the picture, and affects no node.
 """
 
 from __future__ import annotations
@@ -10,18 +9,17 @@ import logging
 import math
 import pickle
 from collections import Counter, deque
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
+from p2pkit.cluster.live.overlay import Member, Names
+from p2pkit.cluster.live.telemetry import checked_look
 from p2pkit.core import Contact, Record
 from p2pkit.core.description import Drawing, Look, Overview
 from p2pkit.observe.frames import Legend, NodeLook, Scene
-
-if TYPE_CHECKING:
-    from p2pkit.cluster.live.frames import Member, Names
 
 HUES = {
     "blue": "#3b82d6", "orange": "#f08a24", "green": "#1fa67a", "purple": "#9b62d9",
@@ -35,21 +33,6 @@ MAX_RECORDS = 2_000
 
 MAX_CURVES = 40
 """Maximum curves or bars of a chart."""
-
-
-def read_look(function: Callable[[Any], Look], protocol: Any) -> bytes:
-    """Return a node's pickled look, or the pickled text of the function's error."""
-    try:
-        return pickle.dumps(_checked(function(protocol)))
-    except Exception as error:  # noqa: BLE001  # the picture shows it
-        return pickle.dumps(f"{type(error).__name__}: {error}")
-
-
-def _checked(look: object) -> Look:
-    if not isinstance(look, Look):
-        reason = f"expected a Look, such as Look(color='done'), not {look!r:.60}"
-        raise TypeError(reason)
-    return look
 
 
 def _finite(number: float) -> float:
@@ -73,7 +56,7 @@ class LookTracker:
         self.is_stale = True
 
     def report(self, name: str, data: bytes) -> None:
-        """Take a result of `read_look`."""
+        """Take a result of `telemetry.read_look`."""
         try:
             look = pickle.loads(data)
         except Exception as error:  # noqa: BLE001  # a class that only the host has
@@ -134,7 +117,7 @@ class LookTracker:
         with suppress(ValueError):  # arrays have no truth value; resolve them again
             if old is not None and old[0] == given:
                 return old[1]
-        self._resolved[name] = given, self._resolve(_checked(look), node_id)
+        self._resolved[name] = given, self._resolve(checked_look(look), node_id)
         return self._resolved[name][1]
 
     def _resolve(self, look: Look, node_id: int) -> NodeLook:

@@ -6,6 +6,7 @@ active nodes, then all others in round-robin order.
 
 from __future__ import annotations
 
+import pickle
 import sys
 import time
 from array import array
@@ -16,8 +17,8 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.live.looks import read_look
 from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting, Tally
+from p2pkit.core.description import Look
 from p2pkit.core.driver import NodeState
 from p2pkit.observe import NodeSnapshot
 from p2pkit.observe.frames import DownloadProgress, Fields, fields_of
@@ -732,3 +733,19 @@ def next_read_s() -> float:
     """Return the monotonic time at which feeds are read next."""
     now_s = time.monotonic()
     return now_s + TICK_S - (now_s - SETTLE_S) % TICK_S
+
+
+def read_look(function: Callable[[Any], Look], protocol: Any) -> bytes:
+    """Return a node's pickled look, or the pickled text of the function's error."""
+    try:
+        return pickle.dumps(checked_look(function(protocol)))
+    except Exception as error:  # noqa: BLE001  # the picture shows it
+        return pickle.dumps(f"{type(error).__name__}: {error}")
+
+
+def checked_look(look: object) -> Look:
+    """Return `look`, or raise `TypeError` if it is not a `Look`."""
+    if not isinstance(look, Look):
+        reason = f"expected a Look, such as Look(color='done'), not {look!r:.60}"
+        raise TypeError(reason)
+    return look
