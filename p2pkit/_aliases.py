@@ -116,8 +116,11 @@ MODULES = _qualify_paths({
     "observe.capture.wires.libp2p": "systems.ipfs.wire",
     "observe.eventual": "harness.checkers.eventual",
     "observe.fragments": "systems.storage.fragments",
+    "observe.history": "harness.checkers.history",
     "observe.kept": "observe.run_folder",
+    "observe.linearize": "harness.checkers.linearize",
     "observe.logs": "harness.checkers.logs",
+    "observe.models": "harness.checkers.models",
     "observe.transactions": "harness.checkers.transactions",
     "protocols.bitcoin": "systems.bitcoin.protocol",
     "protocols.bitcoin.handover": "systems.bitcoin.protocol.delivery",
@@ -160,15 +163,19 @@ MODULES = _qualify_paths({
     "services.web": "systems.web",
     "services.web_client": "systems.bittorrent.service.web_client",
     "services.web_seeds": "systems.bittorrent.service.web_seeds",
+    "view.byte_map": "classroom.pictures.byte_map",
     "view.desk": "view.controller",
+    "view.diagrams": "classroom.pictures.diagrams",
     "view.keepsake": "view.autosave",
+    "view.nat_matrix": "classroom.pictures.nat_matrix",
     "view.reel": "view.frame_store",
+    "view.ring_figures": "classroom.pictures.ring_figures",
     "view.systems": "",
     "view.systems.boinc": "systems.boinc.pictures",
     "view.systems.chain": "systems.bitcoin.pictures",
     "view.systems.delivery": "systems.streaming.pictures",
     "view.systems.ipfs": "systems.ipfs.pictures",
-    "view.systems.routers": "view.nat_matrix",
+    "view.systems.routers": "classroom.pictures.nat_matrix",
     "view.systems.storage": "systems.storage.pictures",
     "volunteers": "systems.boinc.volunteers",
 })  # fmt: skip
@@ -226,11 +233,13 @@ def getattr_for(
     module: str,
     current: Callable[[str], Any] | None = None,
     exports: Iterable[str] = (),
+    submodules: Iterable[str] = (),
 ) -> Callable[[str], Any]:
     """Return a module's ``__getattr__``, which finds what has moved out of it.
 
     `current` is the ``__getattr__`` for all other names, such as lazy imports.
-    `exports` stands in for ``__all__``, to which ``import *`` adds the moved names.
+    `exports` stands in for ``__all__``, to which ``import *`` adds the moved names, and
+    `submodules`, the moved modules that ``__all__`` used to list.
     """
 
     def find(name: str) -> Any:
@@ -247,8 +256,8 @@ def getattr_for(
             raise AttributeError(reason) from error
         if name == "__all__" and (exports or current is None):
             own = exports or (x for x in vars(sys.modules[module]) if x[0] != "_")
-            moved = (x for x in moved_names(module) if hasattr(sys.modules[module], x))
-            return [*own, *moved]
+            moved = [*moved_names(module), *submodules]
+            return [*own, *(x for x in moved if hasattr(sys.modules[module], x))]
         if current is not None:
             return current(name)
         reason = f"module {module!r} has no attribute {name!r}"

@@ -94,8 +94,8 @@ from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.faults.plan import Impairment
 from p2pkit.observe import Snapshot, Trace
+from p2pkit.observe.calls import History
 from p2pkit.observe.capture.packets import Packets
-from p2pkit.observe.history import History
 
 if TYPE_CHECKING:
     from concurrent.futures import Future

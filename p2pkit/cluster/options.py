@@ -45,7 +45,7 @@ from p2pkit.core import (
 from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe._stored_values import as_json
-from p2pkit.observe.history import Call
+from p2pkit.observe.calls import Call
 from p2pkit.observe.run_folder import FORMAT_VERSION, save_final
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from typing import Any
 from p2pkit.cluster.calls import require_method
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import LabError, brief
+from p2pkit.harness.checkers.history import PROPERTY_FACTORIES
 from p2pkit.harness.judging import Claim
-from p2pkit.observe.history import PROPERTY_FACTORIES
 
 
 def require(is_right: bool, wanted: str, given: Any) -> None:

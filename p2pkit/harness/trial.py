@@ -2,7 +2,7 @@
 
 One seed decides the workload, the faults and the delay of every message, so a failing
 run can be replayed and shrunk. The consistency checkers are in
-``p2pkit/observe/history.py``, and the faults in ``p2pkit/cluster/nemesis.py``.
+``p2pkit/harness/checkers/history.py``, and the faults in ``p2pkit/cluster/nemesis.py``.
 """
 
 from __future__ import annotations

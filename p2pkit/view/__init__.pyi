@@ -1,10 +1,10 @@
-from . import byte_map, figures, packet_plots, plots, ring_figures, series
+from . import figures, packet_plots, plots, series
 from .lamport import SpaceTime, space_time
 from .live import LiveView, watch
 from .player import replay
 from .stills import Still, still
 
 __all__ = [
-    "LiveView", "SpaceTime", "Still", "byte_map", "figures", "packet_plots", "plots",
-    "replay", "ring_figures", "series", "space_time", "still", "watch",
+    "LiveView", "SpaceTime", "Still", "figures", "packet_plots", "plots", "replay",
+    "series", "space_time", "still", "watch",
 ]  # fmt: skip

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from p2pkit.core import LocalProtocolError, RequestTimeout
-from p2pkit.observe.history import (
+from p2pkit.harness.checkers.history import (
     History,
     Model,
     Register,

@@ -300,7 +300,7 @@ def test_message_storm_fails_and_reports_its_seed_and_cause(protocol, cause, tmp
 
 
 def test_failing_key_is_not_masked_by_an_inconclusive_one(monkeypatch):
-    monkeypatch.setattr("p2pkit.observe.linearize.MAX_STATES", 100)
+    monkeypatch.setattr("p2pkit.harness.checkers.linearize.MAX_STATES", 100)
 
     def step(text, call):
         if call.verb == "append":

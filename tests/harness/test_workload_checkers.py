@@ -9,13 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pkit.harness.checkers import eventual
+from p2pkit.harness.checkers import eventual, history
 from p2pkit.harness.checkers.logs import logs_are_consistent
 from p2pkit.harness.checkers.transactions import isolated
 from p2pkit.harness.maelstrom import Options, registers
 from p2pkit.harness.maelstrom.services import SERVICES
 from p2pkit.harness.maelstrom.workloads import Kafka
-from p2pkit.observe import history
 from p2pkit.observe.calls import Call
 
 FINAL_S = 100.0

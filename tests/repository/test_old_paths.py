@@ -71,6 +71,13 @@ print(p2pkit.view.systems.chain.block_tree.__name__, p2pkit.classroom.swarm.__na
     ]  # fmt: skip
 
 
+def test_star_import_still_gives_the_modules_that_left_the_view_package():
+    starred = {}
+    exec("from p2pkit.view import *", starred)
+
+    assert {"byte_map", "ring_figures", "watch"} <= starred.keys()
+
+
 def test_old_module_path_still_runs_as_a_script():
     command = [sys.executable, "-m", "p2pkit.view.systems.routers"]
 

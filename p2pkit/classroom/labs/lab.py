@@ -72,9 +72,8 @@ class Lab:
                 one.name for one in iter_modules(import_module(CLASSROOM).__path__)
             }
             # While a lab is graded, `random` and `time` are those of the sandbox.
-            found += [
-                f"{CLASSROOM}.{one}" for one in sorted(packages - {"labs", "sandbox"})
-            ]
+            packages -= {"labs", "pictures", "sandbox"}
+            found += [f"{CLASSROOM}.{one}" for one in sorted(packages)]
             found += [
                 x
                 for x in with_moved_modules([CLASSROOM])

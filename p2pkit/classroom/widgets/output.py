@@ -15,8 +15,8 @@ from collections.abc import Callable
 from html import escape
 from typing import TYPE_CHECKING, Any
 
+from p2pkit.classroom.pictures.diagrams import Diagram
 from p2pkit.core.libraries import load
-from p2pkit.view.diagrams import Diagram
 from p2pkit.view.live import has_front_end
 from p2pkit.view.stills import notebook_shell
 

@@ -1,6 +1,6 @@
 """History checkers: registers, eventually consistent objects, logs, transactions."""
 
-from p2pkit.observe.history import (  # isort: skip
+from p2pkit.harness.checkers.history import (  # isort: skip
     Call, Model, Register, budget, converges, last_write, linearizable, monotonic_reads,
     read_your_writes,
 )  # fmt: skip

@@ -15,8 +15,8 @@ from typing import Any
 
 from p2pkit.core import brief
 from p2pkit.harness.checkers.eventual import successful_calls, violation
+from p2pkit.harness.checkers.models import Key
 from p2pkit.observe.calls import Call
-from p2pkit.observe.models import Key
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
 

@@ -23,8 +23,8 @@ from typing import Any
 
 from p2pkit.core import brief
 from p2pkit.harness.checkers.eventual import violation
+from p2pkit.harness.checkers.linearize import Action, Undecided, intervals, search
 from p2pkit.observe.calls import Call
-from p2pkit.observe.linearize import Action, Undecided, intervals, search
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
 

@@ -13,8 +13,8 @@ from types import SimpleNamespace
 
 from msgspec.structs import replace
 
+from p2pkit.harness.checkers import history
 from p2pkit.harness.checkers.eventual import violation
-from p2pkit.observe import history
 from p2pkit.observe.calls import Call
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict

@@ -16,11 +16,11 @@ from p2pkit.classroom.lectures.wireshark_view import (
     view_by_tshark,
     wireshark_view,
 )
+from p2pkit.classroom.pictures.byte_map import byte_map
 from p2pkit.core import LabError
 from p2pkit.core.libraries import bencode
 from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture import packets as samples
-from p2pkit.view.byte_map import byte_map
 from tests.support.krpc_datagrams import DATAGRAMS
 from tests.support.wireshark import needs_tshark
 

@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 from p2pkit.classroom import Explore, Predict, each
-from p2pkit.view.diagrams import fields
+from p2pkit.classroom.pictures.diagrams import fields
 
 LIMIT_S = 30
 

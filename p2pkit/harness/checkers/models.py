@@ -22,8 +22,14 @@ from typing import Any, NamedTuple, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from p2pkit.harness.checkers.linearize import (
+    Action,
+    Interval,
+    Undecided,
+    intervals,
+    search,
+)
 from p2pkit.observe.calls import Call, shown
-from p2pkit.observe.linearize import Action, Interval, Undecided, intervals, search
 from p2pkit.observe.values import copied, frozen
 
 Key = Callable[[Call], Hashable]

@@ -8,7 +8,14 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from p2pkit.view.diagrams import Diagram, beside, fields, graph, ring, sequence
+from p2pkit.classroom.pictures.diagrams import (
+    Diagram,
+    beside,
+    fields,
+    graph,
+    ring,
+    sequence,
+)
 
 
 def texts(diagram: Diagram) -> dict[str, tuple[float, float]]:

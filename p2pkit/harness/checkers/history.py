@@ -16,9 +16,9 @@ from typing import Any
 
 from p2pkit import core
 from p2pkit.core import LabError, RequestTimeout
+from p2pkit.harness.checkers.linearize import Undecided
+from p2pkit.harness.checkers.models import Key, Model, Register, Single
 from p2pkit.observe.calls import Call, History, Operations, brief, shown
-from p2pkit.observe.linearize import Undecided
-from p2pkit.observe.models import Key, Model, Register, Single
 from p2pkit.observe.snapshot import require_running
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict

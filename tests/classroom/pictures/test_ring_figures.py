@@ -10,7 +10,7 @@ from p2pkit.protocols.chord.naive import NaiveChord
 from p2pkit.protocols.hashing import Modulo, Rendezvous, Ring, some_keys
 
 pytest.importorskip("matplotlib")
-ring_figures = pytest.importorskip("p2pkit.view.ring_figures")
+ring_figures = pytest.importorskip("p2pkit.classroom.pictures.ring_figures")
 
 NAMES = ["ada", "ben", "cleo", "dan"]
 

@@ -1,0 +1,1 @@
+"""Pictures for lectures: diagrams of a mechanism, rings, packets and NATs."""
