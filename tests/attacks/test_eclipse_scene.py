@@ -196,3 +196,12 @@ def test_on_64_processes_the_eclipse_and_its_defense_show_in_meters_and_capture(
     assert attacked[1] == 1
     assert min(limited[0], defended[0]) >= 0.95
     assert max(limited[1], defended[1]) <= 0.25
+
+
+def test_attackers_that_report_before_they_are_registered_are_drawn(cluster, caplog):
+    with cluster.frames():
+        after(cluster, "start_attack", 1, sybils=8)
+        looks = cluster.run.frame_builder.scene.looks
+
+    assert sum(name.startswith("x") for name in looks) == 8
+    assert "the drawing failed" not in caplog.text

@@ -82,14 +82,15 @@ class LookTracker:
         blank, combine = Look(), self._drawing.combine
         looks = {name: self._reported.get(name, blank) for name in ids}
         errors = [f"look at {k}: {x}" for k, x in self._errors.items() if k in ids]
+        known = {name: one.id for name, one in members.items() if one.address}
         try:
             if combine is not None and looks:
                 whole = Overview(dict(looks), ids, self._records, now_s, self._id_bits)
-                dead = {k: x for k, x in self._reported.items() if k not in ids}
+                gone = known.keys() - ids.keys()  # a host may report a node earlier
+                dead = {k: x for k, x in self._reported.items() if k in gone}
                 looks |= combine(whole._replace(dead=dead))
         except Exception as error:  # noqa: BLE001  # the picture shows it
             errors.append(f"combine: {type(error).__name__}: {error}")
-        known = {name: one.id for name, one in members.items() if one.address}
         errors += [f"combine: there is no node {x!r}" for x in looks if x not in known]
         changed = {}
         for name, node_id in known.items():

@@ -190,6 +190,7 @@ class Looks {
     }
     const alive = settings.color_by === "state" && !scene.tips.size && !this.drawing.colorsAll ? this.colors.states.alive : this.inks.muted;
     for (const role of this.roles.filter((one) => roles.has(one))) {
+      if (this.drawing.colorsAll && this.shape({ state: "alive", role }) === "dot") continue; // the colors say more
       rows.push([this.shape({ state: "alive", role }), role === ATTACKER ? this.colors.attacker : alive, role]);
     }
     if (settings.color_by !== "state") {

@@ -334,7 +334,8 @@ class View {
   // The rarest of a pair's kinds that is shown, which says most.
   kindOf(key) {
     const edges = [...(this.scene.pairs.get(key) ?? [])].map((one) => this.scene.edges.get(one)[2]);
-    const isAttacked = key.split(APART).some((name) => this.scene.isAttacker(name));
+    const isAttacked = key.split(APART).some((name) => this.scene.isAttacker(name)) &&
+      [...(this.scene.pairs.get(key) ?? [])].some((one) => this.scene.isPoisoned(this.scene.edges.get(one)));
     const kinds = edges.filter((kind) => this.isKindShown(kind) && (isAttacked || !this.drawing.isLocal(kind)));
     return this.looks.kindOrder.findLast((kind) => kinds.includes(kind)) ?? kinds[0];
   }

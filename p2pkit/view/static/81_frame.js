@@ -173,7 +173,7 @@ Object.assign(View.prototype, {
   captionText() {
     const { scene, scene: { pairs } } = this, count = (value) => value.toLocaleString("en");
     const dead = scene.names("dead").length;
-    const shown = this.stage.shown.edges.size, some = shown ? `${count(shown)} of them are drawn` : "only those of one node are drawn";
+    const shown = this.stage.shown.edges.size, some = shown ? `${count(shown)} of them are drawn` : "point at a node to draw its own";
     const drawn = shown === pairs.size ? "" : `; ${shown || scene.kinds().some((kind) => this.isKindShown(kind) && this.drawing.isLocal(kind)) ? some : "none is drawn"}`;
     const lost = dead ? `, ${dead} dead${this.settings.show_dead ? "" : " (hidden)"}` : "";
     return `${count(scene.names().length)} nodes${lost}, ${count(pairs.size)} link${pairs.size === 1 ? "" : "s"}${drawn}`;

@@ -98,7 +98,8 @@ export class Drawing {
       if (fill !== this.fills.get(name)) changed.nodes.add(name);
       this.fills.set(name, fill);
     }
-    this.colorsAll = this.living.length > 0 && this.living.every(([name]) => this.fills.get(name));
+    this.colorsAll = this.living.length > 0 &&
+      this.living.every(([name]) => this.fills.get(name) || scene.isAttacker(name));
   }
 
   // A neighbor of the viewer takes the color of the range that it is in; the others are gray.
