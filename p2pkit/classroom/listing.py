@@ -1,7 +1,5 @@
 """Listings: show the installed source of a protocol, which is never out of date."""
 
-from __future__ import annotations
-
 import ast
 import html
 import inspect

@@ -5,8 +5,6 @@ its operations. h11 does the parsing. Only GET and HEAD are served, and pages fr
 other loopback origins may read the responses (CORS).
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """The options and help of ``lab`` and ``bench``, and a probe for ``doctor``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

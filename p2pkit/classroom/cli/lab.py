@@ -1,7 +1,5 @@
 """`p2pkit lab`: prepare the student's copy of the course, and start JupyterLab."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -5,8 +5,6 @@ and waits; the change in its counters is the measurement. Pings that a query tri
 count too, because a victim would also receive them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any

@@ -7,8 +7,6 @@ virtual time. The load experiments need only ids, not messages.
 Source: I. Stoica et al., "Chord", SIGCOMM 2001 and ToN 2003, section 6 of both.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """A simulated overlay whose nodes each have their own upload bandwidth."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, TypeVar
 

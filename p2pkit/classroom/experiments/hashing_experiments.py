@@ -4,8 +4,6 @@ Each function takes any parameters and returns plain rows, ready for a table. No
 include the seed, so each seed gives a different ring.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import sqrt
 from statistics import fmean

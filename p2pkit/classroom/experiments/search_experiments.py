@@ -5,8 +5,6 @@ for a table. Show one in a notebook with
 ``listing("p2pkit.classroom.experiments.search_experiments", "coverage")``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import product
 from math import isqrt

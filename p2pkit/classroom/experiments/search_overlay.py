@@ -4,8 +4,6 @@ Every node runs the real protocol class, with its handshake, codec and streams; 
 are read from events and counters. ``search_experiments.py`` has the experiments.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import Any
 

@@ -4,8 +4,6 @@ Each function builds a cluster, injects one kind of fault, and returns measureme
 docstring gives the expected values as formulas of the same parameters.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """The cost of one broadcast on the wire: one payload, four protocols, each captured."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.cluster import Cluster

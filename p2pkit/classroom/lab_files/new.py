@@ -1,7 +1,5 @@
 """Write a small working lab for a teacher to start from."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

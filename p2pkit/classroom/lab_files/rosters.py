@@ -5,8 +5,6 @@ found by its heading or named by the teacher. An ambiguous table is refused with
 choices.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path

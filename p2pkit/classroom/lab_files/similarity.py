@@ -11,8 +11,6 @@ References
    Fingerprinting", SIGMOD 2003: k-grams of normalized text, and why they work.
 """
 
-from __future__ import annotations
-
 import io
 import keyword
 import tokenize

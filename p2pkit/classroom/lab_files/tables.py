@@ -3,8 +3,6 @@
 A table is a workbook, or text with commas, semicolons, tabs or bars between columns.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import re

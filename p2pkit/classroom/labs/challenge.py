@@ -1,7 +1,5 @@
 """Open challenges: a design problem with a score to beat, and no points."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from html import escape

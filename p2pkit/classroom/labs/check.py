@@ -1,7 +1,5 @@
 """Checks: the graded tests of a lab, each a group of properties worth some points."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from numbers import Real

@@ -1,7 +1,5 @@
 """Rendering of a check's verdict for the student, as text and as HTML."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

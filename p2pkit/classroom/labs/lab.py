@@ -1,7 +1,5 @@
 """Labs: checks in teaching order, and the parameters of each student."""
 
-from __future__ import annotations
-
 import hmac
 import os
 import re

@@ -8,8 +8,6 @@ Source: BEP 3, "bencoding". p2pkit itself parses with `core.bencode`, which is s
 this tokenizer is lenient, and rejects only what it cannot read at all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The course as students get it: lectures in reading order, no outputs, no checks."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -5,8 +5,6 @@ without capture privileges. Regenerate them when a wire format changes;
 ``Packets.sample("kademlia")`` opens one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """A testbed to sniff and spoof on real sockets without root, as the machine allows."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout

@@ -4,8 +4,6 @@ It speaks the Mainline DHT, as our Kademlia does, so it joins a cluster as it wo
 public DHT. It listens on loopback and knows only the peers that it is given.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Self
 

@@ -4,8 +4,6 @@
 runs are in virtual time, so a seed gives the same figures on any machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from itertools import product

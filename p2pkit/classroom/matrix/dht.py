@@ -1,7 +1,5 @@
 """Attacks on Kademlia: on its ids, its values, and the sources of its datagrams."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from statistics import fmean

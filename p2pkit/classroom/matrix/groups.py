@@ -1,7 +1,5 @@
 """Attacks on membership and dissemination: SWIM and Gossipsub."""
 
-from __future__ import annotations
-
 import hmac
 from typing import Any
 

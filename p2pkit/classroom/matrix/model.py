@@ -1,7 +1,5 @@
 """Data model of the attack matrix: attacks, their outcomes, and tolerances."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple

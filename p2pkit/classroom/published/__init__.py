@@ -5,8 +5,6 @@ is printed beside each row and widened by the confidence interval of the mean, s
 runs make a wide gate: `low` and `high` show how wide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf, sqrt

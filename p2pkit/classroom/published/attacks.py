@@ -4,8 +4,6 @@
 claims, or closed forms where they exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@
 compared with a closed form where there is one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from math import e, exp, log, log2, sqrt

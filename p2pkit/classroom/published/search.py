@@ -4,8 +4,6 @@
 ones, the results are compared with closed forms where those apply.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from math import sqrt

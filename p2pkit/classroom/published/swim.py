@@ -4,8 +4,6 @@
 published value or a closed form, at any size, loss rate and number of helpers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import ceil, e, inf, log, log10
 from statistics import fmean

@@ -7,8 +7,6 @@ seeds against 1.5 times the limit. The matrices can be generated for any size an
 RTTs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import combinations, cycle
 from math import cos, dist, hypot, inf, isqrt, pi, sin, sqrt

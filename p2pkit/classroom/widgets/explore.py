@@ -1,7 +1,5 @@
 """Explore: sliders that run an experiment again and redraw its plot."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import threading

@@ -1,7 +1,5 @@
 """Predict: a question whose answer stays hidden until the reader has guessed."""
 
-from __future__ import annotations
-
 import inspect
 import math
 from collections.abc import Mapping

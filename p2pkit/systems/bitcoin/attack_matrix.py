@@ -1,7 +1,5 @@
 """Bitcoin's rows in the attack matrix: double spends and selfish mining."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from statistics import fmean

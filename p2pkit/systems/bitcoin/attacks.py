@@ -6,8 +6,6 @@ Source: I. Eyal, E. G. Sirer, "Majority is not Enough", 2014, algorithm 1. Its d
 breaking ties at random, fixes gamma at one half.
 """
 
-from __future__ import annotations
-
 from p2pkit.core import Address
 from p2pkit.core.context import WallClockContext
 from p2pkit.systems.bitcoin.protocol import Bitcoin, BitcoinConfig, Block

@@ -1,7 +1,5 @@
 """The trial of Bitcoin and its seeded bugs, for `p2pkit.harness.zoo`."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Classifies Bitcoin's messages without decoding them."""
 
-from __future__ import annotations
-
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.observe.capture.wires.wire import Wire

@@ -1,7 +1,5 @@
 """BitTorrent's rows in the attack matrix: pollution, floods and free riding."""
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 from statistics import fmean

@@ -7,8 +7,6 @@ Read first: ``protocol/download.py`` and ``protocol/upload.py``, which have the
 defenses.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.core import Address, Operation

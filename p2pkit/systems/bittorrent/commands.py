@@ -1,7 +1,5 @@
 """BitTorrent's additions to the command line: ``play``, and links for ``get``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -5,8 +5,6 @@ only three lower bounds: the seeder must upload each byte once, the slowest link
 download the whole file, and the total upload capacity must cover all downloads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import inf
 from statistics import mean

@@ -1,7 +1,5 @@
 """Video on demand over BitTorrent: which piece selection lets a viewer start early."""
 
-from __future__ import annotations
-
 from typing import Literal, get_args
 
 from p2pkit.core import LabError, Record

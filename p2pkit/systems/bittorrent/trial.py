@@ -1,7 +1,5 @@
 """The trial of BitTorrent and its seeded bugs, for `p2pkit.harness.zoo`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

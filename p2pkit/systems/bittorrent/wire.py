@@ -1,7 +1,5 @@
 """Classifies the messages of BitTorrent's peers and trackers without decoding them."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from p2pkit.observe.capture.byte_slices import ByteSlices

@@ -1,7 +1,5 @@
 """BOINC's rows in the attack matrix: volunteers that cheat."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.classroom.matrix.model import Attack, Outcome

@@ -1,7 +1,5 @@
 """Volunteer computing experiments: a signal search, and the cost of validation."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import numpy as np

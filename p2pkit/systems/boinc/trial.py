@@ -1,7 +1,5 @@
 """The trial of BOINC and its seeded bugs, for `p2pkit.harness.zoo`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

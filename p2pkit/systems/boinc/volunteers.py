@@ -4,8 +4,6 @@
 and plots. `grid` runs the same job on Dask, whose workers are trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """eDonkey's rows in the attack matrix: pollution and free riding."""
 
-from __future__ import annotations
-
 from statistics import fmean
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`p2pkit node edonkey`, and `p2pkit get` of an ``ed2k://`` link."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import AsyncIterator, Sequence

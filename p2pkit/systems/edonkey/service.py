@@ -1,7 +1,5 @@
 """eDonkey on disk: shared files, and downloads that can be resumed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

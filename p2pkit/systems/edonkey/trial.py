@@ -1,7 +1,5 @@
 """A fault-injection test of eDonkey: crashes, partitions and a corrupt source."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos, Step

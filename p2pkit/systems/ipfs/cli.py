@@ -1,7 +1,5 @@
 """`p2pkit node ipfs`, and `p2pkit get` of a CID or a CAR file."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import tempfile

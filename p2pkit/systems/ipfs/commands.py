@@ -1,7 +1,5 @@
 """IPFS's additions to the command line: a ``node`` option, and links for ``get``."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Annotated

@@ -5,8 +5,6 @@ need not trust the gateway. Otherwise it gets the file itself, unverified.
 Source: the Trustless Gateway and Path Gateway specifications of IPFS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import html
 import mimetypes

@@ -1,7 +1,5 @@
 """IPFS on disk: a file-backed block store, and conversion between files and DAGs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Attacks on privacy. Spies follow the protocol, so their only cost is their nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.classroom.matrix.model import Attack, Outcome

@@ -4,8 +4,6 @@ A row passes only if its mean is within a fixed tolerance. The default
 numbers of runs keep each tolerance at least three standard errors wide.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator, Sequence
 from contextlib import redirect_stdout

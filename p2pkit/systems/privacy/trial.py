@@ -1,7 +1,5 @@
 """Trials of `Dandelion` and `Onion`: faults must not lose rumors or change guards."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The placement of fragments in a `Storage` cluster, as its nodes report it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container
 from typing import Any

@@ -3,8 +3,6 @@
 Properties are checked against client histories, never a store's own clocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any
 

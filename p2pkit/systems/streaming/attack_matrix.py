@@ -1,7 +1,5 @@
 """Live streaming's rows in the attack matrix: content pollution."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.matrix.model import Attack, AttackNetwork, Outcome, join_all
 from p2pkit.core.driver import seeded
 from p2pkit.systems.streaming.attacks import StreamPolluter

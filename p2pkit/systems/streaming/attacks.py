@@ -5,8 +5,6 @@ Source: P. Dhungel et al., "The Pollution Attack in P2P Live Video Streaming", 2
 Defense: ``protocol/buffer.py``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """`p2pkit node stream`: the source of a live stream, or a viewer."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Live streaming experiments: source upload cost, viewer delay, and stalls."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 from statistics import mean

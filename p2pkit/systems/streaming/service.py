@@ -1,7 +1,5 @@
 """Live streaming I/O: read a camera's HLS files, and serve a player over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Attack matrix rows for software updates: Sybil votes and rollback."""
 
-from __future__ import annotations
-
 from statistics import fmean
 
 from p2pkit.classroom.matrix.model import Attack, AttackNetwork, Outcome, join_all

@@ -1,7 +1,5 @@
 """`p2pkit node updates`: packages from peers, for pip and apt."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Roll out one patch to a fleet of machines, by flooding, gossip or a swarm."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import ceil, inf
 from typing import Any, Literal

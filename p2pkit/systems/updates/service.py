@@ -1,7 +1,5 @@
 """Package storage on disk, and an HTTP mirror that pip and apt install from."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """The trial of software updates and its seeded bugs, for `p2pkit.harness.zoo`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.cluster.nemesis import Chaos

@@ -1,7 +1,5 @@
 """The checks of lab 0: one of each kind."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab0_wire import wire
 from p2pkit.core.driver import seeded

@@ -1,7 +1,5 @@
 """The messages, events, settings and base class of lab 0."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any
 

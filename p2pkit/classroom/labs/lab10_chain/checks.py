@@ -1,7 +1,5 @@
 """The checks of lab 10: proofs, the tip, double spends, a locator, and questions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

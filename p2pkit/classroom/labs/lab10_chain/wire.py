@@ -1,7 +1,5 @@
 """Messages, settings and the base class of the nodes of lab 10."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from hashlib import sha256
 from typing import Annotated, Any

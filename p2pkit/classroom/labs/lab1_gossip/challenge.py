@@ -1,7 +1,5 @@
 """The open challenge of lab 1: deliver many rumors in time, with few messages."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.challenge import Challenge
 from p2pkit.classroom.labs.lab1_gossip.wire import SPEC, Config, Tell
 from p2pkit.core import LabError, topologies

@@ -1,7 +1,5 @@
 """Checks of lab 1: push, rumor mongering, repair, and questions about your run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import ceil, exp, log
 from statistics import fmean

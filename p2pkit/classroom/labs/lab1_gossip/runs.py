@@ -1,7 +1,5 @@
 """Helpers that the checks of lab 1 use to analyze a run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import sqrt
 from typing import Any

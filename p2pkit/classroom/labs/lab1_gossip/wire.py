@@ -1,7 +1,5 @@
 """Messages, settings and the base class of the stations of lab 1."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Annotated, Any

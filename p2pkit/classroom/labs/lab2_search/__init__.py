@@ -1,7 +1,5 @@
 """Lab 2, search: flooding, expanding-ring search, and random walks."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.check_report import NotebookPicture
 from p2pkit.classroom.labs.lab import Lab, opening

@@ -1,7 +1,5 @@
 """The open challenge of lab 2: find a rare title in time, with few messages."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.challenge import Challenge
 from p2pkit.classroom.labs.lab2_search.runs import search, was_found
 from p2pkit.classroom.labs.lab2_search.wire import SPEC, Config

@@ -1,7 +1,5 @@
 """Checks of lab 2: flooding, expanding-ring search, random walks, and questions."""
 
-from __future__ import annotations
-
 from math import sqrt
 from statistics import fmean
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Scenarios for the checks of lab 2, and helpers to analyze their runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

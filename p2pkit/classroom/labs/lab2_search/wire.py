@@ -1,7 +1,5 @@
 """Messages, settings and the base class of the libraries of lab 2."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Checks of lab 3: intervals, a single member, whole rings, and questions."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ It calls the hooks that students implement: `on_find`, `on_neighbors`, `on_notif
 `fix_fingers` and `on_silence`. By default they do nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

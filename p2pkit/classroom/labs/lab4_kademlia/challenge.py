@@ -1,7 +1,5 @@
 """The open challenge of lab 4: fast lookups right after many nodes have crashed."""
 
-from __future__ import annotations
-
 from statistics import fmean
 
 from p2pkit.classroom.labs.challenge import Challenge

@@ -1,7 +1,5 @@
 """Checks of lab 4: k-buckets, lookups, whole overlays, and questions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import count, islice
 from math import log2

@@ -4,8 +4,6 @@ It calls the hooks that students implement: `heard`, `closest`, `new_lookup`,
 `on_find_value`, `put` and `get`. By default they do nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Messages, settings and student parameters of lab 4."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from msgspec import Meta

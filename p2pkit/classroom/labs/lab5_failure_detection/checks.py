@@ -1,7 +1,5 @@
 """Checks of lab 5: a single member, whole groups, and questions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from math import ceil

@@ -4,8 +4,6 @@ It calls the hooks that students implement: `on_period`, `on_beat`, `on_ping_req
 `on_ack` and `on_news`. By default they do nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import ceil, log2
 from typing import Any

@@ -1,7 +1,5 @@
 """Messages, settings and student parameters of lab 5."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """Checks of lab 6: parsing a capture, a low-bandwidth protocol, and questions."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any

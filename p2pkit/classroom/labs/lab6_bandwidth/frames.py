@@ -1,7 +1,5 @@
 """Synthetic packet captures, reproducible from a seed and built without a network."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

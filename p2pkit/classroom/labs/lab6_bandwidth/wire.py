@@ -1,7 +1,5 @@
 """Messages, settings and the baseline protocol of lab 6."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Annotated, Any

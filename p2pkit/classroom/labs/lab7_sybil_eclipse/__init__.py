@@ -1,7 +1,5 @@
 """Lab 7, Sybil and eclipse attacks: censor a value, then defend against that."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.check_report import NotebookPicture
 from p2pkit.classroom.labs.lab import Lab, opening

@@ -1,7 +1,5 @@
 """A small Kademlia node that trusts every contact, with hooks for defenses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Attackers and scenarios for the checks of lab 7, and helpers to analyze runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """The open challenge of lab 8: get a file to a whole swarm as fast as possible."""
 
-from __future__ import annotations
-
 from collections import Counter
 from statistics import fmean
 

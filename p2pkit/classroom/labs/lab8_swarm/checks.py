@@ -1,7 +1,5 @@
 """Checks of lab 8: piece verification, piece selection, choking, and questions."""
 
-from __future__ import annotations
-
 from collections import Counter
 from statistics import fmean
 from typing import Any

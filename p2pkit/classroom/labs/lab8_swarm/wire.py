@@ -1,7 +1,5 @@
 """Messages, settings and the base class of the peers of lab 8."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """The checks of lab 9: quorum, deadlines, credit, and questions."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Messages, settings and the base class of the server of lab 9."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any
 

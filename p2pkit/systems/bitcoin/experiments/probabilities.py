@@ -6,8 +6,6 @@ Sources: Nakamoto 2008, section 11; M. Rosenfeld, "Analysis of Hashrate-Based Do
 Spending", 2014; Eyal and Sirer, "Majority is not Enough", 2014.
 """
 
-from __future__ import annotations
-
 from math import exp, lgamma, log
 
 from p2pkit.core import LabError

@@ -3,8 +3,6 @@
 `share` is the attacker's fraction of the hash power. The seed determines the run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple

@@ -6,8 +6,6 @@ Source: Nakamoto 2008, section 5, which calls this the "longest" chain.
 Read next: ``mempool.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import takewhile
 

@@ -7,8 +7,6 @@ Source: Nakamoto 2008, sections 5 and 6; Bitcoin Core's UTXO set and undo data.
 Read next: ``tree.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Settings and events of a Bitcoin node."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, Self
 
 import msgspec

@@ -1,7 +1,5 @@
 """Bitcoin's signatures on the curve secp256k1, and SipHash; libraries load on use."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 SECP256K1_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141

@@ -7,8 +7,6 @@ Source: Nakamoto 2008, section 5; Bitcoin Core's policy, without replace-by-fee.
 Read next: ``mining.py``.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from heapq import heappop, heappush
 from typing import NamedTuple

@@ -11,8 +11,6 @@ Read next: ``block.py``.
 (3, True)
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from p2pkit.systems.bitcoin.protocol.encoding import sha256d

@@ -5,8 +5,6 @@ Source: Bitcoin's peer-to-peer protocol, version 70015; BIP 31, 35, 61, 130, 144
 Read next: ``peers.py``; ``wire.py`` has the bytes.
 """
 
-from __future__ import annotations
-
 from p2pkit.core import Message
 from p2pkit.systems.bitcoin.protocol.block import Header
 from p2pkit.systems.bitcoin.protocol.encoding import NO_HASH

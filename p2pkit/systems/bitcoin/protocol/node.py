@@ -1,7 +1,5 @@
 """A Bitcoin node: its components and public methods."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property

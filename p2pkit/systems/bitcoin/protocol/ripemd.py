@@ -4,8 +4,6 @@ Source: H. Dobbertin, A. Bosselaers, B. Preneel, "RIPEMD-160: A Strengthened Ver
 RIPEMD", 1996.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 

@@ -7,8 +7,6 @@ Source: Bitcoin Core's consensus rules, under the names it logs; BIP 34, 113, 14
 Read next: ``coins.py``.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from p2pkit.systems.bitcoin.protocol.block import (

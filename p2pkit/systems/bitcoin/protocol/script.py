@@ -9,8 +9,6 @@ a spend of any other is accepted in a block without a check, and is not relayed.
 Read next: ``wallet.py``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from functools import lru_cache

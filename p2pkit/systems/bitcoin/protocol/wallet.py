@@ -7,8 +7,6 @@ Simplified: the key is the hash of a name. Anyone who guesses the name has the c
 Read next: ``rules.py``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from functools import reduce

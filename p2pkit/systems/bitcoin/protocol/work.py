@@ -6,8 +6,6 @@ Source: Nakamoto 2008, section 4.
 Read next: ``script.py``.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from p2pkit.systems.bitcoin.protocol.block import Header

@@ -9,8 +9,6 @@ not a random one, so that all get an equal share.
 Read next: ``upload.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from p2pkit.core import Rng

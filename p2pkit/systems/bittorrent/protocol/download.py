@@ -6,8 +6,6 @@ Source: BEP 3; B. Cohen, "Incentives Build Robustness in BitTorrent", 2003, sect
 Read first: ``picking.py``. Read next: ``choking.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

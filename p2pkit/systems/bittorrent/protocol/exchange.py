@@ -4,8 +4,6 @@ What it shows: each message of BEP 3, and its effect on the receiver.
 Read first: ``download.py``, ``upload.py``. Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

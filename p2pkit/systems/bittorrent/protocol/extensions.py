@@ -8,8 +8,6 @@ peers). Metadata comes from one peer at a time, so that bad data has a known sen
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 from ipaddress import ip_address

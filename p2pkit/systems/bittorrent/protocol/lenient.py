@@ -5,8 +5,6 @@ trailing bytes. Such a value cannot be encoded again to the same bytes, so whate
 hashed must be sliced from the original bytes, as `spans` does.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -7,8 +7,6 @@ Message and field names follow the BEPs: a `Piece` carries a block of a piece.
 Read next: ``pieces.py``.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from typing import Annotated, Any, ClassVar, Literal, Self

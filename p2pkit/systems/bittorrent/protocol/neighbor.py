@@ -4,8 +4,6 @@ Source: BEP 3, "peer protocol": the choked and interested flags control requests
 Read next: ``picking.py`` and ``choking.py``, which use this state.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.core import Address, Recent

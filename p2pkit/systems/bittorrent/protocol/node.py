@@ -7,8 +7,6 @@ torrent may have. Peers that refuse plaintext are retried with encryption.
 Read first: ``exchange.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, ClassVar

@@ -8,8 +8,6 @@ For a player, the pieces just ahead of it go first (A. Vlavianos et al., "BiToS"
 Read next: ``download.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from p2pkit.core import Rng

@@ -6,8 +6,6 @@ What it shows: a set of pieces fits in one integer. Bit i stands for piece i, so
 Source: BEP 3. Read next: ``picking.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import sha1
 from typing import Protocol

@@ -9,8 +9,6 @@ Read next: ``udp_tracker.py`` has the same requests over UDP; ``extensions.py``,
 where peers find each other without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from hashlib import sha1

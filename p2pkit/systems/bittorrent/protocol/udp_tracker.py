@@ -7,8 +7,6 @@ Source: BEP 15. Left out: what BEP 41 appends.
 Read first: ``tracker.py``, which answers.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import Any

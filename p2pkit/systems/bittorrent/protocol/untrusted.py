@@ -5,8 +5,6 @@ accept sloppy encoding and replace unusable names; each replacement leaves a not
 is inconsistent or too large raises `LocalProtocolError`.
 """
 
-from __future__ import annotations
-
 from base64 import b32decode
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

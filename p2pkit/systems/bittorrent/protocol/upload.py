@@ -6,8 +6,6 @@ Source: BEP 3; BEP 6 for suggestions and refusals.
 Read first: ``choking.py``. Read next: ``exchange.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from p2pkit.core import Address, Context, RemoteProtocolError

@@ -5,8 +5,6 @@ Incomplete content has a suffix on its name: what appears under the final name i
 complete, and no existing file is overwritten.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from bisect import bisect_right

@@ -3,8 +3,6 @@
 Source: BEP 3 and 15 (announces over HTTP and UDP), BEP 27 (private torrents), BEP 5.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import zlib

@@ -3,8 +3,6 @@
 Each player's read position is a playhead. Only hash-verified pieces are sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import mimetypes
 from collections.abc import AsyncGenerator

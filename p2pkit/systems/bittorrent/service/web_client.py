@@ -1,7 +1,5 @@
 """A small HTTP client for trackers and web seeds, limited to loopback by default."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import os

@@ -1,7 +1,5 @@
 """Web seeds: ordinary web servers that have a torrent's content (BEP 19)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from hashlib import sha256

@@ -6,8 +6,6 @@ Source: BOINC's web RPCs ``create_account.php`` and ``lookup_account.php``.
 Read next: ``rpc.py``.
 """
 
-from __future__ import annotations
-
 import hmac
 
 from p2pkit.systems.boinc.protocol.database import Account, Database

@@ -5,8 +5,6 @@ page, and a volunteer with a redirect to its project. The redirect is not BOINC'
 Read next: ``volunteer.py``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import partial

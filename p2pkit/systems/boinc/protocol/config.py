@@ -1,7 +1,5 @@
 """Settings: a project's policies, and the makeup of its volunteer population."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from msgspec import Meta

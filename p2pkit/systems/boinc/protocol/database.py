@@ -5,8 +5,6 @@ committed at once, before the response is sent. So a host never receives what th
 project could forget, and a host without a response retries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, Literal

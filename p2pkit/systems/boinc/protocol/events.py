@@ -1,7 +1,5 @@
 """A project's events; each is emitted after its cause has been committed."""
 
-from __future__ import annotations
-
 from p2pkit.core import Event
 
 

@@ -6,8 +6,6 @@ Source: BOINC's scheduler reply and its file upload protocol.
 Read next: ``signing.py``.
 """
 
-from __future__ import annotations
-
 from hmac import compare_digest
 
 from p2pkit.core import brief

@@ -1,7 +1,5 @@
 """A BOINC node: the project if it starts without contacts, otherwise a volunteer."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, ClassVar
 

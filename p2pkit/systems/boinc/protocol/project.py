@@ -3,8 +3,6 @@
 Read next: ``server.py``, which serves it over HTTP.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any

@@ -7,8 +7,6 @@ Source: L. Sarmenta, "Sabotage-Tolerance Mechanisms for Volunteer Computing Syst
 Read next: ``scheduler.py`` assigns the replicas, ``validator.py`` counts the votes.
 """
 
-from __future__ import annotations
-
 from math import comb
 
 from p2pkit.core import Rng

@@ -8,8 +8,6 @@ Volunteer Computing", 2005. Backup copies are Sarmenta's eager scheduling, not B
 Read next: ``validator.py``.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Iterator
 from functools import partial

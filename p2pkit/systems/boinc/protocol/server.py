@@ -5,8 +5,6 @@ scheduler, and the scheduler names the files, so each could move to another mach
 Source: Anderson 2020. Read next: ``accounts.py``, ``rpc.py``.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ is retried until it is answered, with exponential backoff and jitter, so that a
 recovering server is not hit by all its clients at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, TypeVar
 

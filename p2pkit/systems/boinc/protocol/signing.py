@@ -9,8 +9,6 @@ from the run's seed, which no library supports.
 Source: RFC 8017, section 9.2, without the DigestInfo. Read next: ``files.py``.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from hashlib import sha512
 from itertools import count

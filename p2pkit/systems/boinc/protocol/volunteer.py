@@ -7,8 +7,6 @@ Source: the BOINC client, reduced to one project and one core.
 Read next: ``machine.py`` makes it slow, absent or dishonest.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from p2pkit.core import Address, Context, Operation

@@ -1,7 +1,5 @@
 """The settings of eDonkey peers and servers."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Connections between peers: dialing, the hello exchange, and idle timeouts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ A part comes from one source at a time and is hashed as it arrives. So no part i
 in memory, and a corrupt part usually identifies the source that sent it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal

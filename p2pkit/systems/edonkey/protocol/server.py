@@ -4,8 +4,6 @@ It stores no content. Its index is built from the offers of logged-in clients, w
 dropped with their connections.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A peer's session with its server: login, offers and searches."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Every peer is served in the end, because waiting alone raises its score. A peer 
 uploaded to us, for any file and at any time, advances up to ten times as fast.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from math import inf, sqrt

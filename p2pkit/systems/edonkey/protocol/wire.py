@@ -3,8 +3,6 @@
 Source: the behavior of aMule 2.3.3, and the dissector of Wireshark.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any, NamedTuple, Self

@@ -6,8 +6,6 @@ Source: the Bitswap specification, version 1.2.0.
 Read next: ``wants.py``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated, NamedTuple, Self
 

@@ -6,8 +6,6 @@ Source: the IPLD specifications of CARv1 and CARv2. We write the first and read 
 Read next: ``bitswap.py``.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from io import BytesIO

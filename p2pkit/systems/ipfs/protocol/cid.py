@@ -8,8 +8,6 @@ Source: the CID, multihash and multibase specifications of multiformats.
 Read next: ``chunkers.py``.
 """
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b32decode, b32encode
 from collections.abc import Callable

@@ -7,8 +7,6 @@ Source: Merkle, "A Digital Signature Based on a Conventional Encryption Function
 Read next: ``car.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ Source: the UnixFS specification.
 Read next: ``hamt.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Sequence
 from itertools import count
 

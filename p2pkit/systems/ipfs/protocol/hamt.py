@@ -8,8 +8,6 @@ Source: the UnixFS specification, "HAMTDirectory"; Appleby's MurmurHash3.
 Read next: ``dag.py``.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Sequence
 

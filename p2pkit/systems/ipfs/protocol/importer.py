@@ -6,8 +6,6 @@ Source: the UnixFS specification, with the balanced layout; IPIP-499 for the pro
 Read next: ``exporter.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

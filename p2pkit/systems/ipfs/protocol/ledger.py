@@ -7,8 +7,6 @@ Source: the Bitswap specification. All peers are served; there is no tit for tat
 Read next: ``session.py``.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from contextlib import suppress
 

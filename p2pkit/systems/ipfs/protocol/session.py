@@ -7,8 +7,6 @@ Source: the Bitswap specification; Benet, "IPFS", 2014, section 3.5.
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from p2pkit.core import Operation, format_address
 from p2pkit.systems.ipfs.protocol.cid import RAW, Cid, ContentError, parse_path
 from p2pkit.systems.ipfs.protocol.dag import Blocks, DagSize, NotFound

@@ -8,8 +8,6 @@ Source: the specifications of DAG-PB and UnixFS. Left out: modes and times of fi
 Read next: ``importer.py``.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import NamedTuple, Self
 

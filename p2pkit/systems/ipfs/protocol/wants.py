@@ -7,8 +7,6 @@ Source: de la Rocha, Dias and Psaras, "Accelerating Content Routing with Bitswap
 Read next: ``ledger.py``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable

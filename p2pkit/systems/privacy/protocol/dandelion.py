@@ -8,8 +8,6 @@ source never fluffs at once, and a stem that loops back ends there.
 Read first: ``diffusion.py``. Read next: ``onion.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Annotated, Any, ClassVar

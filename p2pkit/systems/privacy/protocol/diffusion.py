@@ -6,8 +6,6 @@ Source: Bitcoin's transaction relay, as BIP 156 describes it.
 Read next: ``dandelion.py`` and ``onion.py``, which start the diffusion somewhere else.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any, ClassVar
 

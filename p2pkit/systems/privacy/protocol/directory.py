@@ -5,8 +5,6 @@ Simplified: keys are taken on trust, whereas Tor's directory is signed by author
 Read first: ``onion.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -6,8 +6,6 @@ and Sphinx hide that too. Keys come from the run's seeded generator and protect 
 Read next: ``onion.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

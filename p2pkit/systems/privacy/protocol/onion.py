@@ -8,8 +8,6 @@ carries one message and its receipt, so there is no handshake and no forward sec
 Read first: ``layers.py``. Read next: ``directory.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import Annotated, Any, ClassVar

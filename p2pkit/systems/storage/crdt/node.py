@@ -9,8 +9,6 @@ Source: P. Almeida et al., "Delta State Replicated Data Types", JPDC 2018.
 Read first: ``types.py``, ``anti_entropy/node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 

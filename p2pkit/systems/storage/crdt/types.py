@@ -16,8 +16,6 @@ Read next: ``node.py``.
 3
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta, Struct

@@ -9,8 +9,6 @@ Bar-Noy, D. Dolev, "Sharing Memory Robustly in Message-Passing Systems", JACM 19
 Read next: ``replica.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial, reduce
 
 from p2pkit.core import LocalProtocolError, RequestTimeout, brief

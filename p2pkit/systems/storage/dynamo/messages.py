@@ -1,7 +1,5 @@
 """Dynamo's messages, the result of a get, and the settings."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, msgpack

@@ -9,8 +9,6 @@ al., "Dynamo", SOSP 2007, sections 4.5 and 4.6.
 Read next: ``coordinator.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -8,8 +8,6 @@ Source: G. DeCandia et al., "Dynamo", SOSP 2007, sections 4.6 and 4.9.
 Read next: ``merkle.py``, for when the fallback node fails too.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import partial
 

@@ -1,7 +1,5 @@
 """A node's fragment store: at most one fragment per value, and only complete ones."""
 
-from __future__ import annotations
-
 from p2pkit.systems.storage.protocol.messages import Fragment, StorageConfig, Store
 from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes
 

@@ -4,8 +4,6 @@ Both give identical fragments. ISA-L comes with pyeclib, in the extra ``fast``; 
 missing or does not support the code's parameters, ``reed_solomon.py`` is used.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from functools import lru_cache

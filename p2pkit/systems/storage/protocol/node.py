@@ -8,8 +8,6 @@ Simplified: nothing is deleted, and nodes may crash but are not malicious.
 Read next: ``holders.py``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import msgpack

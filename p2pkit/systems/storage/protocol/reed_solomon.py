@@ -13,8 +13,6 @@ Read next: ``node.py``.
 b'any two will do'
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 import numpy as np

@@ -8,8 +8,6 @@ Source: R. Bhagwan et al., "Total Recall", NSDI 2004, for lazy repair; B. Chun e
 Read next: ``dynamo/node.py``, for mutable values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import takewhile
 

@@ -7,8 +7,6 @@ Source: RFC 7574 (PPSPP), section 6.1, which signs the root of a tree of these h
 Read next: ``playback.py``.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from msgspec.msgpack import encode

@@ -6,8 +6,6 @@ own, so no peer can redirect a player to another host or give it a wrong time.
 Source: RFC 8216 (HTTP Live Streaming), sections 4 and 6.2.2.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from contextlib import suppress

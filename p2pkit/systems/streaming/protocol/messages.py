@@ -3,8 +3,6 @@
 No message carries a time of day: ages and durations mean the same on every clock.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct

@@ -9,8 +9,6 @@ real player keeps its own buffer.
 Read next: ``mesh.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from p2pkit.core import Context, Event

@@ -6,8 +6,6 @@ Source: PEP 503 and PEP 691 (the simple repository API, in HTML and JSON); the D
 wiki, "DebianRepository/Format", flat repositories.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

@@ -6,8 +6,6 @@ Source: libp2p specifications, "Connection Establishment", "Identify" and "Ping"
 Read next: ``host.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from p2pkit.core import Address, Context, RemoteProtocolError

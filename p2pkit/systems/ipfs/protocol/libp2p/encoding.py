@@ -7,8 +7,6 @@ Source: the unsigned-varint specification of multiformats; Protocol Buffers, "En
 Read next: ``identity.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from p2pkit.core import RemoteProtocolError

@@ -6,8 +6,6 @@ Source: libp2p specifications, "Connection Establishment".
 Read next: ``ipfs/bitswap.py``, which runs on top of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -6,8 +6,6 @@ Source: libp2p specifications, "Peer Ids and Keys" and "Addressing".
 Read next: ``multistream.py``.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b32decode
 from contextlib import suppress

@@ -7,8 +7,6 @@ Source: libp2p specifications, "Connection Establishment".
 Read next: ``noise.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Self
 

@@ -11,8 +11,6 @@ Source: Perrin, "The Noise Protocol Framework", sections 5 and 7.5; "noise-libp2
 Read next: ``yamux.py``.
 """
 
-from __future__ import annotations
-
 import hmac
 from hashlib import sha256
 

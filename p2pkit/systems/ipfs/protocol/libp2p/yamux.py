@@ -7,8 +7,6 @@ Source: the yamux specification of HashiCorp, as libp2p uses it.
 Read next: ``connection.py``.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
