@@ -11,7 +11,8 @@ from p2pkit.core import (
     LocalProtocolError,
     PeerUnreachable,
 )
-from p2pkit.faults import Constant
+from p2pkit.core.libraries import bdecode, bencode
+from p2pkit.faults import Constant, Uniform
 from p2pkit.protocols import (
     AntiEntropy,
     CentralIndex,
@@ -197,3 +198,115 @@ def test_restart_during_an_exchange_keeps_the_mean(start):
     assert not warnings(cluster)
     cluster.restart(0, keep_state=False)
     assert "shifts the mean" in warnings(cluster)[0]
+
+
+KEYS = [number << 155 for number in range(32)]
+
+
+def put_all(node, value):
+    for key in KEYS:
+        node.put(value, key)
+
+
+def get_all(cluster, index):
+    calls = [(index, "get", (key,)) for key in KEYS]
+    return cluster.call_many(calls, return_errors=True)
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_overwrite_at_a_new_owner_beats_the_version_of_a_fast_clock(start, replicas):
+    cluster = start(Chord, 4, replicas=replicas)
+    for record in cluster.run.records:
+        cluster.run.set_clock_rate(record, 2.0)
+    cluster.advance(60)
+    put_all(cluster[0], b"old")
+    cluster.link(latency=Constant(0.03))  # so that the handover takes a while
+    cluster.add(1)
+    cluster.call_many([(4, "put", (b"new", key)) for key in KEYS])
+    cluster.advance(300)
+    assert get_all(cluster, 1) == [b"new"] * len(KEYS)
+
+
+def test_concurrent_overwrites_all_succeed_and_leave_one_value(start):
+    cluster = start(Chord, 6)
+    cluster.link(latency=Uniform(0.001, 0.05))
+    cluster.call_many([(i % 6, "put", (b"%d" % i, 5)) for i in range(30)])
+    held = [one.inspect()["positions"][0]["items"].get(5) for one in cluster]
+    assert len(set(held) - {None}) == 1
+    assert len({node.get(5) for node in cluster}) == 1
+
+
+def test_chord_node_that_has_left_neither_reads_nor_writes(start):
+    cluster = start(Chord, 4, seed=3)
+    put_all(cluster[0], b"old")
+    cluster[3].leave()
+    cluster.add(20)  # the holders that it remembers get no more updates
+    cluster.advance(40)
+    put_all(cluster[0], b"new")
+    puts = [(3, "put", (b"late", key)) for key in KEYS]
+    for error in get_all(cluster, 3) + cluster.call_many(puts, return_errors=True):
+        assert "call bootstrap" in str(error)
+    assert get_all(cluster, 0) == [b"new"] * len(KEYS)
+
+
+def test_chord_node_that_returns_does_not_serve_what_it_handed_over(start):
+    cluster = start(Chord, 4, seed=3)
+    put_all(cluster[0], b"old")
+    cluster[3].leave()
+    cluster.advance(30)
+    put_all(cluster[0], b"new")
+    cluster.link(latency=Constant(0.03))
+    cluster[3].bootstrap([cluster[0].address])
+    assert get_all(cluster, 3) == [b"new"] * len(KEYS)
+
+
+@pytest.mark.parametrize(("down_s", "found"), [(60, b"value"), (120, None)])
+def test_value_ages_while_its_holder_is_down(start, down_s, found):
+    cluster = start(Kademlia, 4, item_expire_s=100)
+    key = cluster[0].put(b"value")
+    cluster.kill([0, 1])
+    cluster.advance(down_s)
+    cluster.restart(1)
+    assert [node.get(key) for node in cluster.alive] == [found] * 3
+    cluster.advance(50)
+    assert [node.get(key) for node in cluster.alive] == [None] * 3
+
+
+def test_kademlia_state_without_a_date_keeps_its_ages(start):
+    node = start(Kademlia, 2)[0]
+    key = node.put(b"value")
+    state = bdecode(node.save())
+    del state[b"saved_s"]
+    restored = Kademlia(Recorder())
+    restored.restore(bencode(state))
+    assert restored.inspect()["items"] == [key]
+
+
+@pytest.mark.parametrize("protocol", [Gnutella, Supernodes])
+@pytest.mark.parametrize("keep_state", [True, False])
+def test_old_hit_never_fetches_another_file(start, protocol, keep_state):
+    cluster = start(protocol, 4)
+    old = cluster[1].share("song", b"aaaa")
+    cluster.advance(10)
+    [hit] = cluster[0].search("song")
+    cluster[1].unshare(old)
+    cluster.restart(1, keep_state=keep_state)
+    cluster.advance(5)
+    new = cluster[1].share("song", b"bbbb")
+    assert new == (old + 1 if keep_state else old)
+
+    cause = "404" if keep_state else "another SHA-1"
+    calls = [(0, "fetch", (hit,)), (0, "fetch", (hit, 0, 2))]
+    for _ in range(2):
+        for error in cluster.call_many(calls, return_errors=True):
+            assert cause in str(error)
+    cluster.advance(10)
+    hits = cluster[0].search("song")
+    assert cluster.call_many([(0, "fetch", (hits[0],))] * 2) == [b"bbbb"] * 2
+
+
+def test_gnutella_state_without_the_next_number_still_loads():
+    old = {"hosts": b"", "peers": [], "files": [(7, "song", b"a")]}
+    node = Gnutella(Recorder())
+    node.restore(msgspec.msgpack.encode(old))
+    assert node.share("other") == 8

@@ -267,6 +267,9 @@ class Membership:
             if not left or not (self.lost_all or self.successors()):
                 if left:
                     self.chord.ctx.emit(LAST_MEMBER_LEFT)
+                else:
+                    for one in members:  # or a later join would serve stale values
+                        one.storage.items.clear()
                 self.chord.timers.stop()
                 self.saved = [one.address for one in self.successors()]
                 self.merger.stop()

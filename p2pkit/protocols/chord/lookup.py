@@ -212,8 +212,8 @@ class LookupFailed(P2PError):
     def __str__(self) -> str:
         return (
             f"no route to {short(*self.args)}: its peers do not answer, or this node "
-            "is on no ring; wait for the ring to stabilize, or see with "
-            "check.ring(cluster) where it is broken"
+            "is on no ring (call bootstrap); wait for the ring to stabilize, or see "
+            "with check.ring(cluster) where it is broken"
         )
 
 

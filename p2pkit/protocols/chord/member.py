@@ -121,7 +121,7 @@ class Chord(RingNode):
     def leave(self) -> Operation[int]:
         """Hand over our values and leave the ring; resolves to their number.
 
-        The node then rejects requests until it joins again. If no successor takes the
+        Requests and its own puts and gets fail until it rejoins. If no peer takes the
         values, the operation fails and the node stays. The last member of a ring leaves
         with a warning and resolves to 0; it keeps its values for its next join.
         """

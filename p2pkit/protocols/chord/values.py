@@ -50,7 +50,8 @@ class NotStored(P2PError):
     def __str__(self) -> str:
         return (
             f"no peer stored {short(*self.args)}: its holders do not answer, or are "
-            "full (max_keys); see whether the ring is whole with check.ring(cluster)"
+            "full (max_keys), or this node is on no ring (call bootstrap); see whether "
+            "the ring is whole with check.ring(cluster)"
         )
 
 
@@ -61,16 +62,24 @@ class Values:
         self.chord, self.config = chord, chord.config
 
     def put(self, key: int, value: bytes, operation: Operation[Id], tries: int) -> None:
-        """Store a value at its key's owner, then replicate it to the successors."""
+        """Store a value at its key's owner, then replicate it to the successors.
+
+        A new owner may lack the key's last version, which a faster clock dated. If a
+        successor reports a higher version than ours, the put is repeated above it.
+        That is done once: a still higher one belongs to a concurrent put.
+        """
         raw = self.chord.ring.pack(key)
 
         def found(end: Found) -> None:
             operation.steps += end.steps
-            if end.owner is None:
+            if end.owner is None or not self.chord.positions[0].joined:
                 again()
-                return
-            stored = partial(copy, end.owner, end.followers)
-            self._ask(end.owner, partial(Store, key=raw, value=value), stored, again)
+            else:
+                store(end.owner, list(end.followers), 0)
+
+        def store(owner: Contact, after: list[Contact], forced: int) -> None:
+            make = partial(Store, key=raw, value=value, version=forced)
+            self._ask(owner, make, partial(copy, owner, after, forced), again)
 
         def again() -> None:
             if tries > 1:
@@ -78,22 +87,31 @@ class Values:
             else:
                 operation.fail(NotStored(key, self.config.id_bits))
 
-        def copy(owner: Contact, followers: tuple[Contact, ...], reply: Done) -> None:
-            holders = replica_holders(owner, followers, self.config.replicas)
-            left, acks = len(holders) + 1, list[Done]()
+        def copy(owner: Contact, after: list[Contact], forced: int, ack: Done) -> None:
+            holders = replica_holders(owner, after, self.config.replicas)
+            # Without replicas, the successor is only read: it was the owner before.
+            asked = holders or replica_holders(owner, after, 2)
+            left, acks = len(asked) + 1, list[Done | Held]()
+            version = forced or ack.version
 
-            def count_down(ack: Done | None = None) -> None:
+            def count_down(ack: Done | Held | None = None) -> None:
                 nonlocal left
                 left -= 1
                 acks.extend([ack] if ack else [])
-                if not left and self._is_confirmed(owner, holders, bool(acks)):
+                if left:
+                    return
+                highest = max((one.version for one in acks), default=0)
+                if highest > version and not forced:
+                    store(owner, after, min(highest + 1, MAX_VERSION))
+                elif self._is_confirmed(owner, holders, bool(acks)):
                     operation.finish(Id(key))
-                elif not left:
+                else:
                     again()
 
-            make = partial(Store, key=raw, value=value, version=reply.version)
-            for one in holders:
-                self._ask(one, make, count_down, count_down)
+            write = partial(Store, key=raw, value=value, version=version)
+            read = partial(Fetch, key=raw)
+            for one in asked:
+                self._ask(one, write if holders else read, count_down, count_down)
             count_down()
 
         self.chord.find(key, found)
@@ -105,7 +123,8 @@ class Values:
 
         def found(end: Found) -> None:
             operation.steps = end.steps
-            if end.owner is not None:
+            # Off the ring our tables are stale, and may name former holders.
+            if end.owner is not None and self.chord.positions[0].joined:
                 others = replica_holders(end.owner, end.followers, self.config.replicas)
                 holders.extend([end.owner, *others])
             fetch(holders)
@@ -210,8 +229,9 @@ class Storage:
         """Handle a `Store`, as the key's owner or as a replica."""
         key = self.ring.unpack(request.key)
         if request.version:
-            taken = self.store_replica(key, request.value, request.version, now)
-            return m.Done(*head, request.version) if taken else m.Refused(*head, m.FULL)
+            if not self.store_replica(key, request.value, request.version, now):
+                return m.Refused(*head, m.FULL)
+            return m.Done(*head, self.items[key].version)
         if not owns(key):
             return m.Refused(*head, m.NOT_OWNER)
         version = self.put(key, request.value, now)

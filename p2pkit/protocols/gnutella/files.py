@@ -88,11 +88,14 @@ class Download(Operation[bytes]):
 
         Raises `P2PError` if the response does not match the request.
         """
-        status = read_status(text)
+        status, where = read_status(text), format_address(self.hit.address)
         if status not in (200, 206):
-            where = format_address(self.hit.address)
             reason = f"{where} answers {text.line[9:]!r} for {self.hit.name!r}: search "
             raise TransportError(reason + "again, or fetch it elsewhere")
+        offered = messages.read_urn(text.header("x-gnutella-content-urn").encode())
+        if offered and self.hit.sha1 and offered != self.hit.sha1:
+            reason = f"{self.hit.name!r} at {where} has another SHA-1 than the hit: "
+            raise TransportError(reason + "search again, or fetch it elsewhere")
         body = text.body if isinstance(text, Http) else b""
         skipped = self.start + len(self.data) if status == 200 else 0
         self.data += body[skipped : skipped + self.end - self.start - len(self.data)]
@@ -153,11 +156,13 @@ class Downloads:
         """Adopt a stream opened with ``GIV``; return whether we had requested it."""
         waiting = self._waiting[None]
         asked = [one for one in waiting if one.matches_giv(text.line)]
+        for one in asked:  # the servent opens one stream for all our Pushes
+            waiting.remove(one)
+            one.cancel()
         if asked:
-            waiting.remove(asked[0])
             self.streams.transfer(stream, self)
             self.pool.add(asked[0].hit.address, stream)
-            self._waiting[stream] = asked[:1]
+            self._waiting[stream] = asked
             self._send_next(stream)
         return bool(asked)
 
@@ -179,10 +184,15 @@ class Downloads:
             is_whole = waiting[0].add_response(text)
         except P2PError as error:
             waiting.pop(0).settle(error)
-            self._close(stream)
             if isinstance(error, RemoteProtocolError):
+                self._close(stream)
                 raise
-            return
+            # Unless the servent is busy, the stream stays: other downloads wait on it,
+            # and a Push for a new one is lost while this one is closing.
+            if read_status(text) == 503:
+                self._close(stream)
+                return
+            is_whole = False
         if is_whole:
             waiting.pop(0).settle(None)
         self._send_next(stream)

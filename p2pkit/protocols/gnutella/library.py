@@ -50,7 +50,7 @@ class Library:
         self.files: dict[int, SharedFile] = {}
         self._by_word: dict[str, set[int]] = {}
         self._by_sha1: dict[bytes, int] = {}  # the first file with each hash
-        self._next = 1
+        self.next_number = 1
         self._restored: dict[str, int] = {}  # numbers of files from before a restart
 
     def add(self, name: str, data: bytes = b"") -> SharedFile:
@@ -77,8 +77,8 @@ class Library:
                 f"{MAX_FILE_BYTES:,} bytes: {brief(name)} exceeds that limit"
             )
             raise LocalProtocolError(reason)
-        shared = SharedFile(self._next, name, bytes(data), sha1(data).digest())
-        self._next += 1
+        shared = SharedFile(self.next_number, name, bytes(data), sha1(data).digest())
+        self.next_number += 1
         self.files[shared.number] = shared
         self._by_sha1.setdefault(shared.sha1, shared.number)
         for word in found:
@@ -89,7 +89,7 @@ class Library:
         """Share saved files under their old numbers, so earlier hits stay valid."""
         numbers = {}
         for number, name, data in files:
-            self._next = number
+            self.next_number = number
             numbers[name] = self.add(name, data).number
         self._restored = numbers
 

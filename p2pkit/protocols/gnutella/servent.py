@@ -162,7 +162,8 @@ class Gnutella(Protocol):
         """Return the host cache, the neighbors and the shared files, for a restart."""
         peers = [*self.connector.linked(), *self.connector.rejoiner.lost]
         files = [(x.number, x.name, x.data) for x in self.library.files.values()]
-        return msgspec.msgpack.encode(SavedState(self.connector.save(), peers, files))
+        hosts, unused = self.connector.save(), self.library.next_number
+        return msgspec.msgpack.encode(SavedState(hosts, peers, files, None, unused))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned; plain text is a host cache alone."""
@@ -171,6 +172,7 @@ class Gnutella(Protocol):
         self.connector.restore(state.hosts)
         self.connector.saved_peers = state.peers
         self.library.restore(state.files)
+        self.library.next_number = max(self.library.next_number, state.next_number)
 
     # --- The servent's components, and the dispatch of messages to them.
 
@@ -283,6 +285,7 @@ class SavedState(msgspec.Struct, frozen=True):
     peers: list[Address]
     files: list[tuple[int, str, bytes]]
     role: Role | None = None  # what `Supernodes.take_role` chose
+    next_number: int = 1  # above the numbers of unshared files too
 
 
 # Crawling: connect to a servent, get its peer list, and disconnect.

@@ -276,10 +276,13 @@ class Kademlia(Protocol):
             for held in self.storage.items.values()
         ]
         published = [_fields(item) for item in self.replication.published.values()]
-        return bencode({b"contacts": contacts, b"held": held, b"published": published})
+        state = {b"contacts": contacts, b"held": held, b"published": published}
+        return bencode(state | ({b"saved_s": self._date_s()} if held else {}))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned: our items, and contacts to join through.
+
+        Held items age by the time since the save, if the state has a date.
 
         Raises
         ------
@@ -290,8 +293,10 @@ class Kademlia(Protocol):
         try:
             state = bdecode(saved)
             self.saved_contacts = [unpack_address(raw) for raw in state[b"contacts"]]
+            date_s = self._date_s()
+            down_s = max(0, date_s - state.get(b"saved_s", date_s))
             for age_s, fields in state[b"held"]:
-                self.storage.add_item(Item(*fields), age_s, now)
+                self.storage.add_item(Item(*fields), age_s + down_s, now)
             for fields in state[b"published"]:
                 self.replication.publish(Item(*fields), is_due=True)
         except (RemoteProtocolError, KeyError, TypeError, ValueError) as error:
@@ -305,6 +310,10 @@ class Kademlia(Protocol):
         self.maintenance.stop()
         self.peers.requests.stop()
         self.replication.stop()
+
+    def _date_s(self) -> int:
+        """Return the Unix time: uptimes of different processes cannot be compared."""
+        return int(getattr(self.ctx, "epoch_s", 0.0) + self.ctx.now())
 
     def _publish(self, verb: str, item: Item) -> Operation[Id]:
         operation: Operation[Id] = self._begin(verb, item.target)

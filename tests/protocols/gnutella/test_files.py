@@ -248,7 +248,6 @@ def test_two_fetches_from_one_servent_share_a_stream() -> None:
     ("said", "error", "reason"),
     [
         (answer(503), TransportError, "503"),
-        (answer(404), TransportError, "404"),
         (answer(206, b""), None, "empty part"),
         (answer(206, b"abcx"), None, "content is not what its hash says"),
         (b"HTTP/1.1 what\r\n\r\n", None, "no answer"),
@@ -266,6 +265,20 @@ def test_error_or_invalid_response_fails_the_fetch(said, error, reason) -> None:
     assert servent.rejected == ([] if error else [reason])
     assert servent.ctx.closed == [PEER]
     assert servent.ctx.timers == 0
+
+
+def test_missing_file_fails_only_its_own_fetch() -> None:
+    servent = OneServent()
+    missing, queued = [servent.node.fetch(make_hit()) for _ in range(2)]
+    servent.open(PEER)
+
+    servent.deliver(PEER, answer(404))
+    servent.deliver(PEER, answer(206, b"abcd"))
+
+    assert isinstance(missing.error, TransportError)
+    assert "404" in str(missing.error)
+    assert queued.result == b"abcd"
+    assert servent.rejected == servent.ctx.closed == []
 
 
 def test_fetch_times_out_on_unresponsive_servent() -> None:
