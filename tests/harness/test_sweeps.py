@@ -18,7 +18,7 @@ from p2pkit import classroom
 from p2pkit.core import ClusterError, LabError
 from p2pkit.harness import SweepError, intervals, plot_intervals, sweep
 from p2pkit.harness.sweeps.cache import Cache
-from p2pkit.harness.sweeps.cells import distinct_labels, make_cells, tabulate
+from p2pkit.harness.sweeps.cells import as_rows, distinct_labels, make_cells, tabulate
 from p2pkit.harness.sweeps.fingerprint import fingerprint
 
 
@@ -310,3 +310,40 @@ def test_the_plot_shows_values_that_are_not_all_numbers_as_categories(values):
 
     assert ax.lines[0].get_xydata().tolist() == [[0, 0], [1, 1], [2, 2]]
     assert ax.get_xticklabels()[1].get_text().startswith(str(values[1]))
+
+
+@pytest.mark.slow
+def test_the_cache_sees_the_command_line(tmp_path, monkeypatch):
+    run = notebook("import sys\ndef run(seed): return int(sys.argv[1])")
+    for nodes in 4, 16:
+        monkeypatch.setattr(sys, "argv", ["experiment.py", str(nodes)])
+
+        assert list(sweep(run, {}, 1, cache=tmp_path).result) == [nodes]
+
+
+@pytest.mark.parametrize("name", ["y_low", "y_high", "y_seeds"])
+def test_intervals_refuse_a_column_named_like_one_of_theirs(name):
+    for grid, row in ({}, {"y": 1, name: 2}), ({name: [1]}, {"y": 1}):
+        with pytest.raises(LabError, match=name):
+            intervals(table_of(grid, lambda row=row, **_: row))
+
+
+def test_refuses_a_measurement_named_like_the_parameter_of_another_grid():
+    def measure(seed, **given):
+        return {"y": 1} if "k" in given else {"y": 1, "k": seed}
+
+    with pytest.raises(LabError, match=r"no grid has as a parameter.*'k'"):
+        table_of([{"k": [4]}, {"design": ["adaptive"]}], measure)
+
+
+def test_large_integers_beside_a_gap_stay_different_conditions():
+    keys = [2**60, 2**60 + 1, None]
+    table = table_of({"key": keys}, lambda seed, key: {"y": keys.index(key)})
+
+    assert list(intervals(table).y) == [0, 1, 2]
+
+
+def test_a_returned_table_keeps_its_named_index():
+    result = pd.DataFrame({"op": ["get", "put"], "ms": [1, 2]}).set_index("op")
+
+    assert as_rows(result, {}) == [{"op": "get", "ms": 1}, {"op": "put", "ms": 2}]

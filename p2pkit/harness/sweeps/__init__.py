@@ -24,6 +24,7 @@ from p2pkit.harness.sweeps.cells import (
     describe,
     distinct_labels,
     make_cells,
+    refuse_parameters,
     tabulate,
 )
 from p2pkit.harness.sweeps.workers import run_cells
@@ -106,6 +107,7 @@ def sweep(
     }
     todo = {i: cell for i, cell in enumerate(cells) if i not in done}
     failed: dict[int, str] = {}
+    names = {name for cell in cells for name in cell}
     try:
         with (
             closing(progress_bar(progress, "sweep", len(todo), "cell")) as bar,
@@ -118,6 +120,7 @@ def sweep(
                         cause = outcome.error.splitlines()[-1]
                         log.warning("%s failed: %s", describe(cells[index]), cause)
                 else:
+                    refuse_parameters(outcome.rows, names)  # before hours of work
                     done[index] = outcome.rows
                     store.put(keys[index], outcome)
                 bar.update(1)
@@ -127,6 +130,8 @@ def sweep(
             len(done), len(cells), len(failed),
         )  # fmt: skip
         return tabulate(labels, done)
+    if empty := [describe(cells[i]) for i in sorted(done) if not done[i]]:
+        log.warning("%d cells returned no rows, such as %s", len(empty), empty[0])
     if not failed:
         seed_count = len({cell["seed"] for cell in cells})  # the seed varies fastest
         repeats = (repr(done[i]) == repr(done[i - i % seed_count]) for i in done)

@@ -45,6 +45,11 @@ def distinct_labels(cells: list[Cell]) -> list[Cell]:
         if len({str(one.get(name, "")) for one in gaps}) > 1:
             for one in gaps:
                 one |= {name: str(one[name])} if name in one else {}
+        # Beside a gap or a float, it also rounds integers to 53 bits.
+        if not all(isinstance(one.get(name), int) for one in labels):
+            for one in labels:
+                if isinstance(one.get(name), int) and abs(one[name]) > 2**53:
+                    one[name] = str(one[name])
     [(cell, count)] = Counter(frozenset(one.items()) for one in labels).most_common(1)
     wanted = "each cell of a grid must occur once, and its values have distinct names"
     require(count == 1, wanted, f"{count} times {describe(dict(sorted(cell)))}")
@@ -84,7 +89,8 @@ def describe(cell: Cell) -> str:
 def as_rows(result: Any, cell: Cell) -> Rows:
     """Return the rows for what the user's function returned."""
     if hasattr(result, "columns"):
-        result = result.to_dict("records")
+        is_labeled = any(getattr(getattr(result, "index", None), "names", ()))
+        result = (result.reset_index() if is_labeled else result).to_dict("records")
     rows = []
     for one in result if isinstance(result, list) else [result]:
         if isinstance(_native(one), Number):
@@ -108,7 +114,15 @@ def as_rows(result: Any, cell: Cell) -> Rows:
 def tabulate(cells: list[Cell], done: Mapping[int, Rows]) -> pd.DataFrame:
     """Return the rows of the finished cells: parameters, seed, then measurements."""
     rows = [cells[i] | row for i in sorted(done) for row in done[i]]
-    first = [name for cell in cells for name in cell if name != "seed"]
+    first = dict.fromkeys(name for cell in cells for name in cell if name != "seed")
+    for one in done.values():
+        refuse_parameters(one, first)
     columns = dict.fromkeys([*first, "seed", *(name for row in rows for name in row)])
     table: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=list(columns))
     return table
+
+
+def refuse_parameters(rows: Rows, names: Iterable[str]) -> None:
+    """Refuse a measurement in the column of another grid's parameter."""
+    taken = {name for name in names if any(name in row for row in rows)}
+    require(not taken, "measurements need names that no grid has as a parameter", taken)

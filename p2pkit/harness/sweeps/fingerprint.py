@@ -91,6 +91,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             [] if _is_library(scope.get("__name__")) else [(x, scope[x]) for x in used],
             [sys.modules[one] for one in modules.imported_by(value)],
             sorted(os.environ.items()) if names & {"environ", "getenv"} else [],
+            sys.argv if names & {"argv", "parse_args", "parse_known_args"} else [],
         ]  # fmt: skip
 
     def _patches(self, home: str) -> list[modules.Assignment]:

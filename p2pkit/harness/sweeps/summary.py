@@ -34,6 +34,8 @@ def intervals(table: pd.DataFrame, confidence: float = 0.95) -> pd.DataFrame:
     points = means.groupby(names or (lambda _: 0), dropna=False, sort=False)
     columns: dict[str, Any] = {}
     for name in means.columns[len(names) + 1 :]:
+        taken = {f"{name}_{end}" for end in ("low", "high", "seeds")} & set(means)
+        require(not taken, f"columns need names unlike {name}'s interval", taken)
         mean, count = points[name].mean(), points[name].count()
         half = points[name].sem() * student.ppf((1 + confidence) / 2, count - 1)
         columns |= {name: mean, f"{name}_low": mean - half, f"{name}_high": mean + half}

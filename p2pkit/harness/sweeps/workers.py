@@ -41,7 +41,7 @@ def run_cells(
 ) -> Generator[tuple[int, Outcome], None, None]:
     """Yield the key and the outcome of each cell, in order of completion."""
     packer, keys, left = Packer(by_value=True), list(cells), set(cells)
-    work = packer.pack(function, first=True)
+    work = packer.pack((function, sys.argv), first=True)
     packed = [packer.pack(cell, first=True) for cell in cells.values()]
     if packer.has_copied_generator:
         logging.getLogger("p2pkit").warning(
@@ -74,7 +74,7 @@ def _run(work: bytes, packed: bytes) -> bytes:
     refuses.set(lambda _: True)
     try:
         log = InputLog()
-        function, cell = unpack(work), unpack(packed)
+        (function, sys.argv[:]), cell = unpack(work), unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
         rows = as_rows(function(**cell), cell)
