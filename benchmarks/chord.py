@@ -11,14 +11,23 @@ import argparse
 import random
 import statistics
 import time
+from bisect import bisect_left
+from collections import Counter
 from collections.abc import Callable, Iterable
+from heapq import merge
+from operator import itemgetter
 from typing import Any
 
 from benchmarks.report import figure, line, table
 from p2pkit import Cluster
+from p2pkit.classroom.experiments import ID_BITS
 from p2pkit.classroom.experiments import chord_experiments as experiments
-from p2pkit.classroom.experiments.chord_experiments import churn_at, churn_run
+from p2pkit.core import Finished, Id, P2PError
+from p2pkit.core.driver import seeded
+from p2pkit.faults import Change, Churn, Memoryless
+from p2pkit.faults.churn import KILL
 from p2pkit.observe import check
+from p2pkit.observe.ring import hops as count_hops
 from p2pkit.protocols import Chord, Kademlia
 
 SEEDS = range(1, 5)
@@ -40,6 +49,147 @@ RATES = {0.05: 0.05, 0.1: None, 0.2: None, 0.4: 0.46}
 """By joins and leaves per second: timeouts per lookup, where published."""
 MAX_SLOWDOWN = 0.20
 """Fraction by which Chord may be slower than Kademlia."""
+
+
+# Key balance, which needs only ids, not messages.
+
+
+def key_load(
+    nodes: int, keys: int, seed: int, virtual_nodes: int = 1
+) -> dict[str, float]:
+    """Return the distribution of keys per node, as multiples of the mean.
+
+    The result has the `p1`, `median`, `p99` and `max` over all nodes.
+    """
+    rng, owner = seeded(seed, "load", virtual_nodes), dict[int, int]()
+    for node in range(nodes):
+        for _ in range(virtual_nodes):
+            owner[rng.getrandbits(ID_BITS)] = node
+    ids, counts = sorted(owner), [0] * nodes
+    owners = [owner[one] for one in ids]
+    for _ in range(keys):
+        counts[owners[bisect_left(ids, rng.getrandbits(ID_BITS)) % len(ids)]] += 1
+    counts.sort()
+    usual = keys / nodes
+    names = {"p1": 0.01, "median": 0.5, "p99": 0.99, "max": 1.0}
+    return {
+        name: counts[min(nodes - 1, int(part * nodes))] / usual
+        for name, part in names.items()
+    }
+
+
+def lost_key_share(
+    nodes: int, keys: int, dead: float, seed: int, replicas: int = 1
+) -> float:
+    """Return the share of keys that are lost when a share of the nodes dies.
+
+    A key is lost when its owner and the ``replicas - 1`` nodes after it are dead.
+    """
+    rng = seeded(seed, "misses")
+    ids = sorted(rng.getrandbits(ID_BITS) for _ in range(nodes))
+    gone = set(rng.sample(range(nodes), round(dead * nodes)))
+    lost = 0
+    for _ in range(keys):
+        first = bisect_left(ids, rng.getrandbits(ID_BITS))
+        lost += all((first + step) % nodes in gone for step in range(replicas))
+    return lost / keys
+
+
+# Lookups under churn: the Chord paper's experiment, on either backend.
+#
+# Source: I. Stoica et al., "Chord", ToN 2003, section 6.4: 1000 nodes, stabilizing
+# every 15 to 45 s, one lookup per second, 0.05 to 0.4 joins and leaves per second.
+# Timeouts rise from 0.05 to 0.46 per lookup, and 0 to about 15 of 10,000 lookups fail.
+
+OFFLINE_SHARE = 0.1
+"""Fraction of the time that a node is offline if only a rate is given; our choice."""
+
+
+def churn_at(rate_hz: float, nodes: int) -> Churn:
+    """Return exponential churn in which `rate_hz` nodes leave per second."""
+    life_s = nodes / rate_hz
+    return Churn(
+        session=Memoryless(mean_s=(1 - OFFLINE_SHARE) * life_s),
+        downtime=Memoryless(mean_s=OFFLINE_SHARE * life_s),
+    )
+
+
+def churn_run(
+    churn: Churn,
+    seed: int,
+    nodes: int = 1000,
+    seconds: float = 1000.0,
+    lookups_hz: float = 1.0,
+    leave: bool = True,
+    carrier: str = "virtual",
+    processes: int | None = None,
+    **settings: Any,
+) -> dict[str, float]:
+    """Measure lookups under churn, starting with all nodes alive.
+
+    Lookups run at `lookups_hz` for `seconds`, in real time on a real `carrier`. With
+    `leave`, nodes depart gracefully as in the paper; otherwise they crash. The paper's
+    Chord settings are ``stabilize_s=30, successors=20``.
+
+    Returns `lookups`, `failed_per_10k` (no answer, or not the live owner), `timeouts`
+    and `hops` per lookup, `went` (departures) and `came` (rejoins).
+    """
+    rng, seen, every_s = seeded(seed, "churn"), Counter[str](), 1.0 / lookups_hz
+    with Cluster(
+        Chord, nodes, processes, seed=seed, carrier=carrier, progress="none",
+        cluster_timeout_s=600.0, **settings,
+    ) as cluster:  # fmt: skip
+        cluster.wait_ready()
+        began_s = cluster.now()
+        changes = ((one.at_s, one) for one in churn.changes(rng, range(nodes), seconds))
+        lookups = ((n * every_s, None) for n in range(1, int(seconds / every_s) + 1))
+        for at_s, change in merge(changes, lookups, key=itemgetter(0)):
+            cluster.advance(max(0.0, began_s + at_s - cluster.now()))
+            if change is None:
+                _look_up_among_alive(cluster, rng, seen)
+            else:
+                _churn(cluster, change, leave, seen)
+    count = max(1, seen["lookups"])
+    return {
+        "lookups": seen["lookups"],
+        "failed_per_10k": 10_000 * seen["failed"] / count,
+        "timeouts": seen["timeouts"] / count,
+        "hops": seen["hops"] / count,
+        "went": seen["went"],
+        "came": seen["came"],
+    }
+
+
+def _look_up_among_alive(cluster: Cluster, rng: Any, seen: Counter[str]) -> None:
+    alive = cluster.alive
+    node = alive[int(rng.random() * len(alive))]
+    key = rng.getrandbits(cluster.config.id_bits)
+    try:
+        found = node.lookup(Id(key)).id
+    except P2PError:
+        found = None
+    ids = sorted(one.id for one in cluster.alive)
+    seen["lookups"] += 1
+    seen["failed"] += found != ids[bisect_left(ids, key) % len(ids)]
+    last = cluster.trace[-1].event
+    if isinstance(last, Finished) and last.verb == "lookup":
+        seen["hops"] += count_hops(last)
+        seen["timeouts"] += sum(one.outcome != "answered" for one in last.steps)
+
+
+def _churn(cluster: Cluster, change: Change, leave: bool, seen: Counter[str]) -> None:
+    """Stop a live node or restart a dead one; at least two nodes stay alive."""
+    state = cluster[change.node].state
+    if change.what == KILL:
+        if state == "alive" and len(cluster.alive) > 2:
+            seen["went"] += 1
+            cluster.stop(change.node) if leave else cluster.kill(change.node)
+    elif state == "dead":
+        seen["came"] += 1
+        cluster.restart(change.node)
+
+
+# The parts of the benchmark.
 
 
 def paths(_: argparse.Namespace) -> None:
@@ -88,15 +238,13 @@ def failures(_: argparse.Namespace) -> None:
 def loads(_: argparse.Namespace) -> None:
     """Measure key balance, and how many keys are lost without replicas."""
     for virtual_nodes, (high, low) in LOADS.items():
-        rows = [
-            experiments.load(10_000, 1_000_000, seed, virtual_nodes) for seed in SEEDS
-        ]
+        rows = [key_load(10_000, 1_000_000, seed, virtual_nodes) for seed in SEEDS]
         p99, p1 = _mean(rows, "p99"), _mean(rows, "p1")
         ok = abs(p99 - high) <= 0.1 * high and abs(p1 - low) <= max(0.1 * low, 0.01)
         target, reached = f"p99 {high}, p1 {low}, +- 10 %", f"{p99:.2f}, {p1:.3f}"
         figure(f"load, {virtual_nodes} virtual nodes", target, reached, ok=ok)
     for dead in (0.05, 0.1, 0.2):
-        lost = experiments.lost_key_share(10_000, 1_000_000, dead, 1)
+        lost = lost_key_share(10_000, 1_000_000, dead, 1)
         figure(
             f"keys lost, {dead:.0%} dead, no copies", f"{dead:.0%} +- 1 point",
             f"{lost:.2%}", ok=abs(lost - dead) <= 0.01,

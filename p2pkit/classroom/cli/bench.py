@@ -1,7 +1,5 @@
 """`p2pkit bench`: run an experiment and compare it with the published results."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys
@@ -10,17 +8,14 @@ from dataclasses import asdict
 from importlib.util import find_spec
 from inspect import signature
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, get_type_hints
+from typing import Any, get_type_hints
 
 import msgspec
 
+from p2pkit.classroom.published import Row, experiment
 from p2pkit.cli.guard import FAILED, fail, say, warn
 from p2pkit.core import LabError
 from p2pkit.core.libraries import install_line, load
-
-if TYPE_CHECKING:
-    from p2pkit.classroom.published import Row
-
 
 COLUMNS = (23, 20, 11, 22, 4)
 """Column widths: quantity, measured, published, tolerance, verdict. Source is last."""
@@ -46,8 +41,6 @@ def run_bench(
     each as ``NAME=VALUE``; multiple values are separated by commas. `as_json`: whether
     each row is a line of JSON. `out`: the file for the matrix's heat map.
     """
-    from p2pkit.classroom.published import experiment
-
     rows = experiment(name)
     options = options | dict(_parse_option(rows, text) for text in others)
     unknown = [one for one in options if one not in signature(rows).parameters]

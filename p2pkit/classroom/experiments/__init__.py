@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.keywords import refuses
-from p2pkit.core import Address, PeerUnreachable, Record
+from p2pkit.core import Address, Crashed, InvariantViolated, PeerUnreachable, Record
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import load
 from p2pkit.faults import Constant, Link, Plan
@@ -86,6 +86,13 @@ class SmallNetwork:
 def _host(number: int, port: int) -> Address:
     """Return a distinct IP address per node: some protocols limit peers per host."""
     return f"127.{1 + (number >> 16)}.{number >> 8 & 255}.{number & 255}", port
+
+
+def require_no_crash(trace: Iterable[Record]) -> None:
+    """Raise `InvariantViolated` if a node crashed, which invalidates the results."""
+    for one in trace:
+        if isinstance(one.event, Crashed):
+            raise InvariantViolated(one.event.traceback)
 
 
 def settled_cluster(protocol: Any, nodes: int, seed: int, **settings: Any) -> Cluster:

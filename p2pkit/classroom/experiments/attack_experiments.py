@@ -5,24 +5,19 @@ expired, and leave. The experiment is `besiege`, which a notebook shows with
 ``listing("p2pkit.classroom.experiments.attack_experiments", "besiege")``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 from statistics import fmean
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from p2pkit.attacks import Eclipse
-from p2pkit.classroom.experiments import SETTLE_S, data_frame
+from p2pkit.classroom.experiments import SETTLE_S
 from p2pkit.cluster import Cluster
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
 from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
 from p2pkit.protocols import Kademlia
-
-if TYPE_CHECKING:
-    import pandas as pd
 
 BEFORE, DURING, AFTER = "before", "during", "after"
 
@@ -96,28 +91,6 @@ def besiege(seed: int, siege: Siege, **settings: Any) -> Iterator[Sample]:
 def phases(seed: int, siege: Siege, **settings: Any) -> dict[str, Sample]:
     """Return the last sample of each phase of an attack."""
     return {one.phase: one for one in besiege(seed, siege, **settings)}
-
-
-def sieges(
-    name: str,
-    values: Iterable[Any],
-    seeds: Iterable[int],
-    siege: Siege | None = None,
-    **settings: Any,
-) -> pd.DataFrame:
-    """Repeat the attack for each value of a `Siege` field or a Kademlia setting.
-
-    Each seed builds one network, and each `Sample` becomes one row.
-    """
-    base, seeds, rows = siege or Siege(), list(seeds), []
-    for value in values:
-        is_field = name in Siege.__dataclass_fields__
-        one = replace(base, **{name: value}) if is_field else base
-        some = settings if is_field else {**settings, name: value}
-        for seed in seeds:
-            samples = besiege(seed, one, **some)
-            rows += [{name: value, "seed": seed, **asdict(look)} for look in samples]
-    return data_frame(rows)
 
 
 def _network(seed: int, siege: Siege, settings: dict[str, Any]) -> Cluster:

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from typing import Any, TypeVar
 
-from p2pkit.core import Crashed, Event, InvariantViolated, Record
+from p2pkit.classroom.experiments import require_no_crash
+from p2pkit.core import Event, Record
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Bandwidth, Constant, Link, Only, Plan
 from p2pkit.sim import SimNode, Simulation
@@ -42,9 +43,7 @@ class UploadNetwork:
         """Advance time; raise `InvariantViolated` if a node crashes."""
         seen = len(self.trace)
         self.sim.advance(seconds)
-        for one in self.trace[seen:]:
-            if isinstance(one.event, Crashed):
-                raise InvariantViolated(one.event.traceback)
+        require_no_crash(self.trace[seen:])
 
     def events(self, kind: type[E]) -> list[tuple[float, str, E]]:
         """Return the time, node and event of all events of one class."""

@@ -12,6 +12,7 @@ from statistics import fmean, median
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.classroom.experiments import settled_cluster, sweep_rows
+from p2pkit.cluster import Cluster
 from p2pkit.core import Id, LocalProtocolError, PeerUnreachable
 from p2pkit.core.driver import seeded
 from p2pkit.protocols import CentralIndex, Gnutella, Kademlia, Supernodes
@@ -20,8 +21,6 @@ from p2pkit.sim.content import draw
 
 if TYPE_CHECKING:
     import pandas as pd
-
-    from p2pkit.cluster import Cluster
 
 PROTOCOLS: dict[str, type[Any]] = {
     "index": CentralIndex,

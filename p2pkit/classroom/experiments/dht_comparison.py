@@ -5,21 +5,17 @@ virtual and every datagram takes 10 ms, so a round trip is 20 ms; latency is cou
 round trips.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import product
 from statistics import fmean, median
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from p2pkit.classroom.experiments import each
+from p2pkit.cluster import Cluster
 from p2pkit.core import P2PError, Tally
 from p2pkit.core.driver import seeded
 from p2pkit.observe.paths import operations
-
-if TYPE_CHECKING:
-    from p2pkit.cluster import Cluster
 
 ROUND_TRIP_MS = 20.0
 SETTLE_S = 60.0
@@ -75,8 +71,6 @@ def one_run(
         sends and receives, which is all the traffic of an iterative lookup;
         `found`, the share of values retrieved, and `get_round_trips` (median).
     """
-    from p2pkit.cluster import Cluster
-
     rng, own = seeded(seed, "comparison"), (settings or {}).get(protocol.__name__, {})
     plan = {"seed": seed, "carrier": "virtual", "progress": "none", **own}
     with Cluster(protocol, nodes, cluster_timeout_s=600.0, **plan) as cluster:

@@ -144,11 +144,6 @@ def roster_in(path: Path, column: str = "") -> Roster:
     return roster._replace(notes=(*roster.notes, note), encoding=encoding)
 
 
-def students_in(path: Path, column: str = "") -> list[str]:
-    """Return the ids in a roster, each once; see `roster_in`."""
-    return roster_in(path, column).ids
-
-
 def participant_in(roster: Roster, student: Student) -> str:
     """Return a student's number in Moodle's worksheet; empty for any other table."""
     cells = enumerate(zip(roster.headings, student.row, strict=False))

@@ -12,9 +12,9 @@ from p2pkit.attacks.poisoning import (
     ValuePoisoner,
     tampered_item,
 )
-from p2pkit.classroom.experiments import SETTLE_S, amplification
+from p2pkit.classroom.experiments import SETTLE_S, amplification, require_no_crash
 from p2pkit.classroom.experiments.attack_experiments import DEFENSES, contamination
-from p2pkit.classroom.matrix.model import Attack, Outcome, require_no_crash, sent_kb
+from p2pkit.classroom.matrix.model import Attack, Outcome, sent_kb
 from p2pkit.cluster import Cluster
 from p2pkit.core import Address, Contact
 from p2pkit.core.driver import seeded

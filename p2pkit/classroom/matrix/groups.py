@@ -4,13 +4,13 @@ import hmac
 from typing import Any
 
 from p2pkit.attacks.relaying import BlackHole
+from p2pkit.classroom.experiments import require_no_crash
 from p2pkit.classroom.experiments.swim_experiments import Group
 from p2pkit.classroom.matrix.model import (
     Attack,
     AttackNetwork,
     Outcome,
     join_all,
-    require_no_crash,
     sent_kb,
 )
 from p2pkit.core import Delivered, LengthPrefix, Message, RemoteProtocolError

@@ -4,8 +4,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
+from p2pkit.classroom.experiments import require_no_crash
 from p2pkit.classroom.published import Row
-from p2pkit.core import Counters, Crashed, InvariantViolated, Record, Targets
+from p2pkit.core import Counters, Record, Targets
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.sim import SimNode, Simulation
@@ -155,13 +156,6 @@ class AttackNetwork:
         require_no_crash(self.trace)
         sides = self.attackers, self.honest
         return Outcome(harm, *(sent_kb(x.counters for x in side) for side in sides))
-
-
-def require_no_crash(trace: Iterable[Record]) -> None:
-    """Raise `InvariantViolated` if a node crashed, which invalidates the results."""
-    for one in trace:
-        if isinstance(one.event, Crashed):
-            raise InvariantViolated(one.event.traceback)
 
 
 def join_all(

@@ -8,8 +8,6 @@ of an arrow is any of the words ``dashed``, ``bold``, ``lost`` (ends in a cross)
 ``line`` (no head), ``both`` (two heads) and a color, as in ``"dashed red"``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import cos, hypot, pi, sin

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from math import cos, sin, tau
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from p2pkit.core import Finished
 from p2pkit.core.libraries import load
@@ -21,31 +21,7 @@ from p2pkit.view.text import escape_mathtext
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-    class Member(Protocol):
-        """A ring member, as described by its own routing state."""
-
-        @property
-        def name(self) -> str:
-            """The member's name: a letter followed by its index around the ring."""
-
-        @property
-        def successors(self) -> tuple[str, ...]:
-            """The names in its successor list."""
-
-        @property
-        def predecessor(self) -> str | None:
-            """The name of its predecessor, if known."""
-
-    class RingStep(Protocol):
-        """A model checker step and the resulting ring; ``str()`` describes the step."""
-
-        @property
-        def ring(self) -> Sequence[Member]:
-            """All members alive, in order of ids."""
-
-        @property
-        def gone(self) -> frozenset[str]:
-            """The names of the members that have failed."""
+    from p2pkit.classroom.experiments.model_check import TraceStep
 
 
 ARC_COLORS = (
@@ -219,7 +195,7 @@ def lookup(
     return ax
 
 
-def story(moments: Sequence[RingStep], last: int = 4) -> list[Axes]:
+def story(moments: Sequence[TraceStep], last: int = 4) -> list[Axes]:
     """Draw how a ring broke: its last few states, side by side.
 
     Solid arrows lead to first successors, dashed ones to predecessors; a node that
@@ -245,7 +221,7 @@ def story(moments: Sequence[RingStep], last: int = 4) -> list[Axes]:
     return list(drawn[0])
 
 
-def _changed_steps(story: Sequence[RingStep]) -> list[RingStep]:
+def _changed_steps(story: Sequence[TraceStep]) -> list[TraceStep]:
     """Return the first step, and each that changed routing state or failed a node."""
     found = [story[0]]
     for one in story[1:]:
@@ -254,7 +230,7 @@ def _changed_steps(story: Sequence[RingStep]) -> list[RingStep]:
     return found
 
 
-def _node_names(moment: RingStep) -> list[str]:
+def _node_names(moment: TraceStep) -> list[str]:
     names = [name for one in moment.ring for name in (one.name, *one.successors)]
     return [*names, *moment.gone]
 
@@ -263,7 +239,7 @@ def _node_number(name: str) -> int:
     return int(name[1:])
 
 
-def _draw_step(ax: Axes, moment: RingStep, positions: Mapping[str, float]) -> None:
+def _draw_step(ax: Axes, moment: TraceStep, positions: Mapping[str, float]) -> None:
     members = {one.name for one in moment.ring}
     for name, at in positions.items():
         if name in moment.gone:

@@ -1,16 +1,12 @@
 """`p2pkit node bitcoin`: a regtest node with optional mining."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from p2pkit.cli.node import NodePlan, Service
+from p2pkit.net.node import NetNode
 from p2pkit.systems.bitcoin.protocol.mining import require_interval
-
-if TYPE_CHECKING:
-    from p2pkit.cli.node import NodePlan, Service
-    from p2pkit.net.node import NetNode
 
 
 def prepare(plan: NodePlan, *, mine: float | None = None) -> Service:

@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING
 from p2pkit.core import LocalProtocolError, Record
 from p2pkit.core.libraries import load
 from p2pkit.systems.bittorrent.protocol import PieceVerified
+from p2pkit.view.figures import say
 from p2pkit.view.picture import SPREAD_RAMP
 from p2pkit.view.plots import axes_or_new
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
-
-from p2pkit.view.figures import say
 
 
 def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:

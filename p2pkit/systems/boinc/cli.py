@@ -1,7 +1,5 @@
 """`p2pkit node boinc`: run a project server for a job file, or a volunteer."""
 
-from __future__ import annotations
-
 import codecs
 import inspect
 import json
@@ -14,17 +12,15 @@ from hashlib import sha256
 from importlib.util import decode_source
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from p2pkit.cli.guard import say, warn
+from p2pkit.cli.node import NodePlan, Service
 from p2pkit.core import Crashed, LocalProtocolError, Record
+from p2pkit.net.node import NetNode
 from p2pkit.systems.boinc import service
 from p2pkit.systems.boinc.protocol import Accepted, GivenUp, Starved, values
 from p2pkit.systems.boinc.protocol.database import Database, Unit
-
-if TYPE_CHECKING:
-    from p2pkit.cli.node import NodePlan, Service
-    from p2pkit.net.node import NetNode
 
 
 class Jobs(NamedTuple):

@@ -3,20 +3,16 @@
 The folder is a backup of one node, so `Cluster.restore` reads it too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from p2pkit.cli.node import NAME, NodePlan, Service
 from p2pkit.cluster.backup import MANIFEST, SavedState, read_backup, write_backup
 from p2pkit.core import LocalProtocolError, format_address
-
-if TYPE_CHECKING:
-    from p2pkit.net import NetNode
+from p2pkit.net import NetNode
 
 SAVE_S = 2.0
 """Seconds between saves; a killed node recovers newer data from its peers."""

@@ -14,7 +14,6 @@ from p2pkit.classroom.experiments.attack_experiments import (
     besiege,
     liars,
     phases,
-    sieges,
 )
 from p2pkit.classroom.published.attacks import rows
 from p2pkit.core import LabError
@@ -72,14 +71,12 @@ def test_same_seed_gives_the_same_attack() -> None:
 
 
 @pytest.mark.slow
-def test_a_sweep_gives_a_row_for_each_value_seed_and_sample() -> None:
-    small = Siege(nodes=16, reads=5)
+def test_contamination_grows_with_the_number_of_attackers() -> None:
+    def contamination(attackers: int) -> float:
+        siege = Siege(nodes=16, attackers=attackers, reads=5)
+        return sum(phases(seed, siege)[DURING].contamination for seed in (7, 8)) / 2
 
-    table = sieges("attackers", [1, 12], [7, 8], small)
-
-    assert len(table) == 2 * 2 * 3
-    during = table[table.phase == DURING].groupby("attackers").contamination.mean()
-    assert during[1] < during[12] == 1.0
+    assert contamination(1) < contamination(12) == 1.0
 
 
 @thorough

@@ -8,7 +8,7 @@ from pathlib import Path
 import openpyxl
 import pytest
 
-from p2pkit.classroom.lab_files.rosters import roster_in, students_in
+from p2pkit.classroom.lab_files.rosters import roster_in
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError
 
@@ -19,7 +19,7 @@ IDS = ["00412", "10413"]
 def read(folder: Path, data: str | bytes, column: str = "") -> list[str]:
     path = folder / "class.csv"
     path.write_bytes(data.encode() if isinstance(data, str) else data)
-    return students_in(path, column)
+    return roster_in(path, column).ids
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ import statistics
 
 import pytest
 
+from benchmarks.chord import churn_at, churn_run, key_load, lost_key_share
 from p2pkit.classroom.experiments import chord_experiments as experiments
-from p2pkit.classroom.experiments.chord_experiments import churn_at, churn_run
 from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Constant, Link
 from p2pkit.observe import check
@@ -246,7 +246,7 @@ def test_lookups_survive_half_of_all_nodes_dying_at_once(dead, path, timeouts):
     [large(1, 4.6, 0.01), (5, 2.3, 0.25), large(20, 1.65, 0.51)],
 )
 def test_load_imbalance_matches_the_published_table(virtual_nodes, p99, p1):
-    found = experiments.load(10_000, 500_000, 1, virtual_nodes)
+    found = key_load(10_000, 500_000, 1, virtual_nodes)
 
     assert found["p99"] == pytest.approx(p99, rel=0.1)
     assert found["p1"] == pytest.approx(p1, rel=0.15, abs=0.02)
@@ -254,10 +254,8 @@ def test_load_imbalance_matches_the_published_table(virtual_nodes, p99, p1):
 
 def test_without_replication_key_loss_equals_the_node_failure_rate():
     for dead in (0.05, 0.1, 0.2):
-        assert experiments.lost_key_share(5000, 50_000, dead, 1) == pytest.approx(
-            dead, abs=0.01
-        )
-    assert experiments.lost_key_share(5000, 50_000, 0.1, 1, replicas=4) < 0.001
+        assert lost_key_share(5000, 50_000, dead, 1) == pytest.approx(dead, abs=0.01)
+    assert lost_key_share(5000, 50_000, 0.1, 1, replicas=4) < 0.001
 
 
 @pytest.mark.slow

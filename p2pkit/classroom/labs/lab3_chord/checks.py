@@ -122,7 +122,7 @@ def hands_over_keys(subject: Subject, case: Case) -> Verdict:
     ]
     for claim, before, new, owner in trials:
         held = _keys(before, owner, bits, rng)
-        right = [key for key in held if key in _range(before, new, bits)]
+        right = [key for key in held if key in _Range(before, new, bits)]
         got = subject.call("handed_over", held, new, owner, before, bits)
         findings.append(
             ask(
@@ -145,10 +145,6 @@ class _Range:
 
     def __contains__(self, place: int) -> bool:
         return 0 < ((place - self.after) % self.size or self.size) <= self.steps
-
-
-def _range(after: int, upto: int, bits: int) -> _Range:
-    return _Range(after, upto, bits)
 
 
 def _arc_kind(place: int, after: int, upto: int) -> str:
@@ -177,7 +173,7 @@ def _large_ring_error(subject: Subject, case: Case) -> str:
     for _ in range(KEYS):
         place, after, upto = (rng.randrange(1 << bits) for _ in range(3))
         got = subject.call("within", place, after, upto, bits)
-        if got is not (place in _range(after, upto, bits)):
+        if got is not (place in _Range(after, upto, bits)):
             return f"within{(place, after, upto, bits)} is {got!r}"
     return ""
 
@@ -616,10 +612,7 @@ def grow_ring(ring: type[Any], plan: JoinPlan, case: Case, seed: int) -> Observe
             watch.append(ObservedRing(run, plan, seed))
         return _observe(watch[0], run)
 
-    run = play_whole(ring, plan.scenario(case, seed, until_s), look)
-    if not watch:
-        watch.append(ObservedRing(run, plan, seed))
-    _observe(watch[0], run)
+    look(play_whole(ring, plan.scenario(case, seed, until_s), look))
     return watch[0]
 
 

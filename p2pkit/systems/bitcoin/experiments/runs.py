@@ -7,9 +7,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
+from p2pkit.classroom.experiments import require_no_crash
 from p2pkit.core import (
-    Crashed,
-    InvariantViolated,
     LabError,
     Record,
     Targets,
@@ -71,9 +70,7 @@ class Regtest:
     def advance(self, seconds: float = SETTLE_S) -> None:
         """Advance time; raise if a node crashed, which would invalidate the results."""
         self.sim.advance(seconds)
-        for one in self.trace[self._cursor :]:
-            if isinstance(one.event, Crashed):
-                raise InvariantViolated(one.event.traceback)
+        require_no_crash(self.trace[self._cursor :])
         self._cursor = len(self.trace)
 
     def until(self, holds: Callable[[], bool]) -> None:
