@@ -14,6 +14,12 @@ from p2pkit.protocols import PROTOCOLS
 SCENE_S = 12.0
 """Virtual seconds of each recording in the gallery."""
 
+LENGTHS_S = {
+    "anti-entropy": 10.1, "averaging": 10.8, "gnutella": 11.0, "random-walk": 7.6,
+    "rumor": 9.6, "supernodes": 11.2, "swim": 3.0,
+}  # fmt: skip
+"""Recordings that end, like their thumbnails, while an operation is under way."""
+
 ACTIONS = {
     "eclipse": [("start_attack", {}), ("set_defenses", {"one_per_subnet": True})]
 }
@@ -32,7 +38,7 @@ def record(name: str, folder: Path) -> Path:
         watch(cluster, where="browser", show=False) as view,
     ):
         view.kinds = list(director(cluster).description.scene.edges) or None
-        cluster.advance(2 if name in ACTIONS else SCENE_S)
+        cluster.advance(2 if name in ACTIONS else LENGTHS_S.get(name, SCENE_S))
         for action, arguments in ACTIONS.get(name, ()):
             director(cluster).act(action, **arguments)
             cluster.advance(SCENE_S)

@@ -165,7 +165,7 @@ def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:
     run = cluster.run
     where = "virtual time" if run.is_virtual else _plural(run.honest_hosts, "process")
     say(f"{_plural(len(cluster), f'{name} node')} in {where}: {url}")
-    if not run.is_virtual and name not in SCENES:  # an attack scene blocks guests
+    if not run.is_virtual and name not in SCENES:  # `p2pkit node` runs no such name
         protocol = typed if ".py" in typed else name
         options = director(cluster).description.scene.options_for(len(cluster))
         first, *others = cluster.addresses

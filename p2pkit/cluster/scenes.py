@@ -10,7 +10,10 @@ from p2pkit.cluster.director import director
 from p2pkit.faults import Constant
 from p2pkit.protocols.registry import describe, find, load
 
-SCENES = {"eclipse": "p2pkit.attacks.scene:EclipseScene"}
+SCENES = {
+    "eclipse": "p2pkit.attacks.scene:EclipseScene",
+    "random-walk": "p2pkit.protocols.gnutella.drawing:WalkScene",
+}
 """Scenes not named after a protocol, mapped to the class of their honest nodes."""
 
 

@@ -8,7 +8,7 @@ is accepted until the deadline.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import count
 from typing import Any
@@ -63,6 +63,9 @@ class Requests:
 
     def __len__(self) -> int:
         return len(self._pending)
+
+    def __iter__(self) -> Iterator[PendingRequest]:
+        return iter(self._pending.values())
 
     @property
     def full(self) -> bool:

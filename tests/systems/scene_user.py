@@ -43,6 +43,9 @@ class User:
         sections = self.do("details", node=node)["value"]
         return next(x["rows"] for x in sections if x["title"].startswith(title))
 
+    def peers(self, node, title):
+        return {peer for row in self.table(node, title) for peer in row["nodes"]}
+
     @property
     def scene(self):
         frames = self.session.controller.run.frame_builder

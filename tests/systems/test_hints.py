@@ -1,10 +1,13 @@
-"""Every hint of these scenes can be carried out with the view's commands."""
+"""Every hint of every scene can be carried out with the view's commands."""
 
 import re
 
 import pytest
 
 from p2pkit.cluster.director import director
+from p2pkit.cluster.scenes import SCENES
+from p2pkit.core import Tally
+from p2pkit.protocols.registry import bundled_targets
 from p2pkit.systems.boinc.protocol.events import Issued, TaskFailed
 from p2pkit.systems.privacy.protocol.dandelion import Stemmed
 from tests.systems.scene_user import using
@@ -229,6 +232,211 @@ def _(user):
     assert "'milk'" in user.act("get", last)
     user.do("kill", node=victims[1])
     assert "needs 2 replicas" in user.act("get", last, ok=False)
+
+
+@hints("rumor", "Publish a rumor", "Add 30 % packet loss")
+def _(user):
+    user.pause_workload()
+    for text, loss in (("one", 0), ("two", 0.3)):
+        user.do("loss", value=loss)
+        said = user.act("publish", "n03", text=text)
+        assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
+
+
+@hints("anti-entropy", "Put a value", "Partition the network")
+def _(user):
+    user.pause_workload()
+    assert "all replicas agree" in user.act("put", "n03")
+    user.do("partition", nodes=FAR_SIDE)
+    for node in ("n00", "n11"):
+        assert "on its side" in user.act("put", node, value=node)
+    assert user.colored("fresh replica (squares: its keys)") == FAR_SIDE
+    user.do("heal")
+    user.until(lambda: all(b"n11" in one.get(b"color") for one in user.cluster))
+
+
+@hints("averaging", "Pause the workload, have one", "Partition the network")
+def _(user):
+    user.pause_workload()
+    user.act("hold", "n03", value="1000")
+    mean = sum(one.inspect()["own"] for one in user.cluster) / 16
+    assert user.looks["n05"].color == pytest.approx(mean, abs=0.5)
+    user.do("partition", nodes=FAR_SIDE)
+    assert "on its side" in user.act("hold", "n11", value="1000")
+    assert user.looks["n08"].color > user.looks["n05"].color + 100
+
+
+@hints("vivaldi", "Select a node", "Slow one link")
+def _(user):
+    def error_ms():
+        rows = cells(user.table("n00", "Round trips"))
+        return sum(abs(float(row[1]) - float(row[2])) for row in rows) / len(rows)
+
+    early = error_ms()
+    user.wait(60)
+    late = error_ms()
+    assert late < early / 2
+    user.do("link", a="n00", b="n01", latency_s=0.3)
+    user.until(lambda: user.looks["n00"].color > 2 * late, 60, 1)
+
+
+@hints("central-index", "Select n00", "Share a file", "Kill n00")
+def _(user):
+    assert len(user.table("n00", "Index")) == 15
+    user.pause_workload()
+    user.act("share", "n01", name="rare")
+    assert "from n01" in user.act("download", "n02", words="rare")
+    user.do("kill", node="n00")
+    user.act("search", "n02", ok=False)
+
+
+def cost(user):
+    return next(one.values for one in user.looks.values() if one.values)
+
+
+@hints("gnutella", "Search for birch", "Search with the strategy walk", "Share a file")
+def _(user):
+    user.pause_workload()
+    unreached = []
+    for ttl in "123":
+        user.act("search", "n03", ttl=ttl)
+        user.wait(1)
+        unreached.append(len(user.colored("not reached")))
+    assert unreached[0] > unreached[1] > unreached[2]
+    user.act("search", "n03", strategy="walk")
+    assert cost(user)["walkers' steps"] < cost(user)["a flood to all"] / 2
+    user.act("share", "n31", name="rare")
+    assert "from n31" in user.act("search", "n00", words="rare")
+
+
+@hints("random-walk", "Walk with 1 and with 8", "Share a file")
+def _(user):
+    def took_s(walkers, words="birch"):
+        began_s = user.cluster.now()
+        for node in ("n00", "n10", "n20", "n30"):
+            assert "from n" in user.act("walk", node, walkers=walkers, words=words)
+        return user.cluster.now() - began_s
+
+    user.pause_workload()
+    common_s = took_s("8")
+    assert common_s < took_s("1")
+    user.act("share", "n31", name="rare")
+    assert took_s("8", "rare") > common_s
+
+
+@hints("supernodes", "Run a dynamic query", "Kill an ultrapeer")
+def _(user):
+    user.pause_workload()
+    leaf, *others = user.colored("leaf")
+    assert "hits from n" in user.act("dynamic_query", leaf)
+    assert sum(bool(user.looks[one].rings) for one in others) < len(others) / 2
+    victim, _ = user.peers(leaf, "Connections")
+    user.do("kill", node=victim)
+    user.until(lambda: len(user.peers(leaf, "Connections") - {victim}) == 2, 60, 1)
+
+
+@hints("swim", "Select a node", "Cut one link", "Pause a node")
+def _(user):
+    for state in ("suspect", "dead", "alive"):
+        user.until(lambda state=state: user.looks["n03"].sees["n11"] == state)
+    user.pause_workload()
+    user.do("link", a="n01", b="n02", cut=True)
+    user.until(lambda: any(one[1] == "indirect" for one in user.trails), 30, 0.02)
+    user.wait(10)
+    assert user.looks["n01"].sees["n02"] == user.looks["n02"].sees["n01"] == "alive"
+    user.do("pause", node="n05")
+    user.until(lambda: user.looks["n03"].sees["n05"] == "suspect")
+    user.do("resume", node="n05")
+    user.until(lambda: user.looks["n03"].sees["n05"] == "alive", 3)
+
+
+@hints("serf", "Publish an event", "Kill a member")
+def _(user):
+    user.pause_workload()
+    assert "reached all 12" in user.act("publish", "n03")
+    assert {one.badge for one in user.looks.values()} == {"deploy"}
+    user.do("kill", node="n05")
+    assert "11 members responded" in user.act("query", "n03")
+
+
+def seen_as(user, node, color):
+    return {peer for peer, one in user.looks[node].sees.items() if one == color}
+
+
+@hints("hyparview", "Broadcast a message", "Kill a neighbor")
+def _(user):
+    assert "reached all 32" in user.act("broadcast", "n03")
+    before = seen_as(user, "n03", "active view")
+    user.do("kill", node=min(before))
+    user.until(lambda: seen_as(user, "n03", "active view") - before)
+
+
+@hints("cyclon", "Select a node", "Kill a node")
+def _(user):
+    def is_listed():
+        return any("entry of a dead node" in one.cells for one in user.looks.values())
+
+    before = user.looks["n03"].sees
+    user.until(lambda: user.looks["n03"].sees != before, 4)
+    user.do("kill", node="n05")
+    assert is_listed()
+    user.until(lambda: not is_listed(), 90, 1)
+
+
+@hints("plumtree", "Broadcast a message", "Kill an inner node")
+def _(user):
+    user.wait(8)
+    assert "reached all 32" in user.act("broadcast", "n03")
+    assert user.cluster.counters.sent["IHave"].messages
+    grafts = user.cluster.counters.sent.get("Graft", Tally()).messages
+    inner = max(user.looks, key=lambda name: user.looks[name].values["eager"])
+    user.do("kill", node=inner)
+    user.until(
+        lambda: user.cluster.counters.sent.get("Graft", Tally()).messages > grafts
+    )
+
+
+@hints("floodsub", "Publish a message", "Unsubscribe a node")
+def _(user):
+    def copies(kind):
+        return getattr(user.cluster.counters_of(5), kind)["Publish"].messages
+
+    user.pause_workload()
+    before = copies("received")
+    user.act("publish", "n03")
+    user.wait(1)
+    assert copies("received") > before + 1
+    user.act("unsubscribe", "n05")
+    before = copies("sent")
+    assert "reached all 23" in user.act("publish", "n03")
+    assert (copies("sent"), user.colored("not subscribed")) == (before, ["n05"])
+
+
+@hints("direct", "Publish a message", "Cut one of the publisher's")
+def _(user):
+    user.pause_workload()
+    user.act("publish", "n03")
+    assert {one[0][0] for one in user.trails} == {"n03"}
+    user.do("link", a="n03", b="n05", cut=True)
+    assert "did not reach 1 of" in user.act("publish", "n03", ok=False)
+    assert user.colored("not delivered yet") == ["n05"]
+
+
+@hints("gossipsub", "Select a node", "Kill a mesh peer")
+def _(user):
+    def size(name):
+        return len(user.peers(name, "Mesh")), -len(user.peers(name, "Neighbors"))
+
+    node = min(user.looks, key=size)
+    mesh = user.peers(node, "Mesh")
+    assert mesh < user.peers(node, "Neighbors")
+    user.do("kill", node=min(mesh))
+    user.until(lambda: user.peers(node, "Mesh") - mesh)
+
+
+def test_the_hints_of_every_scene_are_carried_out():
+    # The server's scene is that of its clients.
+    assert {*STEPS, "ed2k-server"} == {*bundled_targets(), *SCENES}
 
 
 @pytest.mark.slow

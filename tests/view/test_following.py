@@ -86,7 +86,7 @@ def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
     with start_scene("gnutella", 16, carrier="virtual") as cluster:
         do = CommandRunner(cluster)
         cluster.advance(2)  # other floods are under way
-        played = follow(do, "search", "n12", ttl="2")
+        played = follow(do, "search", "n00", ttl="2")
         path = next(x.path for x in director(cluster).outcomes if x.name == "search")
         spread = hops_of(path, cluster.trace, labels(cluster.snapshot()))
 
@@ -105,7 +105,7 @@ def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
 
 def test_each_step_of_a_walker_is_one_hop_and_its_checks_are_none():
     with start_scene("gnutella", 12, carrier="virtual") as cluster:
-        cluster[7].share("rare", b"data")
+        cluster[11].share("rare", b"data")
         played = follow(CommandRunner(cluster), "search", words="rare", strategy="walk")
 
     steps = [one for one in played["hops"] if one["label"] == "Query"]

@@ -7,14 +7,23 @@ from collections.abc import Iterator
 from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
+    Chart,
     Contract,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Scene,
     Script,
 )
 from p2pkit.protocols.anti_entropy.node import AntiEntropy
+from p2pkit.protocols.anti_entropy.store import latest
 from p2pkit.protocols.scripts import await_agreement, on_its_side
+from p2pkit.protocols.spread_drawing import arrival, latest_spread
+
+FRESH, STALE = "fresh replica (squares: its keys)", "stale: lacks a later write"
+MAX_CELLS = 16
 
 
 def put(node: Actor, key: str = "color", value: str = "blue") -> Script:
@@ -39,6 +48,23 @@ def delete(node: Actor, key: str = "color") -> Script:
 
 def _converge(node: Actor, key: str) -> Script:
     yield from await_agreement(node.stage, key, lambda one: one.get(key.encode()), node)
+
+
+def _look(node: AntiEntropy) -> Look:
+    return Look(data={key: latest(node.store.clock(key)) for key in node.store.current})
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Call a key stale at a replica if another one has a later write of it."""
+    held = {name: one.data or {} for name, one in overview.looks.items()}
+    newest = dict(sorted(item for one in held.values() for item in one.items()))
+    spread, looks = latest_spread(overview), {}
+    for name, times in held.items():
+        cells = [FRESH if times.get(key) == at else STALE for key, at in newest.items()]
+        trails = arrival(name, spread.get(name), "reconciled with a peer")
+        color = STALE if STALE in cells else FRESH
+        looks[name] = Look(color, cells=cells[:MAX_CELLS], trails=trails)
+    return looks
 
 
 def _tables(node: AntiEntropy) -> Iterator[PanelTable]:
@@ -76,9 +102,16 @@ DESCRIPTIONS = {
             lambda stage: put(
                 stage.pick(), SAMPLE_WORDS[stage.number % 8], stage.word()
             ),
-            period_s=2.0,
+            period_s=3.0,
             nodes=16,
             options={"round_s": 0.5, "stagger": 1.0},
+        ),
+        layout="circle",
+        drawing=Drawing(
+            _look,
+            Chart("Replicas in sync"),
+            colors={FRESH: "green", STALE: "orange"},
+            combine=_combine,
         ),
         tables=_tables,
         colors=("Versions", "Want", "Digest", "Summary"),

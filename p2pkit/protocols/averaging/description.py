@@ -4,8 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import Actor, Description, PanelTable, Scene, Script
+from p2pkit.core.description import (
+    Actor,
+    Chart,
+    Description,
+    Drawing,
+    Look,
+    PanelTable,
+    Scene,
+    Script,
+    Stage,
+)
 from p2pkit.protocols.averaging.pairwise import PairwiseAveraging
+from p2pkit.protocols.averaging.push_sum import PushSum
 from p2pkit.protocols.scripts import on_its_side, require_between
 
 TOLERANCE = 0.5
@@ -15,16 +26,28 @@ TOLERANCE = 0.5
 def hold(node: Actor, value: float = 100.0) -> Script:
     """Change this node's own value and wait until the estimates converge."""
     require_between("value", value, -(10**9), 10**9)
-    stage = node.stage
     yield node.hold(value)
+    return f"{node} now holds {value:g}; {(yield from _converge(node))}."
+
+
+def _deal_values(stage: Stage) -> Script:
+    yield [one.hold(stage.rng.randrange(100)) for one in stage.alive]
+    return f"Every node got a new value; {(yield from _converge(stage.pick()))}."
+
+
+def _converge(node: Actor) -> Script:
+    stage = node.stage
 
     def converged() -> Script:
         estimates = yield [one.estimate() for one in stage.side_of(node)]
         return estimates if max(estimates) - min(estimates) <= TOLERANCE else None
 
     estimates = yield from stage.until(converged, "the estimates to converge", 60)
-    mean = f"all{on_its_side(node)} estimate a mean near {estimates[0]:.1f}"
-    return f"{node} now holds {value:g}; {mean}."
+    return f"all{on_its_side(node)} estimate a mean near {estimates[0]:.1f}"
+
+
+def _look(node: PairwiseAveraging | PushSum) -> Look:
+    return Look(node.estimate(), f"{node.estimate():.0f}", node.estimate())
 
 
 def _tables(node: PairwiseAveraging) -> Iterator[PanelTable]:
@@ -33,23 +56,28 @@ def _tables(node: PairwiseAveraging) -> Iterator[PanelTable]:
     )
 
 
+_PAIRWISE = Description(
+    topic="Gossip",
+    title="Gossip averaging",
+    summary="Random pairs of nodes replace their estimates by their average, so "
+    "every estimate converges to the mean of all values.",
+    hints=(
+        "Pause the workload, have one node hold 1000, and watch the estimates follow.",
+        "Partition the network: each side converges to a mean of its own.",
+    ),
+    actions=(hold,),
+    scene=Scene(
+        _deal_values, period_s=5.0, concurrency=1, nodes=16, options={"round_s": 0.4}
+    ),
+    layout="circle",
+    drawing=Drawing(
+        _look, Chart("Each node's estimate of the mean", "nodes"), scale="estimate"
+    ),
+    tables=_tables,
+    colors=("Offer", "Settle"),
+)
+
 DESCRIPTIONS = {
-    PairwiseAveraging: Description(
-        topic="Gossip",
-        title="Gossip averaging",
-        summary="Random pairs of nodes replace their estimates by their average, so "
-        "every estimate converges to the mean of all values.",
-        hints=(
-            "Have one node hold 1000 and watch the estimate of another node follow.",
-            "Partition the network: each side converges to a mean of its own.",
-        ),
-        actions=(hold,),
-        scene=Scene(
-            lambda stage: hold(stage.pick(), stage.rng.randrange(10, 100)),
-            concurrency=1,
-            nodes=16,
-        ),
-        tables=_tables,
-        colors=("Offer", "Settle"),
-    )
+    PairwiseAveraging: _PAIRWISE,
+    PushSum: Description(layout=_PAIRWISE.layout, drawing=_PAIRWISE.drawing),
 }

@@ -4,18 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from p2pkit.core import Finished
 from p2pkit.core.description import (
     Actor,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
+    Trail,
     expect,
 )
 from p2pkit.protocols.central_index.node import CentralIndex
 from p2pkit.protocols.scripts import file_keyword, share, share_songs
+
+INDEX, PEER, SEARCH, DOWNLOAD = "index server", "peer", "search", "direct download"
 
 
 def search(node: Actor, words: str = "song") -> Script:
@@ -40,6 +47,24 @@ def _download(stage: Stage) -> Script:
     node = stage.pick(peers)
     owner = stage.pick(one for one in peers if one.index != node.index)
     return (yield from download(node, file_keyword(owner)))
+
+
+def _look(node: CentralIndex) -> Look:
+    if node.index is not None:
+        return Look(INDEX, f"index of {node.index.catalog.files} files")
+    me, downloads = node.ctx.me.address, node.downloads.by_peer.items()
+    trails = [Trail((owner, me), x.source.name, DOWNLOAD) for owner, x in downloads]
+    return Look(PEER, trails=trails)
+
+
+def _draw_search(overview: Overview) -> dict[str, Look]:
+    """Draw the latest search that the index answered."""
+    for record in reversed(overview.records):
+        done, look = record.event, overview.looks.get(record.node)
+        if look and isinstance(done, Finished) and done.verb == "search" and done.ok:
+            asked = Trail((record.node, done.steps[0].peer), "who has it?", SEARCH)
+            return {record.node: look._replace(trails=[*look.trails, asked])}
+    return {}
 
 
 def _tables(node: CentralIndex) -> Iterator[PanelTable]:
@@ -73,6 +98,12 @@ DESCRIPTIONS = {
             latency_s=0.1,
             nodes=16,
             min_nodes=3,
+        ),
+        drawing=Drawing(
+            _look,
+            colors={INDEX: "red", PEER: "blue", SEARCH: "orange", DOWNLOAD: "green"},
+            edges={"index": "gray", "peer": "gray"},
+            combine=_draw_search,
         ),
         tables=_tables,
         colors=("Find", "Found", "Get", "Piece"),

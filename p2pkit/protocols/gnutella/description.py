@@ -18,6 +18,7 @@ from p2pkit.core.description import (
     Stage,
     expect,
 )
+from p2pkit.protocols.gnutella import Dynamic, Flood, Rule, drawing
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
 from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
@@ -46,14 +47,31 @@ def _describe_hits(node: Actor, words: str, hits: Sequence[Any]) -> str:
     return f"{node} searched for {words!r}: hits from {', '.join(owners) or 'no node'}."
 
 
-def _search(stage: Stage) -> Script:
+def _search(stage: Stage, rule: Rule) -> Script:
+    """Search for another node's song by a rule; after a miss, as far as possible."""
     node = stage.pick()
     word = file_keyword(
         stage.pick(x for x in stage.alive if file_keyword(x) != file_keyword(node))
     )
-    hits = yield node.search(word)
+    hits = yield node.search(word, rule)
+    hits = hits or (yield node.search(word))
     expect(hits, f"{node} found no file that matches {word!r}")
     return _describe_hits(node, word, hits)
+
+
+def walk(node: Actor, words: str = "birch", walkers: int = 3) -> Script:
+    """Search with random walkers, which ask every fourth step whether to go on."""
+    hits = yield node.search(words, RandomWalk(walkers=walkers))
+    return _describe_hits(node, words, hits)
+
+
+def _thin_out_and_share(stage: Stage) -> Script:
+    """Keep one or two links to older nodes, so that a flood takes several hops."""
+    for node in stage.alive:
+        peers = yield node.apply(lambda it: [one.peer for one in it.links.open()])
+        older = [x.address for x in stage.alive[: node.index] if x.address in peers]
+        yield [node.disconnect(one) for one in older[: -1 - node.index % 2]]
+    yield from share_songs(stage.alive)
 
 
 def _fix_roles_and_share(stage: Stage) -> Script:
@@ -109,7 +127,13 @@ _CONTRACT = Contract(
     ),
 )
 
-_SCENE = Scene(_search, lambda stage: share_songs(stage.alive), latency_s=0.1)
+_SCENE = Scene(
+    lambda stage: _search(stage, Flood(ttl=3)),
+    _thin_out_and_share,
+    period_s=2.0,
+    latency_s=0.15,
+    options={"degree": 2},
+)
 
 _GNUTELLA = Description(
     topic="Unstructured search",
@@ -122,7 +146,8 @@ _GNUTELLA = Description(
         "Share a file at one node and search for it from the other side.",
     ),
     actions=(search, share),
-    scene=_SCENE,
+    scene=replace(_SCENE, protocol=drawing.FloodScene),
+    drawing=drawing.FLOOD,
     tables=_tables,
     colors=("Query", "QueryHit", "Ping", "Pong"),
     wire="p2pkit.observe.capture.wires.gnutella:WIRE",
@@ -135,6 +160,20 @@ _GNUTELLA = Description(
 
 DESCRIPTIONS = {
     Gnutella: _GNUTELLA,
+    drawing.FloodScene: replace(_GNUTELLA, scene=_SCENE),
+    drawing.WalkScene: replace(
+        _GNUTELLA,
+        title="Random walks",
+        summary="A few walkers each carry the query to one random neighbor per step: "
+        "far fewer messages than a flood, and a longer wait.",
+        hints=(
+            "Walk with 1 and with 8 walkers: more of them find the file sooner.",
+            "Share a file at one node and walk to it: a rare file takes many steps.",
+        ),
+        actions=(walk, search, share),
+        scene=replace(_SCENE, workload=lambda x: _search(x, RandomWalk(walkers=3))),
+        drawing=drawing.WALKS,
+    ),
     Supernodes: replace(
         _GNUTELLA,
         title="Supernodes (Gnutella 0.6)",
@@ -147,11 +186,12 @@ DESCRIPTIONS = {
         actions=(dynamic_query, share),
         scene=replace(
             _SCENE,
+            workload=lambda stage: _search(stage, Dynamic()),
             setup=_fix_roles_and_share,
-            period_s=0.5,
             options={"max_leaves": 10, "ultrapeers_per_leaf": 2},
         ),
         colors=("Query", "QueryHit", "RoutePatch"),
+        drawing=drawing.TIERS,
         # Few leaves each, so that ten nodes need several ultrapeers
         contracts=(replace(_CONTRACT, options={"max_leaves": 6}),),
     ),

@@ -4,9 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import Description, PanelTable, Peer, Scene
+from p2pkit.core.description import (
+    Chart,
+    Description,
+    Drawing,
+    Look,
+    PanelTable,
+    Peer,
+    Scene,
+    Trail,
+)
 from p2pkit.protocols.hyparview.node import HyParView
 from p2pkit.protocols.scripts import BROADCAST_CONTRACT, broadcast, random_workload
+
+ACTIVE, PASSIVE, REPAIR = "active view", "passive view", "asks to be a neighbor"
 
 
 def views(node: HyParView) -> Iterator[PanelTable]:
@@ -19,6 +30,17 @@ def views(node: HyParView) -> Iterator[PanelTable]:
         )
     )
     yield PanelTable("Views", ("view", "peers"), rows)
+
+
+def _look(node: HyParView) -> Look:
+    me, active, passive = node.ctx.me.address, node.views.active, node.views.passive
+    return Look(
+        "gray",
+        values={ACTIVE: len(active), PASSIVE: len(passive)},
+        cells=[ACTIVE if i < len(active) else "" for i in range(node.config.active)],
+        trails=[Trail((me, one), "", REPAIR, True) for one in node.repair.pending],
+        sees=dict.fromkeys(passive, PASSIVE) | dict.fromkeys(active, ACTIVE),
+    )
 
 
 SMALL_VIEWS = {"active": 4, "passive": 8}
@@ -40,6 +62,12 @@ DESCRIPTIONS = {
             latency_s=0.1,
             edges=("active",),
             options=SMALL_VIEWS,
+        ),
+        drawing=Drawing(
+            _look,
+            Chart("Mean size of the views", "mean"),
+            colors={ACTIVE: "green", PASSIVE: "yellow", REPAIR: "red"},
+            edges={"active": "green", "passive": "faint"},
         ),
         tables=views,
         colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),

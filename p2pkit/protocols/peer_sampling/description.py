@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from p2pkit.core.description import (
     Actor,
+    Chart,
     Contract,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
+    Trail,
     expect,
 )
 from p2pkit.protocols.peer_sampling.cyclon import Cyclon
+from p2pkit.protocols.peer_sampling.messages import Exchange
 from p2pkit.protocols.scripts import require_between
+
+IN_VIEW, DEAD = "in the partial view", "entry of a dead node"
+SHUFFLE, OFFERED = "shuffle with the oldest peer", "entry offered to it"
 
 
 def sample(node: Actor, count: int = 1) -> Script:
@@ -24,6 +34,35 @@ def sample(node: Actor, count: int = 1) -> Script:
     found = yield node.sample(count)
     expect(found, f"no random walk of {node} returned")
     return f"{node} sampled {', '.join(node.stage.name_of(one) for one in found)}."
+
+
+def _look(node: Cyclon) -> Look:
+    """Report the view, and the entries that a pending shuffle offers."""
+    me, trails = node.ctx.me.address, []
+    for asked in node.requests:
+        if isinstance(asked.message, Exchange):
+            trails.append(Trail((me, asked.to), "shuffle", SHUFFLE))
+            offered = (peer for peer, _ in asked.message.entries if peer != me)
+            trails += [Trail((asked.to, one), "", OFFERED, True) for one in offered]
+    sees = dict.fromkeys(node.view.ages, IN_VIEW)
+    return Look("gray", trails=trails, sees=sees, data=me)
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Count the views that list each node, and mark the entries of dead nodes."""
+    listed = Counter(peer for x in overview.looks.values() for peer in x.sees or ())
+    dead = {one.data for one in overview.dead.values()}
+    looks = {
+        name: look._replace(
+            badge=str(listed[look.data]),
+            cells=[DEAD if one in dead else IN_VIEW for one in look.sees or ()],
+        )
+        for name, look in overview.looks.items()
+    }
+    degrees = sorted(listed[one.data] for one in looks.values())
+    bars = dict(Counter(f"listed by {count}" for count in degrees))
+    first = next(iter(looks))
+    return looks | {first: looks[first]._replace(values=bars)}
 
 
 def _tables(node: Cyclon) -> Iterator[PanelTable]:
@@ -55,8 +94,17 @@ DESCRIPTIONS = {
         actions=(sample,),
         scene=Scene(
             lambda stage: sample(stage.pick()),
+            latency_s=0.15,
+            nodes=20,
             min_nodes=5,
             options={"view": 4, "shuffle": 2, "period_s": 3.0},
+        ),
+        drawing=Drawing(
+            _look,
+            Chart("Nodes by in-degree", "bars"),
+            colors={IN_VIEW: "blue", DEAD: "red", SHUFFLE: "orange", OFFERED: "green"},
+            edges={"view": "faint"},
+            combine=_combine,
         ),
         tables=_tables,
         colors=("Exchange", "ExchangeReply", "Sample", "Sampled"),

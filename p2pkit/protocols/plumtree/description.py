@@ -2,12 +2,32 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
-from p2pkit.core.description import Description, PanelTable, Peer, Scene
+from p2pkit.core.description import (
+    Chart,
+    Description,
+    Drawing,
+    Look,
+    PanelTable,
+    Peer,
+    Scene,
+)
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.plumtree.node import Plumtree
 from p2pkit.protocols.scripts import BROADCAST_CONTRACT, broadcast, random_workload
+from p2pkit.protocols.spread_drawing import BROADCAST_COLORS, draw_broadcast
+
+MISSING = "has the id, waits or grafts"
+_COLORS = BROADCAST_COLORS | {MISSING: "yellow", "eager": "blue", "lazy": "gray"}
+
+
+def _look(node: Plumtree) -> Look:
+    kinds = Counter(one.kind for one in node.neighbors())
+    is_missing = any(len(one.missing) for one in node.spreading.by_topic.values())
+    links = {kind: kinds[kind] / 2 for kind in ("eager", "lazy")}  # each has two ends
+    return Look(MISSING if is_missing else "", values=links)
 
 
 def _tables(node: Plumtree) -> Iterator[PanelTable]:
@@ -27,15 +47,22 @@ DESCRIPTIONS = {
         summary="Payloads travel along a spanning tree of eager links; lazy links "
         "carry only message ids and repair the tree when a branch fails.",
         hints=(
-            "Broadcast a message: IHave crosses the lazy links, which are not drawn.",
+            "Broadcast a message: IHave crosses the faint lazy links.",
             "Kill an inner node of the tree and watch for Graft messages.",
         ),
         actions=(broadcast,),
         scene=Scene(
             random_workload(broadcast),
             latency_s=0.1,
-            edges=("eager",),
+            edges=("eager", "lazy"),
             options=SMALL_VIEWS,
+        ),
+        drawing=Drawing(
+            _look,
+            Chart("Links: payloads (eager) or ids (lazy)", "total"),
+            colors=_COLORS,
+            edges={"eager": "blue", "lazy": "faint"},
+            combine=draw_broadcast,
         ),
         tables=_tables,
         colors=("Gossip", "IHave", "Graft", "Prune"),

@@ -7,7 +7,10 @@ from dataclasses import replace
 
 from p2pkit.core.description import (
     Actor,
+    Chart,
     Description,
+    Drawing,
+    Look,
     PanelTable,
     Peer,
     Scene,
@@ -24,8 +27,10 @@ from p2pkit.protocols.scripts import (
     random_workload,
     receivers,
 )
+from p2pkit.protocols.spread_drawing import BROADCAST_COLORS, draw_broadcast
 
 TOPIC = "news"
+UNSUBSCRIBED, MESH, GOSSIP = "not subscribed", "mesh", "gossip only"
 
 
 def publish(node: Actor, text: str = "hello", topic: str = TOPIC) -> Script:
@@ -63,6 +68,16 @@ def _subscribe_all(stage: Stage) -> Script:
     yield 1.5  # for the subscriptions to arrive, and one heartbeat of Gossipsub
 
 
+def _look(node: PubSub) -> Look:
+    return Look("" if node.topics.subscribed else UNSUBSCRIBED)
+
+
+def _mesh_look(node: Gossipsub) -> Look:
+    mesh = {peer for peers in node.mesh.links.values() for peer in peers}
+    values = {MESH: len(mesh), GOSSIP: len(node.links) - len(mesh)}
+    return _look(node)._replace(values=values)
+
+
 def _tables(node: PubSub) -> Iterator[PanelTable]:
     yield PanelTable(
         "Subscriptions", ("topic",), ((one,) for one in node.topics.subscribed)
@@ -85,7 +100,7 @@ def _publish_text(node: Actor, text: str) -> Script:
     return (yield node.publish(TOPIC, text.encode()))
 
 
-_SCENE = Scene(random_workload(publish), _subscribe_all, latency_s=0.1, nodes=24)
+_SCENE = Scene(random_workload(publish), _subscribe_all, latency_s=0.15, nodes=24)
 
 _FLOODSUB = Description(
     topic="Broadcast",
@@ -98,6 +113,12 @@ _FLOODSUB = Description(
     ),
     actions=(publish, subscribe, unsubscribe),
     scene=_SCENE,
+    drawing=Drawing(
+        _look,
+        Chart("Subscribers that have the latest message"),
+        colors=BROADCAST_COLORS | {UNSUBSCRIBED: "yellow", "first copy": "orange"},
+        combine=draw_broadcast,
+    ),
     tables=_tables,
     colors=("Publish", "Subscriptions"),
 )
@@ -113,7 +134,7 @@ DESCRIPTIONS = {
             "Publish a message: the publisher carries the whole load.",
             "Cut one of the publisher's links: that subscriber misses the message.",
         ),
-        scene=replace(_SCENE, period_s=0.5, nodes=12, options={"topology": "complete"}),
+        scene=replace(_SCENE, nodes=12, options={"topology": "complete"}),
     ),
     Gossipsub: replace(
         _FLOODSUB,
@@ -126,6 +147,13 @@ DESCRIPTIONS = {
         ),
         scene=replace(
             _SCENE, options={"d": 3, "d_low": 2, "d_high": 4, "d_score": 2, "d_out": 1}
+        ),
+        drawing=replace(
+            _FLOODSUB.drawing,
+            look=_mesh_look,
+            chart=Chart("A subscriber's neighbors, on average", "mean"),
+            colors={**_FLOODSUB.drawing.colors, MESH: "purple", GOSSIP: "gray"},
+            edges={"mesh": "purple", "link": "faint"},
         ),
         tables=_mesh_tables,
         colors=("Publish", "IHave", "IWant", "Graft", "Prune"),

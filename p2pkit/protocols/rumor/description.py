@@ -6,9 +6,13 @@ from collections.abc import Iterator
 
 from p2pkit.core.description import (
     Actor,
+    Chart,
     Contract,
     Description,
+    Drawing,
     Inherent,
+    Look,
+    Overview,
     PanelTable,
     Scene,
     Script,
@@ -16,6 +20,10 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.rumor.mongering import Rumor
 from p2pkit.protocols.scripts import random_workload
+from p2pkit.protocols.spread_drawing import arrival, latest_spread
+
+SUSCEPTIBLE, INFECTIVE = "susceptible: has not heard it", "infective: spreads it"
+REMOVED = "removed: lost interest"
 
 
 def publish(node: Actor, text: str = "hello") -> Script:
@@ -31,6 +39,24 @@ def publish(node: Actor, text: str = "hello") -> Script:
     knows = yield [one.knows(rumor) for one in stage.alive]
     expect(sum(knows) > 1, f"the rumor {text!r} reached no other node")
     return f"{node} started {text!r}; it reached {sum(knows)} of {len(knows)} nodes."
+
+
+def _look(node: Rumor) -> Look:
+    return Look(data=(len(node.memory), list(node.hot)))
+
+
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Color the nodes by the latest rumor, and draw who told it to whom."""
+    spread, looks = latest_spread(overview), {}
+    for name, look in overview.looks.items():
+        known, hot = look.data or (0, ())
+        if spread:
+            rumor = next(iter(spread.values())).what
+            known, hot = known and name in spread, rumor in hot
+        color = INFECTIVE if hot else REMOVED if known else SUSCEPTIBLE
+        trails = arrival(name, spread.get(name), "told the rumor")
+        looks[name] = Look(color, color[0].upper(), trails=trails)
+    return looks
 
 
 def _tables(node: Rumor) -> Iterator[PanelTable]:
@@ -77,7 +103,14 @@ DESCRIPTIONS = {
             "Add 30 % packet loss and compare how long a rumor lives.",
         ),
         actions=(publish,),
-        scene=Scene(random_workload(publish), period_s=2.0, concurrency=2, nodes=24),
+        scene=Scene(random_workload(publish), period_s=2.0, concurrency=1, nodes=24),
+        layout="circle",
+        drawing=Drawing(
+            _look,
+            Chart("Spread of the latest rumor"),
+            colors={REMOVED: "blue", INFECTIVE: "red", SUSCEPTIBLE: "gray"},
+            combine=_combine,
+        ),
         tables=_tables,
         colors=("Tell", "Feedback", "Ask"),
         contracts=(_CONTRACT,),

@@ -8,12 +8,17 @@ from ipaddress import ip_address
 
 from p2pkit.core.description import (
     Actor,
+    Chart,
     Contract,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Scene,
     Script,
     Stage,
+    Trail,
     expect,
 )
 from p2pkit.protocols.scripts import await_spread, random_workload
@@ -23,6 +28,9 @@ from p2pkit.protocols.swim.serf import Serf, UserEvent
 
 CRASH_EVERY = 12
 """Rounds of the workload between two crashes."""
+
+HAS_EVENT = "has the latest user event"
+MAX_CELLS = 16
 
 
 def ping(node: Actor, peer: Actor | None = None) -> Script:
@@ -72,11 +80,47 @@ def _probe_or_crash(stage: Stage) -> Script:
     try:
         yield from await_spread(stage, f"the failure of {victim}", noticed, others)
         took_s = stage.now() - began_s
+        yield 3.0  # so that the view shows it as dead
     finally:
         del stage.memory["down"]
     if not stage[victim.index].is_alive:
         yield victim.restart()
     return f"{victim} was killed; all members declared it dead within {took_s:.1f} s."
+
+
+def _look(node: Swim) -> Look:
+    """Report the membership list, and the probe of this period."""
+    me, probe = node.ctx.me.address, node.detector.probe
+    sees = {one.address: str(one.state) for one in node.members} | {me: "alive"}
+    states, trails = [sees[one] for one in sorted(sees)], []
+    if probe is not None and probe.helpers and not probe.is_answered:
+        target, waiting = probe.member.address, node.pings.waiting.get(probe.seq)
+        helpers = sorted(waiting.sources - {target}) if waiting else []
+        trails = [Trail((me, one, target), "indirect", "purple") for one in helpers]
+        trails.append(Trail((me, target), "no ack", "orange", dashed=True))
+    return Look(
+        values={one: states.count(one) for one in ("suspect", "dead")},
+        cells=states if len(states) <= MAX_CELLS else (),
+        trails=trails,
+        sees=sees,
+    )
+
+
+def _serf_look(node: Serf) -> Look:
+    return _look(node)._replace(data=max(node.delegate.recent, default=None))
+
+
+def _mark_event(overview: Overview) -> dict[str, Look]:
+    """Mark the members that have the user event with the highest Lamport time."""
+    newest = max((x.data for x in overview.looks.values() if x.data), default=())
+    return {
+        name: look._replace(
+            badge=look.data[1][:MAX_CELLS] if look.data else "",
+            rings=[HAS_EVENT] * (look.data == newest),
+            values={HAS_EVENT: int(look.data == newest)},
+        )
+        for name, look in overview.looks.items()
+    }
 
 
 def _tables(node: Swim) -> Iterator[PanelTable]:
@@ -109,6 +153,13 @@ _SWIM = Description(
     ),
     actions=(ping,),
     scene=Scene(_probe_or_crash, nodes=12, min_nodes=3),
+    layout="circle",
+    drawing=Drawing(
+        _look,
+        Chart("Entries in all membership lists", "total"),
+        colors={"alive": "green", "suspect": "yellow", "dead": "red"},
+        edges={"suspect": "yellow"},
+    ),
     tables=_tables,
     colors=("Ping", "Ack", "IndirectPing", "Suspect", "Dead", "Compound"),
     wire="p2pkit.observe.capture.wires.memberlist:WIRE",
@@ -128,6 +179,13 @@ DESCRIPTIONS = {
         ),
         actions=(publish, query, ping),
         scene=Scene(random_workload(publish), _answer_queries, period_s=2.0, nodes=12),
+        drawing=replace(
+            _SWIM.drawing,
+            look=_serf_look,
+            chart=Chart("Gossip of user events", "total"),
+            colors={**_SWIM.drawing.colors, HAS_EVENT: "blue"},
+            combine=_mark_event,
+        ),
         colors=("User", "Compound", "Ping", "Ack"),
     ),
 }

@@ -4,19 +4,29 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from statistics import fmean
 
 from p2pkit.core.description import (
     Actor,
+    Chart,
     Description,
+    Drawing,
+    Look,
+    Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
     SetLatencies,
     Stage,
+    Trail,
 )
 from p2pkit.protocols.scripts import require_between
 from p2pkit.protocols.vivaldi.node import Vivaldi
+
+PING = "round trip: measured (predicted)"
+SPRINGS = 2  # how many of the latest measurements are drawn
+UNIT_S = 0.08  # from the center of the picture to its edge
 
 
 def measure(node: Actor, peer: Actor | None = None) -> Script:
@@ -47,6 +57,23 @@ def _grid_latency_s(a: int, b: int) -> float:
     return 0.02 * math.dist(divmod(a, 4), divmod(b, 4))
 
 
+def _look(node: Vivaldi) -> Look:
+    pairs = {at: (x.rtts_s[-1], node.distance(at)) for at, x in node.measured.items()}
+    error_ms = 1000 * fmean([abs(a - b) for a, b in pairs.values()] or [0])
+    x, y, *_ = *node.position.coordinate.vector, 0.0
+    springs = [
+        Trail((node.ctx.me.address, at), f"{1000 * a:.0f} ({1000 * b:.0f}) ms", PING)
+        for at, (a, b) in list(pairs.items())[-SPRINGS:]
+    ]
+    color, values = (error_ms, {"error": error_ms}) if pairs else ("", {})
+    badge = f"{1000 * x:.0f}, {1000 * y:.0f}"
+    return Look(color, badge, values, (x / UNIT_S, -y / UNIT_S), trails=springs)
+
+
+def _keep_first_springs(overview: Overview) -> dict[str, Look]:
+    return {k: x._replace(trails=()) for k, x in list(overview.looks.items())[1:]}
+
+
 def _tables(node: Vivaldi) -> Iterator[PanelTable]:
     own = node.position.coordinate
     row = ([round(1000 * one, 1) for one in own.vector], 1000 * own.height_s, own.error)
@@ -74,7 +101,14 @@ DESCRIPTIONS = {
             lambda stage: measure(stage.pick()),
             _place_on_a_grid,
             nodes=16,
-            options={"dimensions": 2, "round_s": 0.5},
+            options={"dimensions": 2, "round_s": 0.25, "adjustment_window": 0},
+        ),
+        drawing=Drawing(
+            _look,
+            Chart("Error of predicted round trips (ms)", "mean"),
+            colors={PING: "orange"},
+            scale="error (ms)",
+            combine=_keep_first_springs,
         ),
         tables=_tables,
         colors=("Ping", "Pong"),

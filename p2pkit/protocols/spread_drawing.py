@@ -1,0 +1,41 @@
+"""What the drawings of gossip, broadcast and search share: the latest item's spread."""
+
+from __future__ import annotations
+
+from p2pkit.core import Heard
+from p2pkit.core.description import Hue, Look, Overview, Trail
+
+SOURCE, REACHED, WAITING = "publisher", "delivered (number: hops)", "not delivered yet"
+BROADCAST_COLORS: dict[str, Hue] = {SOURCE: "red", REACHED: "green", WAITING: "gray"}
+
+
+def latest_spread(overview: Overview) -> dict[str, Heard]:
+    """Return how the item that was started last reached each node, by name."""
+    records = sorted(overview.records, key=lambda one: one.at_s)  # hosts send batches
+    heard = [(x.node, x.event) for x in records if isinstance(x.event, Heard)]
+    # A key may be written again, and a publisher that does not subscribe has no event.
+    firsts = {event.what: i for i, (_, event) in reversed(list(enumerate(heard)))}
+    starts = [i for i in firsts.values() if getattr(heard[i][1], "topic", "")]
+    starts += [i for i, (_, event) in enumerate(heard) if event.sender is None]
+    since = heard[max(starts) :] if starts else []
+    return {name: event for name, event in since if event.what == since[0][1].what}
+
+
+def arrival(name: str, heard: Heard | None, color: str = "first copy") -> list[Trail]:
+    """Return the arrow on which an item reached a node, if it came from a peer."""
+    return [Trail((heard.sender, name), "", color)] if heard and heard.sender else []
+
+
+def draw_broadcast(overview: Overview) -> dict[str, Look]:
+    """Return looks with the latest message's publisher, deliveries and hop counts."""
+    spread, looks = latest_spread(overview), {}
+    for name, look in overview.looks.items():
+        if heard := spread.get(name):
+            looks[name] = look._replace(
+                color=REACHED if heard.sender else SOURCE,
+                badge=str(heard.hops),
+                trails=[*look.trails, *arrival(name, heard)],
+            )
+        elif spread and not look.color:
+            looks[name] = look._replace(color=WAITING)
+    return looks
