@@ -7,7 +7,6 @@ import signal
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -17,30 +16,22 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.registry import find
 
 MAX_CAPTURE_BYTES = 1 << 30
-CLUSTER_OPTIONS = ("nodes", "processes", "network", "seed", "strict")
-"""Options that apply only to a new cluster, not to running programs."""
-
-
-@dataclass(frozen=True)
-class ClusterPlan:
-    """The options for the cluster to capture; see `p2pkit capture --help`."""
-
-    protocol: str
-    nodes: int
-    processes: int
-    network: str
-    source: str
-    seed: int
-    strict: bool
-    overwrite: bool
 
 
 def capture_cluster(
-    plan: ClusterPlan,
+    protocol: str,
     verb: str | None,
     texts: Sequence[str],
     seconds: float | None,
     out: Path | None,
+    *,
+    nodes: int,
+    processes: int,
+    network: str,
+    source: str,
+    seed: int,
+    strict: bool,
+    overwrite: bool,
 ) -> None:
     """Start a cluster and capture its nodes joining, and an optional method call.
 
@@ -49,29 +40,25 @@ def capture_cluster(
     from p2pkit.cluster import Cluster
     from p2pkit.observe.capture.packets import require_free_path
 
-    name, kind = find(plan.protocol)
+    name, kind = find(protocol)
     args = [] if verb is None else arguments(find_method(name, kind, verb), texts)
     path = out or Path(f"{name}.pcapng")
-    require_free_path(path, overwrite=plan.overwrite)  # before all nodes are started
+    require_free_path(path, overwrite=overwrite)  # before all nodes are started
     # Start some nodes first, so that the capture shows the others joining. A fixed
     # topology cannot grow, so all of its nodes start first.
     grows = getattr(kind, "topology", None) is None
-    processes = min(plan.processes, plan.nodes)
-    first = processes if grows else plan.nodes
+    processes = min(processes, nodes)
+    first = processes if grows else nodes
     with (
-        Cluster(
-            kind, nodes=first, processes=processes, seed=plan.seed, network=plan.network
-        ) as cluster,
-        cluster.capture(
-            path, plan.source, strict=plan.strict, overwrite=plan.overwrite
-        ) as packets,
+        Cluster(kind, first, processes, seed=seed, network=network) as cluster,
+        cluster.capture(path, source, strict=strict, overwrite=overwrite) as packets,
     ):
-        say(f"capturing {plan.nodes} {name} nodes to {path}; Ctrl-C ends it")
-        if plan.nodes > first:
-            cluster.add(plan.nodes - first)
+        say(f"capturing {nodes} {name} nodes to {path}; Ctrl-C ends it")
+        if nodes > first:
+            cluster.add(nodes - first)
         cluster.wait_ready()
         if verb is not None:
-            result = cluster.call(plan.nodes // 2, verb, tuple(args))
+            result = cluster.call(nodes // 2, verb, tuple(args))
             say(json.dumps(to_json(result)))
         if verb is None or seconds is not None:
             _wait(seconds)
@@ -106,27 +93,6 @@ def capture_running(
         say(f"capturing to {path}; Ctrl-C ends it")
         _wait(seconds)
     _print_summary(packets)
-
-
-def require_one_target(protocol: str | None, ports: Sequence[int]) -> None:
-    """Raise `LocalProtocolError` unless either a protocol or ports are given."""
-    if (protocol is None) == (not ports):
-        reason = (
-            "name a protocol, such as p2pkit capture kademlia, or the ports of what "
-            "runs already, such as p2pkit capture --port 6881"
-        )
-        raise LocalProtocolError(reason)
-
-
-def reject_cluster_options(options: Sequence[str]) -> None:
-    """Raise `LocalProtocolError` if cluster options are combined with ports."""
-    if options:
-        flags = " and ".join(f"--{one}" for one in options)
-        reason = (
-            f"--port captures what runs already, and no cluster: leave out {flags}, or "
-            "name a protocol"
-        )
-        raise LocalProtocolError(reason)
 
 
 def _wait(seconds: float | None) -> None:

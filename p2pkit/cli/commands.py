@@ -276,17 +276,26 @@ def capture(
     Writes pcapng. Prints the capture method, how many packets the kernel saw and
     dropped, and how many the nodes sent and received.
     """
-    from p2pkit.cli import capture as it
+    from p2pkit.cli.capture import capture_cluster, capture_running
 
-    it.require_one_target(protocol, port or ())
-    if protocol is None:
-        it.reject_cluster_options(_given_options(context, it.CLUSTER_OPTIONS))
-        it.capture_running(port or (), source, seconds, out, overwrite=overwrite)
-        return
-    plan = it.ClusterPlan(
-        protocol, nodes, processes, network, source, seed, strict, overwrite
-    )
-    it.capture_cluster(plan, verb, args or (), seconds, out)
+    if (protocol is None) == (not port):
+        fail(
+            "name a protocol, such as p2pkit capture kademlia, or the ports of what "
+            "runs already, such as p2pkit capture --port 6881"
+        )
+    # These apply only to a new cluster, not to running programs.
+    options: dict[str, Any] = {"nodes": nodes, "processes": processes}
+    options |= {"network": network, "seed": seed, "strict": strict}
+    if protocol is not None:
+        options |= {"source": source, "overwrite": overwrite}
+        capture_cluster(protocol, verb, args or (), seconds, out, **options)
+    elif flags := _given_flags(context, options):
+        fail(
+            "--port captures what runs already, and no cluster: leave out "
+            f"{' and '.join(flags)}, or name a protocol"
+        )
+    else:
+        capture_running(port or (), source, seconds, out, overwrite=overwrite)
 
 
 @guarded
@@ -301,7 +310,7 @@ def doctor(
     run_doctor(as_json=as_json)
 
 
-def _given_options(context: typer.Context, options: Iterable[str]) -> list[str]:
-    """Return the names in `options` that were given on the command line."""
+def _given_flags(context: typer.Context, options: Iterable[str]) -> list[str]:
+    """Return the flags of the `options` that were given on the command line."""
     sources = {one: context.get_parameter_source(one) for one in options}
-    return [one for one, at in sources.items() if at and at.name == "COMMANDLINE"]
+    return [f"--{x}" for x, at in sources.items() if at and at.name == "COMMANDLINE"]

@@ -38,6 +38,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import is_public_method, public_methods
 from p2pkit.core.driver import DropWarnings
+from p2pkit.core.libraries import uvloop_factory
 from p2pkit.protocols.registry import canonical_name as canonical_name
 from p2pkit.protocols.registry import describe, find, load
 
@@ -74,7 +75,7 @@ class NodePlan:
         outside: bool,
     ) -> NodePlan:
         """Parse the options; raise `LocalProtocolError` if any is invalid."""
-        kind = find_protocol(protocol)
+        kind = find(protocol)[1]
         given = [*(pairs or ()), *([f"k={k}"] if k is not None else [])]
         contacts = tuple(parse_address(text) for text in bootstrap or ())
         at = parse_address(listen) if listen is not None else loopback_for(contacts)
@@ -90,11 +91,6 @@ class NodePlan:
         if address and not self.outside:
             require_loopback(address)
         return address
-
-
-def find_protocol(name: str) -> type[Any]:
-    """Return the class for a registered name or ``FILE.py:Class``."""
-    return find(name)[1]
 
 
 def require_loopback(address: Address) -> None:
@@ -182,13 +178,7 @@ def _node_id(text: str) -> int:
 
 def run_loop(work: Callable[[], Any]) -> Any:
     """Run a coroutine in a new event loop, using uvloop if it is installed."""
-    try:
-        import uvloop
-
-        factory = uvloop.new_event_loop
-    except ModuleNotFoundError:
-        factory = None
-    with asyncio.Runner(loop_factory=factory) as runner:
+    with asyncio.Runner(loop_factory=uvloop_factory()) as runner:
         try:
             return runner.run(work())
         except BaseExceptionGroup as group:
@@ -383,11 +373,7 @@ async def _call(
             await network.run(joined, timeout_s)
             _require_neighbors(node.protocol, plan)
         # If a protocol has `sync`, its other methods act on a local replica.
-        sync = (
-            node.protocol.sync
-            if is_public_method(plan.protocol_class, "sync")
-            else None
-        )
+        sync = is_public_method(plan.protocol_class, "sync") and node.protocol.sync
         if sync:
             await network.run(sync(), timeout_s)
         # A member may have become the only holder of values, ours or those of others.

@@ -18,6 +18,7 @@ from typing import Any, Protocol
 from weakref import WeakKeyDictionary, WeakSet
 
 from p2pkit.cluster.processes.modules import is_user_module
+from p2pkit.core.libraries import ipython_shell
 
 MAX_OBJECTS = 1_000_000
 """Maximum number of objects searched after a cell; beyond it clusters stay open."""
@@ -116,8 +117,7 @@ _notebooks: dict[Any, ClusterTracker] = {}
 
 def track(cluster: Closable) -> None:
     """Record that the running cell has created a cluster, if this is IPython."""
-    ipython = sys.modules.get("IPython")  # a shell has imported it already
-    shell = ipython.get_ipython() if ipython is not None else None
+    shell = ipython_shell()
     if shell is not None and threading.current_thread() is threading.main_thread():
         if shell not in _notebooks:
             _notebooks[shell] = ClusterTracker(shell)

@@ -72,7 +72,7 @@ from p2pkit.cluster.packets.attackers import (
     require_private,
     workbench,
 )
-from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, Capture, open_capture
+from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, Capture
 from p2pkit.cluster.processes.addresses import require_size
 from p2pkit.cluster.processes.launcher import Launcher, Network
 from p2pkit.cluster.processes.programs import SpawnedProgram
@@ -231,9 +231,8 @@ class Cluster:
         if is_external(protocol_class):
             require_server_options(protocol_class.__name__, given)
         if routers is not None and timeout_s is None:
-            timeout_s = DEFAULT_TIMEOUT_S[
-                "virtual"
-            ]  # each relayed path takes over a second
+            # Each relayed path takes over a second.
+            timeout_s = DEFAULT_TIMEOUT_S["virtual"]
         if needs_one_process(network_model, protocol_class, given):
             processes = 1
         if network_model and (network_model.latency_s or network_model.coordinates):
@@ -1024,8 +1023,8 @@ class Cluster:
             If no capture method works, or the file cannot be written, already exists,
             or has the same name as its note.
         """
-        return open_capture(
-            self.run, self._options, path, source,
+        return Capture(
+            self.run, self.network, path, source,
             limit_bytes=limit_bytes, strict=strict, overwrite=overwrite,
         )  # fmt: skip
 

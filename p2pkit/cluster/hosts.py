@@ -32,6 +32,11 @@ class Hosts:
         seats = self.records if self.carrier.has_process_per_node else ()
         return {one.host for one in seats if one.paused_snapshot is not None}
 
+    def responsive(self) -> list[int]:
+        """Return the hosts that are neither paused nor exited."""
+        paused, hosts = self.paused(), range(self.carrier.hosts)
+        return [one for one in hosts if one not in paused and self.carrier.is_up(one)]
+
     def request(
         self, host: int, command: str, *args: Any, timeout_s: float = COMMAND_TIMEOUT_S
     ) -> Any:
@@ -66,12 +71,7 @@ class Hosts:
 
     def request_all(self, command: str, *args: Any) -> list[Any]:
         """Return the replies of all hosts, except those paused or exited."""
-        paused = self.paused()
-        futures = [
-            self.carrier.begin(host, command, *args)
-            for host in range(self.carrier.hosts)
-            if host not in paused and self.carrier.is_up(host)
-        ]
+        futures = [self.carrier.begin(one, command, *args) for one in self.responsive()]
         if not self.carrier.wait(futures, COMMAND_TIMEOUT_S):
             late = sum(not one.done() for one in futures)
             reason = (

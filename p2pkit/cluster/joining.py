@@ -48,7 +48,7 @@ def join(
     while todo:
         wave_size = len(todo) if run.adjacency else max(1, len(inside))
         wave, todo = todo[:wave_size], todo[wave_size:]
-        known = {one: _contacts(run, one, inside) or list(outside) for one in wave}
+        known = {x: run.bootstrap_peers(x, inside, run.rng) or [*outside] for x in wave}
         failed |= _join_at_once(run, known, deadline_s)
         inside.extend(one.index for one in wave)
         bar.update(len(wave))
@@ -101,13 +101,6 @@ def _retry_joins(
 
 def _neighbors(run: Run, one: NodeRecord) -> list[NodeRecord]:
     return [run.records[other] for other in (run.adjacency or ())[one.index]]
-
-
-def _contacts(run: Run, newcomer: NodeRecord, inside: Sequence[int]) -> list[Address]:
-    """Return the addresses that a node joins through."""
-    if run.adjacency is not None and not newcomer.is_attacker:
-        return [other.address for other in _neighbors(run, newcomer)]
-    return run.sample_bootstrap_peers(inside, run.rng)
 
 
 def settle(
@@ -178,20 +171,14 @@ def topology_error(run: Run) -> str:
     """
     nodes = run.snapshot(details=False).nodes
     alive = {one.address: place for place, one in enumerate(nodes) if one.is_alive}
-    given, actual = (
-        {
-            (a, b)
-            for a, others in enumerate(run.adjacency or ())
-            for b in others
-            if a < b
-        },
-        {
-            (min(place, other), max(place, other))
-            for place, one in enumerate(nodes)
-            for edge in one.edges
-            if (other := alive.get(edge.to.address, place)) != place
-        },
-    )
+    neighbors = enumerate(run.adjacency or ())
+    given = {(a, b) for a, others in neighbors for b in others if a < b}
+    actual = {
+        (min(place, other), max(place, other))
+        for place, one in enumerate(nodes)
+        for edge in one.edges
+        if (other := alive.get(edge.to.address, place)) != place
+    }
     living = set(alive.values())
     expected = {(a, b) for a, b in given if a in living and b in living}
     missing, added = sorted(expected - actual), sorted(actual - given)
@@ -205,10 +192,8 @@ def topology_error(run: Run) -> str:
     name = run.task.protocol_class.__name__
     why = f"{name} chooses neighbors by rules and settings of its own"
     if run.socket_shortage is not None:
-        why, run.socket_shortage = (
-            f"Nodes lack sockets: {run.socket_shortage.why}",
-            None,
-        )
+        why = f"Nodes lack sockets: {run.socket_shortage.why}"
+        run.socket_shortage = None
     return (
         f"the overlay is not the topology that was given: of {len(given)} links "
         f"{'; '.join(differences)}. {why}"

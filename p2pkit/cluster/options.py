@@ -42,6 +42,7 @@ from p2pkit.core import (
     parse_address,
     topologies,
 )
+from p2pkit.core.libraries import notebook_shell
 from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe._stored_values import as_json
@@ -107,7 +108,13 @@ def make_options(
     is_given = topology is not None
     if topology is None and not bootstrap:
         topology = usual
-    overlay = _optional_overlay(topology, bootstrap, nodes)
+    if is_given and bootstrap:
+        reason = (
+            "bootstrap= and topology= both set the contacts that nodes join "
+            "through: give one"
+        )
+        raise ClusterError(reason)
+    overlay = None if topology is None else make_overlay(topology, nodes)
     if nodes is None:
         nodes = DEFAULT_NODES if overlay is None else len(overlay.names)
         require_size(nodes, virtual=carrier == "virtual")
@@ -310,20 +317,6 @@ def _require_private(carrier: str, bootstrap: Sequence[Any], rest: Any) -> None:
     raise ClusterError(reason)
 
 
-def _optional_overlay(
-    topology: Topology | None, bootstrap: Sequence[Any], nodes: int | None
-) -> Overlay | None:
-    if topology is None:
-        return None
-    if bootstrap:
-        reason = (
-            "bootstrap= and topology= both set the contacts that nodes join "
-            "through: give one"
-        )
-        raise ClusterError(reason)
-    return make_overlay(topology, nodes)
-
-
 def _addresses(bootstrap: Any) -> tuple[Address, ...]:
     """Parse one address or a list of addresses."""
     match bootstrap:
@@ -481,10 +474,8 @@ def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
         pairs = [(a, b) for a, b in map(_parse_pair, topology)]
         labels = list(dict.fromkeys(itertools.chain.from_iterable(pairs)))
         if not all(isinstance(one, str) for one in labels):
-            labels, pairs = (
-                list(map(operator.index, labels)),
-                [(operator.index(a), operator.index(b)) for a, b in pairs],
-            )
+            labels = list(map(operator.index, labels))
+            pairs = [(operator.index(a), operator.index(b)) for a, b in pairs]
     except (TypeError, ValueError):
         reason = (
             "a topology is a name, a file, a networkx graph, or pairs of nodes such as "
@@ -665,15 +656,8 @@ def progress(
     `wanted` ("auto", "none" or a bool) says whether to show it, `what` is a short
     label, and `total` is the number of steps.
     """
-    if wanted in ("none", False) or not (_in_notebook() or sys.stderr.isatty()):
+    if wanted in ("none", False) or not (notebook_shell() or sys.stderr.isatty()):
         return NullBar()
     from tqdm.auto import tqdm
 
     return tqdm(total=total, desc=what, unit=unit, leave=False)
-
-
-def _in_notebook() -> bool:
-    # A kernel has already imported IPython, so there is no need to import it here.
-    shell = sys.modules.get("IPython")
-    here = shell.get_ipython() if shell is not None else None
-    return type(here).__name__ == "ZMQInteractiveShell"

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from functools import cache, partial
 from itertools import count
 from sys import intern
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.carrier import HONEST_KIND, NodeCrashed, NodeKind
@@ -38,7 +38,6 @@ from p2pkit.core import (
     P2PError,
     Record,
     Sighting,
-    Tap,
     Targets,
 )
 from p2pkit.core.context import done
@@ -46,42 +45,13 @@ from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
 from p2pkit.observe.snapshot import total
 
+if TYPE_CHECKING:
+    from p2pkit.net import Network
+    from p2pkit.sim import Simulation
+
 MAX_CONCURRENT = 16
 """Concurrent operations per batch: enough to keep a host's loop busy, few enough that
 replies arrive before peers retransmit."""
-
-
-class Driver(Protocol):
-    """What `net.Network` and `sim.Simulation` have in common."""
-
-    tap: Tap | None
-
-    @property
-    def confined(self) -> Targets | None:
-        """The only allowed destinations if the cluster has attackers, else None."""
-        ...
-
-    def now(self) -> float:
-        """Return the seconds since the run began."""
-        ...
-
-    def add(
-        self,
-        name: str,
-        protocol_class: type[Any],
-        listen: Address,
-        *,
-        config: Any = None,
-        node_id: int | None = None,
-        saved: bytes | None = None,
-        _identity: str = "",
-    ) -> Any:
-        """Create a node and start listening."""
-        ...
-
-    def confine(self, targets: Targets) -> None:
-        """Restrict all further traffic to these addresses."""
-        ...
 
 
 class Population:
@@ -97,7 +67,7 @@ class Population:
 
     def __init__(
         self,
-        driver: Driver,
+        driver: Network | Simulation,
         protocol_class: type[Any],
         config: Any,
         plan: Plan,
@@ -145,13 +115,13 @@ class Population:
         self, orders: list[tuple[str, list[Address]]]
     ) -> Operation[list[tuple[str, str]]]:
         """Bootstrap nodes; return (name, error) for each that failed."""
-        return self._run_batch(
-            (name, partial(self._bootstrap, name, via)) for name, via in orders
-        )
+        calls = ((name, partial(self._bootstrap, name, via)) for name, via in orders)
+        return Batch(self, deque(calls)).all_done
 
     def do_maintain(self, names: list[str]) -> Operation[list[tuple[str, str]]]:
         """Run one round of maintenance; return (name, error) for each failure."""
-        return self._run_batch((name, partial(self._maintain, name)) for name in names)
+        calls = ((name, partial(self._maintain, name)) for name in names)
+        return Batch(self, deque(calls)).all_done
 
     def do_call(
         self,
@@ -408,11 +378,6 @@ class Population:
         for operation in self._waiting.pop(name, {}):
             operation.fail(error)
 
-    def _run_batch(
-        self, calls: Iterable[tuple[str, Callable[[], Operation[Any]]]]
-    ) -> Operation[list[tuple[str, str]]]:
-        return Batch(self, deque(calls)).all_done
-
     # Telemetry for the live view.
 
     def do_watch(self, sample: int) -> None:
@@ -495,7 +460,8 @@ class Population:
         """Give the attackers each other's contacts, as a single operator would."""
         names, fellows = orders
         for name in names:
-            self._call_guarded(name, partial(self._share_contacts, name, fellows))
+            if conspire := getattr(self._protocol(name), "conspire", None):
+                self._call_guarded(name, conspire, (fellows,))
 
     def do_forge(self, letters: list[tuple[Address, Address, bytes]]) -> None:
         """Inject datagrams into local nodes, as if their sources had sent them."""
@@ -506,11 +472,6 @@ class Population:
             if tap is not None:  # a capture shows it as it would a spoofed packet
                 tap.sending(sender, lambda sent, _: len(sent))(data, to)
             at[to].arrive(data, sender)
-
-    def _share_contacts(self, name: str, fellows: list[Contact]) -> None:
-        conspire = getattr(self._protocol(name), "conspire", None)
-        if conspire is not None:
-            conspire(fellows)
 
     def _bootstrap(self, name: str, via: list[Address]) -> Operation[Any]:
         confined: Targets | None = self.driver.confined

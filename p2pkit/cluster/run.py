@@ -404,9 +404,8 @@ class Run:
                 call(seat.host)
             self.place_nodes()
             self.update_targets()  # the new process needs the state of the old one
-            kinds = {one.kind for one in self.records if one.host == seat.host} - {
-                HONEST_KIND
-            }
+            kinds = {one.kind for one in self.records if one.host == seat.host}
+            kinds.discard(HONEST_KIND)
             self.register_kinds([(seat.host, kind) for kind in sorted(kinds)])
         saved = seat.disk if keep_state else None
         loss = getattr(self.kinds[seat.kind].protocol_class, "_state_loss", None)
@@ -451,14 +450,9 @@ class Run:
             for name, why in failed or ():
                 warn_of_failed_joins([f"{name}: {why}"])
 
-        argument = [(seat.name, self._bootstrap_peers(seat, rng))]
-        self.carrier.begin(seat.host, "join", argument).add_done_callback(on_done)
-
-    def _bootstrap_peers(self, seat: NodeRecord, rng: Rng) -> list[Address]:
-        if self.adjacency is not None and not seat.is_attacker:
-            return [self.records[other].address for other in self.adjacency[seat.index]]
         inside = self.members.indices(but=seat.index) or self.running_except([seat])
-        return self.sample_bootstrap_peers(inside, rng)
+        argument = [(seat.name, self.bootstrap_peers(seat, inside, rng))]
+        self.carrier.begin(seat.host, "join", argument).add_done_callback(on_done)
 
     def running_except(self, newcomers: Sequence[NodeRecord]) -> list[int]:
         """Return the other nodes that are alive or paused, whether they joined or not.
@@ -468,10 +462,15 @@ class Run:
         running = {one.index for one in self.records if one.state != "dead"}
         return sorted(running - {one.index for one in newcomers})
 
-    def sample_bootstrap_peers(self, indices: Sequence[int], rng: Rng) -> list[Address]:
-        """Return the addresses of a random few of these nodes, to bootstrap from."""
-        drawn = rng.sample(indices, min(BOOTSTRAP_PEERS, len(indices)))
-        return [self.records[index].address for index in drawn]
+    def bootstrap_peers(
+        self, seat: NodeRecord, inside: Sequence[int], rng: Rng
+    ) -> list[Address]:
+        """Return a node's neighbors in the topology, or a random few of `inside`."""
+        if self.adjacency is not None and not seat.is_attacker:
+            peers: Sequence[int] = self.adjacency[seat.index]
+        else:
+            peers = rng.sample(inside, min(BOOTSTRAP_PEERS, len(inside)))
+        return [self.records[index].address for index in peers]
 
     def set_joined(self, seat: NodeRecord, joined: bool) -> None:
         """Record whether a node's bootstrap succeeded."""

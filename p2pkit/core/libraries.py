@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -38,6 +39,25 @@ def load(module: str, extra: str) -> Any:
             f"{install_line(extra)}"
         )
         raise ModuleNotFoundError(reason, name=error.name) from error
+
+
+def uvloop_factory() -> Any:
+    """Return the function that creates uvloop's event loop; None without uvloop."""
+    try:
+        return import_module("uvloop").new_event_loop
+    except ImportError:
+        return None
+
+
+def ipython_shell() -> Any:
+    """Return the running IPython shell, or None."""
+    ipython = sys.modules.get("IPython")  # a shell has imported it already
+    return ipython.get_ipython() if ipython is not None else None
+
+
+def notebook_shell() -> Any:
+    """Return the IPython shell if running in a notebook kernel, else None."""
+    return shell if hasattr(shell := ipython_shell(), "kernel") else None
 
 
 # Bencoding, BitTorrent's encoding. `bencode2` is strict: it rejects unsorted and

@@ -17,14 +17,15 @@ from pathlib import Path
 from typing import Any, Literal, Self
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core.libraries import load
+from p2pkit.core.libraries import load, notebook_shell
+from p2pkit.observe.capture.packets import has_screen
 from p2pkit.view import recording
 from p2pkit.view.autosave import StillSaver
 from p2pkit.view.layout import Position, layout_name
 from p2pkit.view.messages import DEFAULTS, Settings
 from p2pkit.view.page import Page
 from p2pkit.view.session import ProtocolMenu, Session
-from p2pkit.view.stills import Still, notebook_shell, still
+from p2pkit.view.stills import Still, still
 
 DisplayTarget = Literal["auto", "cell", "browser", "still"]
 
@@ -475,8 +476,5 @@ def has_front_end(shell: Any) -> bool:
 
 def has_display() -> bool:
     """Return whether a graphical display is available for opening a browser."""
-    if os.environ.get("CI") or os.environ.get("PYTEST_CURRENT_TEST"):
-        return False
-    if sys.platform in ("win32", "darwin"):
-        return True
-    return bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
+    is_unattended = os.environ.get("CI") or os.environ.get("PYTEST_CURRENT_TEST")
+    return not is_unattended and has_screen()

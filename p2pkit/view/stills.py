@@ -7,13 +7,13 @@ same picture as an image file, or as a page that can be dragged and zoomed.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from p2pkit.cluster import Cluster
 from p2pkit.core import Record
+from p2pkit.core.libraries import notebook_shell
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.meters import Meter
@@ -156,10 +156,3 @@ class Still:
 
     def __repr__(self) -> str:
         return f"<Still: {self.picture.caption}>"
-
-
-def notebook_shell() -> Any:
-    """Return the IPython shell if running in a notebook kernel, else None."""
-    ipython = sys.modules.get("IPython")  # already imported inside IPython
-    shell = ipython.get_ipython() if ipython is not None else None
-    return shell if hasattr(shell, "kernel") else None

@@ -6,9 +6,10 @@ import sys
 import pytest
 
 from p2pkit._addons import EXPERIMENTS, bundled_targets
-from p2pkit.cli.node import find_protocol, require_loopback
+from p2pkit.cli.node import require_loopback
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import PROTOCOLS
+from p2pkit.protocols.registry import find
 
 COMMANDS = ["lab", "demo", "node", "call", "doctor", "bench"]
 
@@ -53,9 +54,9 @@ def test_the_help_of_bench_names_every_experiment(p2pkit):
 
 @pytest.mark.parametrize("name", ["Kademlia", "kademlia", "KADEMLIA"])
 def test_protocol_names_ignore_case_and_separators(name):
-    assert find_protocol(name) is PROTOCOLS["kademlia"]
-    assert find_protocol("anti_entropy") is PROTOCOLS["anti-entropy"]
-    assert find_protocol("AntiEntropy") is PROTOCOLS["anti-entropy"]
+    assert find(name)[1] is PROTOCOLS["kademlia"]
+    assert find("anti_entropy")[1] is PROTOCOLS["anti-entropy"]
+    assert find("AntiEntropy")[1] is PROTOCOLS["anti-entropy"]
 
 
 def test_help_imports_no_heavy_modules():

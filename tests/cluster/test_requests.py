@@ -81,7 +81,7 @@ def test_handles_partial_lines_and_interleaved_events(
 ) -> None:
     orders, far = ends
     future = orders.request({"do": "it"}, lambda answer: answer.said["word"])
-    event = {"dead": 3, "generation": 0, "why": "of old age"}
+    event = {"dead": [3, 0, "of old age"]}
     text = json.dumps(event) + "\n" + json.dumps({"answer": {"word": "yes"}}) + "\n"
 
     far.control.sendall(text[:10].encode())

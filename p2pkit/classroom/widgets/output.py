@@ -16,9 +16,8 @@ from html import escape
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.classroom.pictures.diagrams import Diagram
-from p2pkit.core.libraries import load
+from p2pkit.core.libraries import load, notebook_shell
 from p2pkit.view.live import has_front_end
-from p2pkit.view.stills import notebook_shell
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

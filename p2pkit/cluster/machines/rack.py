@@ -22,7 +22,12 @@ from typing import NoReturn, Self
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.processes import private
 from p2pkit.cluster.processes.keeper import die_with_parent
-from p2pkit.cluster.routers.namespaces import CURRENT_NAMESPACE, in_namespace
+from p2pkit.cluster.routers.namespaces import (
+    in_namespace,
+    is_in_private_network,
+    new_namespace,
+    run_ip,
+)
 from p2pkit.core import P2PError, SpawnFailed
 from p2pkit.core.driver import command
 
@@ -70,20 +75,20 @@ class Rack:
     @contextmanager
     def unplugged(self, machine: int) -> Iterator[None]:
         """Disconnect a machine from the bridge inside the ``with`` block."""
-        _run_ip(f"link set cable{machine} nomaster")
+        run_ip(f"link set cable{machine} nomaster")
         try:
             yield
         finally:
-            _run_ip(f"link set cable{machine} master switch")
+            run_ip(f"link set cable{machine} master switch")
 
     def _build(self) -> None:
-        if Path("/proc/self/uid_map").read_text().split()[2:] != ["1"]:
+        if not is_in_private_network():
             reason = "a rack is built in a private network: use p2pkit rack"
             raise SpawnFailed(reason)  # as root, it would reconfigure the real network
         folder = tempfile.TemporaryDirectory(prefix="rack-", ignore_cleanup_errors=True)
         self.folder = Path(self._cleanup.enter_context(folder))
-        self._machines = [self._new_namespace() for _ in self.ips]
-        _run_ip(
+        self._machines = [new_namespace() for _ in self.ips]
+        run_ip(
             # Without its own MAC address, a bridge takes that of one of its ports.
             "link add switch address 02:00:00:00:00:01 up type bridge",
             f"address add {SWITCH_IP}/24 dev switch",
@@ -91,12 +96,12 @@ class Rack:
         self._start_dask("scheduler", "--host", SCHEDULER)
         for machine, ip in enumerate(self.ips):
             there = self._machines[machine]
-            _run_ip(
+            run_ip(
                 f"link add cable{machine} type veth peer name eth0 netns {there}",
                 f"link set cable{machine} master switch up",
             )
             with in_namespace(self._machines[machine]):
-                _run_ip(
+                run_ip(
                     f"address add {ip}/24 dev eth0",
                     "link set eth0 up",
                     "link set lo up",
@@ -121,26 +126,6 @@ class Rack:
         self._cleanup.enter_context(process)
         self._cleanup.callback(process.kill)
         return process
-
-    def _new_namespace(self) -> str:
-        with in_namespace(CURRENT_NAMESPACE):
-            private.call_libc("unshare", private.CLONE_NEWNET)
-            held = os.open(CURRENT_NAMESPACE, os.O_RDONLY)
-        self._cleanup.callback(os.close, held)
-        return f"/proc/{os.getpid()}/fd/{held}"
-
-
-def _run_ip(*lines: str) -> None:
-    program = shutil.which("ip") or shutil.which("ip", path="/usr/sbin:/sbin")
-    if program is None:
-        reason = "a rack is wired by the program ip: install the package iproute2"
-        raise SpawnFailed(reason)
-    done = subprocess.run(
-        [program, "-batch", "-"], input="\n".join(lines), capture_output=True, text=True
-    )
-    if done.returncode:
-        reason = f"a rack needs bridges and veth pairs, and ip says: {done.stderr}"
-        raise SpawnFailed(reason)
 
 
 def exec_in_rack(machines: int, argv: list[str]) -> NoReturn:

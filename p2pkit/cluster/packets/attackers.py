@@ -19,6 +19,7 @@ import msgspec
 from p2pkit.cluster.carrier import NodeKind
 from p2pkit.cluster.members import NodeRecord
 from p2pkit.cluster.options import Options, require_int
+from p2pkit.cluster.packets.capture import cluster_filter
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, ClusterError, Settings, Targets, brief, format_address
 from p2pkit.observe.capture import ring
@@ -240,10 +241,10 @@ def workbench(run: Run, network: str, open_socket: OpenSocket) -> Workbench:
             "or make the cluster without launcher="
         )
         raise ClusterError(reason)
+    program = None if network == "private" else cluster_filter(run, run.targets)[1]
     bench: Workbench = import_layers("workbench").Workbench(
-        open_socket, run.targets, run.task.protocol_class, _bpf_filter(run, network),
-        run.allow_socket,
-    )  # fmt: skip
+        open_socket, run.targets, run.task.protocol_class, program, run.allow_socket
+    )
     return bench
 
 
@@ -275,13 +276,3 @@ def address_of(run: Run, node: int | None) -> Address:
 def maybe_address(run: Run, node: int | None) -> Address | None:
     """Return a node's address, or None if `node` is None."""
     return None if node is None else address_of(run, node)
-
-
-def _bpf_filter(run: Run, network: str) -> ring.Program | None:
-    """Return a BPF filter for this cluster's packets; None in a private network."""
-    addresses = run.addresses
-    if network == "private":
-        return None
-    if addresses.kind == "own":
-        return ring.network_filter(addresses.network)
-    return ring.port_filter(port for _, port in run.targets)

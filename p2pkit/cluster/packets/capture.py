@@ -8,14 +8,14 @@ import shutil
 import socket
 import tempfile
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec.structs import replace
 
-from p2pkit.cluster.options import Options, require_int
+from p2pkit.cluster.options import require_int
 from p2pkit.cluster.packets.suspension import (
     FLUSH_S,
     NodeCounts,
@@ -26,7 +26,6 @@ from p2pkit.core import (
     Address,
     CaptureError,
     ClusterError,
-    Counters,
     TransportError,
     brief,
     format_address,
@@ -55,52 +54,38 @@ DEFAULT_LIMIT_BYTES = 1 << 30
 """Default size limit of a capture: about three million small packets."""
 
 
-def open_capture(
-    run: Run,
-    options: Options,
-    path: str | os.PathLike[str] | None,
-    source: str,
-    *,
-    limit_bytes: int,
-    strict: bool,
-    overwrite: bool,
-) -> Capture:
-    """Return a capture that has not started yet, see `Cluster.capture`."""
-    if options.carrier == "virtual":
-        reason = (
-            "virtual time has no packets: watch its messages with "
-            'cluster.messages(), or make the cluster with carrier="real"'
-        )
-        raise ClusterError(reason)
-    packets = empty_packets(path)
-    require_free_path(packets.path, overwrite=overwrite)
-    limit_bytes = require_int("limit_bytes", limit_bytes)
-    if limit_bytes < 1:
-        reason = f"limit_bytes is 1 or more, not {limit_bytes:,}"
-        raise ClusterError(reason)
-    wanted = CaptureSpec(run, options.network, packets.path, limit_bytes)
-    return Capture(wanted, packets, source, strict=strict, overwrite=overwrite)
-
-
 class Capture:
-    """One capture of a running cluster; a context manager.
+    """One capture of a running cluster; a context manager, see `Cluster.capture`.
 
     `packets` is the result, which is empty until the block has ended.
     """
 
     def __init__(
         self,
-        wanted: CaptureSpec,
-        packets: Packets,
+        run: Run,
+        network: str,
+        path: str | os.PathLike[str] | None,
         source: str,
         *,
+        limit_bytes: int,
         strict: bool,
         overwrite: bool,
     ) -> None:
-        self._spec, self._source_name = wanted, source
-        self._strict, self._overwrite = strict, overwrite
-        self._run, self.packets = wanted.run, packets
-        self._accounting = CaptureAccounting(wanted.run)
+        if run.is_virtual:
+            reason = (
+                "virtual time has no packets: watch its messages with "
+                'cluster.messages(), or make the cluster with carrier="real"'
+            )
+            raise ClusterError(reason)
+        self._run, self.packets = run, empty_packets(path)
+        require_free_path(self.packets.path, overwrite=overwrite)
+        limit_bytes = require_int("limit_bytes", limit_bytes)
+        if limit_bytes < 1:
+            reason = f"limit_bytes is 1 or more, not {limit_bytes:,}"
+            raise ClusterError(reason)
+        self._spec = CaptureSpec(run, network, self.packets.path, limit_bytes)
+        self._source_name, self._strict, self._overwrite = source, strict, overwrite
+        self._accounting = CaptureAccounting(run)
 
     def __enter__(self) -> Packets:
         with reserved(self.packets.path, overwrite=self._overwrite):
@@ -183,8 +168,8 @@ class Capture:
             epoch_s=run.carrier.epoch_s,
             began_s=accounting.began_s,
             ended_s=accounting.ended_s,
-            before=accounting.counters_before,
-            after=accounting.counters_after,
+            before={name: one.counters for name, one in accounting.before.items()},
+            after={name: one.counters for name, one in accounting.after.items()},
         )
 
 
@@ -222,19 +207,19 @@ class CaptureAccounting:
     def __init__(self, run: Run) -> None:
         self._run = run
         self.began_s = self.ended_s = 0.0
-        self._before: dict[str, NodeCounts] = {}
-        self._after: dict[str, NodeCounts] = {}
+        self.before: dict[str, NodeCounts] = {}
+        self.after: dict[str, NodeCounts] = {}
         self._ends: dict[Address, str] = {}
         self._exits_before: dict[str, int] = {}
 
     def begin(self, held: SuspendedHosts) -> None:
         self.began_s = self._run.carrier.now()
-        self._before = self._count(held, 1)
+        self.before = self._count(held, 1)
         self._exits_before = {x.name: x.uncounted_exits for x in self._run.records}
 
     def end(self, held: SuspendedHosts) -> None:
         self.ended_s = self._run.carrier.now()
-        self._after = self._count(held, -1)
+        self.after = self._count(held, -1)
 
     def names(self, nodes: Mapping[Address, str]) -> Names:
         """Return node names by address, including the source ports of streams."""
@@ -251,22 +236,14 @@ class CaptureAccounting:
     def balance(self, report: Report) -> Balance:
         """Reconcile the captured packets with the change in the counters."""
         names = {one.name for one in self._run.records}
-        before = {name: one.wire for name, one in self._before.items()}
-        after = {name: one.wire for name, one in self._after.items()}
+        before = {name: one.wire for name, one in self.before.items()}
+        after = {name: one.wire for name, one in self.after.items()}
         for name in names - self._exits_before.keys():
             before[name] = NO_COUNTS
         for one in self._run.records:
             if one.uncounted_exits != self._exits_before.get(one.name, 0):
                 after.pop(one.name, None)  # its process crashed, and lost its counts
         return compute_balance(report, before, after, names)
-
-    @property
-    def counters_before(self) -> dict[str, Counters]:
-        return {name: one.counters for name, one in self._before.items()}
-
-    @property
-    def counters_after(self) -> dict[str, Counters]:
-        return {name: one.counters for name, one in self._after.items()}
 
     def _count(self, held: SuspendedHosts, captures: int) -> dict[str, NodeCounts]:
         """Return the counts of nodes that reply or have no process, by name."""
@@ -394,7 +371,7 @@ class RingSource(Recorder):
             self.why = "the cluster's private network is all ours"
         else:
             self.why = "this user may capture the host's loopback"
-            self.filter, program = _capture_filter(wanted)
+            self.filter, program = cluster_filter(wanted.run, wanted.nodes)
             ring.attach(sock, program)
         wanted.begin_file(self.interface, self.filter)
         self._recording = Recording(
@@ -411,11 +388,11 @@ class DumpcapSource(Recorder):
         if wanted.network == "private":
             reason = "dumpcap has no way into a private network"
             raise CaptureError(reason)
-        self.interface, self.link = LOOPBACK, Interface()
+        self.interface = LOOPBACK
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             self.link = interface_at(probe, self.interface)
         self.why = "dumpcap may capture the host's loopback"
-        self.filter, _ = _capture_filter(wanted)
+        self.filter, _ = cluster_filter(wanted.run, wanted.nodes)
         wanted.begin_file(self.interface, self.filter)
         (_, port), *_ = wanted.nodes
         addresses = wanted.run.addresses
@@ -566,13 +543,11 @@ def open_source(wanted: CaptureSpec, name: str) -> Source:
     raise CaptureError(reason)
 
 
-def _capture_filter(wanted: CaptureSpec) -> tuple[str, ring.Program]:
-    """Return a filter for the cluster's packets, in libpcap syntax and as BPF."""
-    addresses = wanted.run.addresses
+def cluster_filter(run: Run, nodes: Iterable[Address]) -> tuple[str, ring.Program]:
+    """Return a filter for these nodes' packets, in libpcap syntax and as BPF."""
+    addresses = run.addresses
     if addresses.kind == "own":
         return f"net {addresses.network}", ring.network_filter(addresses.network)
-    ports = [port for _, port in wanted.nodes]
-    ranges = " or ".join(
-        f"portrange {low}-{high}" for low, high in ring.port_ranges(ports)
-    )
-    return f"(udp or tcp) and ({ranges})", ring.port_filter(ports)
+    ports = [port for _, port in nodes]
+    ranges = (f"portrange {low}-{high}" for low, high in ring.port_ranges(ports))
+    return f"(udp or tcp) and ({' or '.join(ranges)})", ring.port_filter(ports)

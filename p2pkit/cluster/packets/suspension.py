@@ -59,13 +59,8 @@ class SuspendedHosts:
 @contextmanager
 def suspend_hosts(run: Run) -> Iterator[SuspendedHosts]:
     """Suspend every responsive host until the block ends."""
-    paused = run.hosts.paused()
     carrier = run.carrier
-    futures = {
-        host: carrier.begin(host, "hold")
-        for host in range(carrier.hosts)
-        if carrier.is_up(host) and host not in paused
-    }
+    futures = {host: carrier.begin(host, "hold") for host in run.hosts.responsive()}
     try:
         carrier.wait(futures.values(), SUSPEND_TIMEOUT_S)
         suspended = [

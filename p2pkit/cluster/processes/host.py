@@ -28,6 +28,7 @@ from p2pkit.cluster.processes.pickling import unpack
 from p2pkit.cluster.processes.sockets import connect_dealer
 from p2pkit.core import ClusterError, Counters, Crashed, Dropped, Operation, Record
 from p2pkit.core.driver import infrequent_gc
+from p2pkit.core.libraries import uvloop_factory
 from p2pkit.faults import Plan
 from p2pkit.net import Network
 
@@ -55,7 +56,9 @@ def serve(handover: wire.HostStartup, identity: bytes, life_line: int) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     # A thread, so that a protocol that never returns cannot keep the process alive.
     threading.Thread(target=_exit_on_eof, args=[life_line], daemon=True).start()
-    with infrequent_gc(), asyncio.Runner(loop_factory=_loop_factory()) as runner:
+    # ZeroMQ needs `add_reader`, which the default loop of Windows lacks.
+    factory = uvloop_factory() or asyncio.SelectorEventLoop
+    with infrequent_gc(), asyncio.Runner(loop_factory=factory) as runner:
         runner.run(Host(handover, identity).run())
 
 
@@ -263,7 +266,7 @@ class Host:
     def _send_update(self, budget_s: float | None) -> None:
         found = self._population and self._population.collect_update(budget_s)
         if found:
-            self._send(wire.pack_update(snapshots.encode(found)))
+            self._send(wire.pack_reply("news", 0, snapshots.encode(found)))
 
     def _on_connection(self, frames: list[bytes]) -> None:
         event = zmq.utils.monitor.parse_monitor_message(frames)["event"]
@@ -297,11 +300,3 @@ def _exit_on_eof(life_line: int) -> None:
     while os.read(life_line, 64):
         pass
     os._exit(0)
-
-
-def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.SelectorEventLoop  # ZeroMQ needs `add_reader` on every system
-    return uvloop.new_event_loop

@@ -25,42 +25,31 @@ from pathlib import Path
 from typing import Any
 
 
-class Keeper:
-    """Starts a program on command, forwards signals to it, and reports its exit."""
+class CommandLoop:
+    """Executes the JSON lines that arrive on a socket, and reaps child processes."""
 
-    def __init__(self, channel: socket.socket, output: int) -> None:
-        self.channel, self.output = channel, output
-        self.buffer = b""
-        self.process: subprocess.Popen[bytes] | None = None
-        self.is_over = False
+    def __init__(self, channel: socket.socket) -> None:
+        self.channel, self.buffer, self.is_over = channel, b"", False
         self.wake_send, self.wake_recv = socket.socketpair()
-        for one in (self.wake_send, self.wake_recv):
-            one.setblocking(False)
+        self.wake_send.setblocking(False)
+        self.wake_recv.setblocking(False)
 
-    def run(self) -> None:
-        """Serve commands until the program's processes exit or must be killed."""
+    def run(self, parent_poll_s: float | None = None) -> None:
+        """Serve until `is_over`, the end of the input or, if polled, of the parent."""
+        parent = os.getppid()
         signal.set_wakeup_fd(self.wake_send.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         with selectors.DefaultSelector() as selector:
             selector.register(self.channel, selectors.EVENT_READ)
             selector.register(self.wake_recv, selectors.EVENT_READ)
-            while not self.is_over:
-                ready = {key.fileobj for key, _ in selector.select()}
+            while not self.is_over and (not parent_poll_s or os.getppid() == parent):
+                ready = {key.fileobj for key, _ in selector.select(parent_poll_s)}
                 if self.wake_recv in ready:
+                    with contextlib.suppress(BlockingIOError):
+                        self.wake_recv.recv(4096)
                     self._reap()
                 if self.channel in ready:
                     self._read()
-
-    def end(self) -> None:
-        """Kill all remaining processes; report the program's exit if it was running."""
-        if self.process is not None:
-            kill_tree([self.process.pid] if self.process.returncode is None else [])
-            if self.process.returncode is None:
-                self._report({"ended": -signal.SIGKILL})
-
-    def on_sigterm(self, *_: object) -> None:
-        """Record that the supervisor has exited, so that `run` returns."""
-        self.is_over = True
 
     def _read(self) -> None:
         try:
@@ -70,16 +59,50 @@ class Keeper:
         self.is_over = self.is_over or not data
         *lines, self.buffer = (self.buffer + data).split(b"\n")
         for order in map(json.loads, lines):
-            if "argv" in order:
-                self._start(order)
-            elif order["signal"] == signal.SIGKILL:
-                self.is_over = True
-            elif order["signal"] in (signal.SIGSTOP, signal.SIGCONT):
-                self._signal(order["signal"])
+            self._execute(order)
+
+    def _execute(self, order: dict[str, Any]) -> None:
+        raise NotImplementedError
+
+    def _reap(self) -> None:
+        raise NotImplementedError
+
+
+def send_line(channel: socket.socket, message: dict[str, Any]) -> None:
+    """Send a JSON line; the next read finds out if the other end has exited."""
+    with contextlib.suppress(OSError):
+        channel.sendall(json.dumps(message).encode() + b"\n")
+
+
+class Keeper(CommandLoop):
+    """Starts a program on command, forwards signals to it, and reports its exit."""
+
+    def __init__(self, channel: socket.socket, output: int) -> None:
+        super().__init__(channel)
+        self.output = output
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def end(self) -> None:
+        """Kill all remaining processes; report the program's exit if it was running."""
+        if self.process is not None:
+            kill_tree([self.process.pid] if self.process.returncode is None else [])
+            if self.process.returncode is None:
+                send_line(self.channel, {"ended": -signal.SIGKILL})
+
+    def on_sigterm(self, *_: object) -> None:
+        """Record that the supervisor has exited, so that `run` returns."""
+        self.is_over = True
+
+    def _execute(self, order: dict[str, Any]) -> None:
+        if "argv" in order:
+            self._start(order)
+        elif order["signal"] == signal.SIGKILL:
+            self.is_over = True
+        else:
+            self._signal(order["signal"])
+            if order["signal"] in (signal.SIGSTOP, signal.SIGCONT):
                 _signal_descendants(order["signal"])
-                self._report({"signaled": True})
-            else:
-                self._signal(order["signal"])
+                send_line(self.channel, {"signaled": True})
 
     def _start(self, order: dict[str, Any]) -> None:
         keeper_pid = os.getpid()
@@ -98,10 +121,10 @@ class Keeper:
             )
         except (OSError, ValueError) as error:
             number = getattr(error, "errno", None)
-            self._report({"failed": str(error), "errno": number})
+            send_line(self.channel, {"failed": str(error), "errno": number})
             self.is_over = True
         else:
-            self._report({"pid": self.process.pid})
+            send_line(self.channel, {"pid": self.process.pid})
         os.close(self.output)  # so that readers see EOF when the program closes it
         if order["is_piped"]:
             os.close(0)
@@ -115,8 +138,6 @@ class Keeper:
             _signal_descendants(number)
 
     def _reap(self) -> None:
-        with contextlib.suppress(BlockingIOError):
-            self.wake_recv.recv(4096)
         while self.process is not None:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -127,11 +148,7 @@ class Keeper:
                 return
             if pid == self.process.pid:
                 self.process.returncode = os.waitstatus_to_exitcode(status)
-                self._report({"ended": self.process.returncode})
-
-    def _report(self, event: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # the caller is gone, so we will exit too
-            self.channel.sendall(json.dumps(event).encode() + b"\n")
+                send_line(self.channel, {"ended": self.process.returncode})
 
 
 def _require_on_path(name: str, env: dict[str, str], cwd: str) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import json
 import os
@@ -18,6 +17,7 @@ from typing import IO, Any, Literal, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
+from p2pkit.cluster.processes.keeper import send_line
 from p2pkit.cluster.processes.private import UNSHARE, NetworkRefused
 from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import ClusterError, ControlLost
@@ -158,9 +158,7 @@ class ForkLauncher:
 
     def deaths(self) -> list[HostExit] | None:
         events = self._supervisor.receive()
-        if events is None:
-            return None
-        return [HostExit(one["dead"], one["generation"], one["why"]) for one in events]
+        return None if events is None else [HostExit(*one["dead"]) for one in events]
 
     def close(self) -> None:
         """Stop all hosts and the supervisor; kill it if it does not exit in time."""
@@ -313,8 +311,7 @@ class SupervisorClient:
         self._is_closed = False
 
     def send(self, order: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # `receive` detects a closed socket
-            self._control.sendall(json.dumps(order).encode() + b"\n")
+        send_line(self._control, order)
 
     def request(
         self, order: dict[str, Any], read: Callable[[SupervisorReply], T]

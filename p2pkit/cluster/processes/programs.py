@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import select
@@ -105,7 +104,7 @@ class SpawnedProgram:
         self._changed = threading.Condition()
         # The reader thread handles the reply, like all other input.
         order = {"argv": list(argv), "env": dict(env), "cwd": cwd}
-        self._send(order | {"is_piped": self.stdin is not None})
+        keeper.send_line(self._channel, order | {"is_piped": self.stdin is not None})
         self._thread = threading.Thread(
             target=self._read_loop, name=f"p2pkit-{argv[0]}", daemon=True
         )
@@ -141,11 +140,11 @@ class SpawnedProgram:
 
     def terminate(self) -> None:
         """Send SIGTERM to the program's process group."""
-        self._send({"signal": int(signal.SIGTERM)})
+        keeper.send_line(self._channel, {"signal": int(signal.SIGTERM)})
 
     def kill(self) -> None:
         """Kill the program and all its descendants."""
-        self._send({"signal": int(signal.SIGKILL)})
+        keeper.send_line(self._channel, {"signal": int(signal.SIGKILL)})
 
     def pause(self) -> None:
         """Send SIGSTOP to the program and all its descendants."""
@@ -212,7 +211,7 @@ class SpawnedProgram:
 
     def _signal_all(self, number: signal.Signals) -> None:
         before = self._signals_done
-        self._send({"signal": int(number)})
+        keeper.send_line(self._channel, {"signal": int(number)})
         if not self._wait_for(
             lambda: self._signals_done > before or self._channel.fileno() < 0,
             START_TIMEOUT_S,
@@ -224,10 +223,6 @@ class SpawnedProgram:
     def _tail(self) -> str:
         lines = self.lines()[-TAIL_LINES:]
         return "\n".join(["; it wrote:", *lines]) if lines else ""
-
-    def _send(self, order: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # the keeper and the program have exited
-            self._channel.sendall(json.dumps(order).encode() + b"\n")
 
     def _read_loop(self) -> None:
         """Read the program's output and status, until its monitor process exits."""

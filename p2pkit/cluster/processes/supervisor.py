@@ -19,7 +19,6 @@ import errno
 import gc
 import importlib
 import os
-import selectors
 import shutil
 import signal
 import socket
@@ -42,36 +41,17 @@ the other end of the control socket and keeps it open."""
 SIGNALS = {"kill": "SIGKILL", "pause": "SIGSTOP", "resume": "SIGCONT"}
 
 
-class Supervisor:
+class Supervisor(keeper.CommandLoop):
     """Forks, signals and reaps the hosts of one cluster."""
 
     def __init__(self, control: socket.socket) -> None:
-        self.control = control
-        self.parent = os.getppid()
+        super().__init__(control)
         self.pids: dict[int, tuple[int, int]] = {}  # pid -> host, generation
         self.keepers: set[int] = set()  # pids, one per external program
-        self.buffer = b""
-        self.wake_send, self.wake_recv = socket.socketpair()
-        self.wake_send.setblocking(False)
-        self.wake_recv.setblocking(False)
         self.handover: HostStartup | None = None
         self.liveness_pipe = -1
         self.folder = ""
         self.is_clean_exit = False
-
-    def run(self) -> None:
-        """Serve until the controller says to end, or exits."""
-        signal.set_wakeup_fd(self.wake_send.fileno(), warn_on_full_buffer=False)
-        signal.signal(signal.SIGCHLD, lambda *_: None)
-        with selectors.DefaultSelector() as selector:
-            selector.register(self.control, selectors.EVENT_READ)
-            selector.register(self.wake_recv, selectors.EVENT_READ)
-            while os.getppid() == self.parent:
-                ready = {key.fileobj for key, _ in selector.select(PARENT_POLL_S)}
-                if self.wake_recv in ready:
-                    self._reap()
-                if self.control in ready and not self._read():
-                    return
 
     def end(self) -> None:
         """Kill all descendants, and remove the folder if the controller died."""
@@ -79,14 +59,7 @@ class Supervisor:
         if self.folder and not self.is_clean_exit:
             shutil.rmtree(self.folder, ignore_errors=True)
 
-    def _read(self) -> bool:
-        data = self.control.recv(1 << 16)
-        *lines, self.buffer = (self.buffer + data).split(b"\n")
-        return all(
-            [self._execute(msgspec.json.decode(line)) for line in lines] + [data]
-        )
-
-    def _execute(self, order: dict[str, Any]) -> bool:
+    def _execute(self, order: dict[str, Any]) -> None:
         match order["do"]:
             case "prepare":
                 self._prepare(order)
@@ -98,11 +71,9 @@ class Supervisor:
             case "spawn":
                 self._spawn()
             case "end":
-                self.is_clean_exit = True
-                return False
+                self.is_clean_exit = self.is_over = True
             case name:
                 self._signal(order["host"], getattr(signal, SIGNALS[name]))
-        return True
 
     def _prepare(self, order: dict[str, Any]) -> None:
         self.handover = msgspec.convert(order["handover"], HostStartup)
@@ -153,7 +124,7 @@ class Supervisor:
         try:
             pid = os.fork()
         except OSError as error:
-            self._report({"dead": host, "generation": generation, "why": str(error)})
+            self._report_exit(host, generation, str(error))
             return
         if pid == 0:
             self._run_in_child(lambda: self._run_host(host, generation, own_pid))
@@ -174,7 +145,7 @@ class Supervisor:
         try:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for one in (self.control, self.wake_send, self.wake_recv, *others):
+            for one in (self.channel, self.wake_send, self.wake_recv, *others):
                 one.close()
             target()
             status = 0
@@ -188,14 +159,11 @@ class Supervisor:
         for pid in [one for one, (owner, _) in self.pids.items() if owner == host]:
             os.kill(pid, number)
             if number == signal.SIGSTOP:
-                self._on_child_status(
-                    *os.waitpid(pid, os.WUNTRACED)
-                )  # wait until it has stopped
+                # Wait until it has stopped.
+                self._on_child_status(*os.waitpid(pid, os.WUNTRACED))
         self._reply({})
 
     def _reap(self) -> None:
-        with contextlib.suppress(BlockingIOError):
-            self.wake_recv.recv(4096)
         with contextlib.suppress(ChildProcessError):
             while True:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -208,20 +176,19 @@ class Supervisor:
             return
         self.keepers.discard(pid)
         if pid in self.pids:  # not a keeper or an adopted orphan
-            host, generation = self.pids.pop(pid)
             why = _describe_exit(os.waitstatus_to_exitcode(status))
-            self._report({"dead": host, "generation": generation, "why": why})
+            self._report_exit(*self.pids.pop(pid), why)
 
     def _reply(self, reply: dict[str, Any], files: Sequence[int] = ()) -> None:
         line = msgspec.json.encode({"answer": reply | {"files": len(files)}}) + b"\n"
         if files:
             # A blocking socket sends a short line whole, with its descriptors.
-            socket.send_fds(self.control, [line], files)
+            socket.send_fds(self.channel, [line], files)
         else:
-            self.control.sendall(line)
+            self.channel.sendall(line)
 
-    def _report(self, event: dict[str, Any]) -> None:
-        self.control.sendall(msgspec.json.encode(event) + b"\n")
+    def _report_exit(self, host: int, generation: int, why: str) -> None:
+        keeper.send_line(self.channel, {"dead": (host, generation, why)})
 
 
 @contextlib.contextmanager
@@ -271,7 +238,7 @@ def main() -> None:
     keeper.adopt_orphans()  # including processes that nodes started
     supervisor = Supervisor(control)
     try:
-        supervisor.run()
+        supervisor.run(PARENT_POLL_S)
     except OSError:
         pass  # the controller exited during a write
     finally:

@@ -74,11 +74,6 @@ def _picklable_record(record: Record) -> Record:
     return record
 
 
-def pack_update(news: bytes) -> bytes:
-    """Pack an update of a host's nodes, see `cluster.live.telemetry`."""
-    return pack_reply("news", 0, news)
-
-
 def unpack_value(kind: str, inner: bytes) -> tuple[str, Any]:
     """Unpack a value from a host; one that cannot be unpickled becomes a failure."""
     try:

@@ -155,10 +155,10 @@ def main() -> None:
 
 def _build(homes: list[Home], network: str) -> list[tuple[str, str]]:
     """Build the NATs; return each one's router and LAN network namespaces."""
-    if Path("/proc/self/uid_map").read_text().split()[2:] != ["1"]:
+    if not is_in_private_network():
         reason = "routers are built inside a cluster's private network alone"
         raise ClusterError(reason)
-    built = [(_new_namespace(), _new_namespace()) for _ in homes]
+    built = [(new_namespace(), new_namespace()) for _ in homes]
     _prepare(ip_forward=1)
     lines = [f"route add local {network} dev lo"]
     for number, (home, (router, _)) in enumerate(zip(homes, built, strict=True)):
@@ -167,7 +167,7 @@ def _build(homes: list[Home], network: str) -> list[tuple[str, str]]:
             f"link set r{number} {LINK_OPTIONS}",
             f"route add {home.outside} dev r{number} table local",
         ]
-    run_script("ip", "-batch", *lines)
+    run_ip(*lines)
     with ThreadPoolExecutor(BUILD_THREADS) as pool:
         list(pool.map(partial(_configure_router, network), homes, built))
     return built
@@ -181,27 +181,31 @@ def _configure_router(network: str, home: Home, namespaces: tuple[str, str]) -> 
         run_script("nft", "-f", rules(home))
         for name in ("udp_timeout", "udp_timeout_stream"):
             _set_sysctl(f"netfilter/nf_conntrack_{name}", home.timeout_s)
-        run_script(
-            "ip", "-batch",
+        run_ip(
             f"link add lan type veth peer name eth0 netns {inside}",
             f"link set lan {LINK_OPTIONS}",
             f"link set wan {LINK_OPTIONS}",
             f"address add {gateway}/24 dev lan",
             f"address add {home.outside} dev wan",
             f"route add {network} via {GATEWAY} dev wan onlink",
-        )  # fmt: skip
+        )
     with in_namespace(inside):
         _prepare(ip_forward=0)
-        run_script(
-            "ip", "-batch",
+        run_ip(
             "link set lo up",
             f"link set eth0 {LINK_OPTIONS}",
             *(f"address add {host}/24 dev eth0" for host, _ in home.inside),
             f"route add {network} via {gateway}",
-        )  # fmt: skip
+        )
 
 
-def _new_namespace() -> str:
+def is_in_private_network() -> bool:
+    """Return whether this process has its own user namespace, which maps one user."""
+    return Path("/proc/self/uid_map").read_text().split()[2:] == ["1"]
+
+
+def new_namespace() -> str:
+    """Return the path of a new network namespace, which lives as long as we do."""
     with in_namespace(CURRENT_NAMESPACE):
         private.call_libc("unshare", private.CLONE_NEWNET)
         return f"/proc/{os.getpid()}/fd/{os.open(CURRENT_NAMESPACE, os.O_RDONLY)}"
@@ -233,3 +237,6 @@ def run_script(name: str, option: str, *lines: str) -> None:
     if done.returncode:
         reason = f"{name} says: {done.stderr.strip()}"
         raise ClusterError(reason)
+
+
+run_ip = partial(run_script, "ip", "-batch")

@@ -107,10 +107,8 @@ class Routers:
     @contextmanager
     def capture(self, node: int | str) -> Iterator[RouterCaptures]:
         """Capture on both sides of a node's router, until the block ends."""
-        home, sides = (
-            self._nat_index(node),
-            RouterCaptures(empty_packets(None), empty_packets(None)),
-        )
+        home = self._nat_index(node)
+        sides = RouterCaptures(empty_packets(None), empty_packets(None))
         with ExitStack() as stack:
             recordings = [
                 stack.enter_context(
@@ -129,11 +127,8 @@ class Routers:
 
     def behind(self, node: int | str, argv: Sequence[str]) -> list[str]:
         """Return a command for `Cluster.spawn` that runs `argv` behind a node's NAT."""
-        return [
-            find_program("nsenter"),
-            f"--net={self._namespaces[self._nat_index(node)]}",
-            *argv,
-        ]
+        program = find_program("nsenter")
+        return [program, f"--net={self._namespaces[self._nat_index(node)]}", *argv]
 
     @property
     def outsides(self) -> dict[Address, str]:
@@ -176,11 +171,8 @@ class Routers:
         ask(host, "route", homes, self._layout.public, self._config)
         if self._folder is not None:
             pairs = zip(homes, self._namespaces, strict=True)
-            ask(
-                host,
-                "enter",
-                {at: path for home, path in pairs for at, _ in home.inside},
-            )
+            paths = {at: path for home, path in pairs for at, _ in home.inside}
+            ask(host, "enter", paths)
 
     def _start_recording(
         self, home: int, interface: str, packets: Packets
@@ -221,10 +213,8 @@ class Routers:
         return self._config
 
     def _call_traversal(self, node: int | str, what: str, *args: Any) -> Any:
-        record, limit_s = (
-            self._run.record_of(node),
-            COMMAND_TIMEOUT_S + self._layer.timeout_s,
-        )
+        record = self._run.record_of(node)
+        limit_s = COMMAND_TIMEOUT_S + self._layer.timeout_s
         if record.state != "alive":
             reason = f"{record.name} is {record.state}: ask a node that is alive"
             raise ClusterError(reason)

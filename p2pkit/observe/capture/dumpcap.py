@@ -16,13 +16,13 @@ import signal
 import socket
 import subprocess
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from p2pkit.core import Address, CaptureError
 from p2pkit.net.node import require_enabled
-from p2pkit.observe.capture import pcapng
-from p2pkit.observe.capture.census import FlowTable, Names
-from p2pkit.observe.capture.recording import Report, finish
+from p2pkit.observe.capture.census import Names
+from p2pkit.observe.capture.recording import Report, append_packets
 
 START_TIMEOUT_S = 10.0
 """Timeout for dumpcap to start; it usually takes 0.1 s."""
@@ -96,20 +96,14 @@ class DumpcapRecording:
         trouble = "" if counts else "dumpcap did not say what it lost"
         if not is_whole:
             trouble = self._why_incomplete()
-        flows = FlowTable(names)
-        try:
-            self._convert(flows)
-            census = flows.census()
-        except OSError as error:
-            trouble = f"the file could not be written: {error.strerror}"
-            census = finish(self._path, names)
+        census, error = append_packets(self._path, self._packets(), names)
         self.close()
         return Report(
             seen=census.packets + dropped,
             dropped=dropped,
             freezes=0,
             unsaved=0,
-            trouble=trouble,
+            trouble=error or trouble,
             census=census,
         )
 
@@ -162,19 +156,13 @@ class DumpcapRecording:
             )
         return "dumpcap ended, or wrote nothing more"
 
-    def _convert(self, flows: FlowTable) -> None:
+    def _packets(self) -> Iterator[tuple[int, int, bytes]]:
         from p2pkit.observe.capture.files import read_records  # loads numpy
 
         records = read_records(self._raw)
-        times = records.at_ns
-        with self._path.open("ab") as file:
-            for index in range(len(records)):
-                at_ns = int(times[index])
-                if self._began_ns <= at_ns < self._ended_ns:
-                    data = records.packet(index)
-                    ending = flows.label_packet(at_ns, data)
-                    wire_bytes = int(records.wire[index])
-                    file.write(pcapng.packet(at_ns, wire_bytes, data, ending))
+        for index, at_ns in enumerate(records.at_ns.tolist()):
+            if self._began_ns <= at_ns < self._ended_ns:
+                yield at_ns, int(records.wire[index]), records.packet(index)
 
 
 def _start_error(output: str) -> str:

@@ -26,7 +26,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.core import CaptureError
-from p2pkit.observe.capture.pcapng import RING_BLOCK
+from p2pkit.observe.capture.pcapng import INTERFACE, NAMES, PACKET, RING_BLOCK, SECTION
 from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
 from p2pkit.observe.inputs.tables import archive_format
 
@@ -250,8 +250,7 @@ def _record_offsets(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
 
 SIGNATURE = bytes.fromhex("0a0d0d0a")
 BYTE_ORDERS = {bytes.fromhex("4d3c2b1a"): "<", bytes.fromhex("1a2b3c4d"): ">"}
-SECTION, INTERFACE, OLD_PACKET = 0x0A0D0D0A, 1, 2
-SIMPLE_PACKET, NAMES, PACKET = 3, 4, 6
+OLD_PACKET, SIMPLE_PACKET = 2, 3
 
 FRAME_BYTES = 12
 """Bytes of a block without its body: type, length, and the length once more."""

@@ -9,7 +9,8 @@ have separate lines. Read first: ``messages.py``.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable
 from html import escape
 from typing import TYPE_CHECKING
 
@@ -97,14 +98,8 @@ class Ledger:
     def types_to_pandas(self) -> pd.DataFrame:
         """Return a table of node counts and packet counts per message type."""
         rows = [
-            (
-                kind,
-                counted_sent.messages,
-                counted_sent.payload_bytes,
-                seen.messages,
-                seen.payload_bytes,
-            )
-            for kind, (counted_sent, seen) in self.by_type.items()
+            (kind, sent.messages, sent.payload_bytes, seen.messages, seen.payload_bytes)
+            for kind, (sent, seen) in self.by_type.items()
         ]
         columns = ["type", "said", "said_bytes", "seen", "seen_bytes"]
         frame: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
@@ -214,9 +209,7 @@ class _LedgerBuilder:
     def message_lines(self) -> list[Line]:
         """Return one ledger line per message type, most payload bytes first."""
         why = "" if self.is_counted else "as packets show it, for nobody counted"
-        tallies = [
-            (kind, counted_sent) for kind, (counted_sent, _) in self.by_type.items()
-        ]
+        tallies = [(kind, sent) for kind, (sent, _) in self.by_type.items()]
         tallies.sort(key=lambda one: -one[1].payload_bytes)
         return [
             Line(MESSAGES, kind, one.messages, one.payload_bytes, why)
@@ -225,10 +218,8 @@ class _LedgerBuilder:
 
     def pre_wire_lines(self) -> list[Line]:
         """Return the ledger line for messages dropped, duplicated or still queued."""
-        counted_sent, sent = (
-            _sum(counted_sent for counted_sent, _ in self.by_type.values()),
-            self._sent(),
-        )
+        counted_sent = _sum(counted for counted, _ in self.by_type.values())
+        sent = self._sent()
         count = sent.messages - counted_sent.messages
         size = sent.payload_bytes - counted_sent.payload_bytes
         reasons = [f"{why}: {n:,}" for why, n in self.lost.items()]
@@ -371,7 +362,7 @@ def _counted_nodes(note: Note) -> list[str]:
 
 
 def counter_totals(note: Note | None) -> Counters | None:
-    """Return the nodes' total counters over the capture; None if there are none."""
+    """Return what all nodes sent and dropped during a capture; None if unknown."""
     if note is None or not note.after:
         return None
     return total(
@@ -401,35 +392,15 @@ def _was_reset(before: Counters, after: Counters) -> bool:
 
 
 def _counter_delta(before: Counters | None, after: Counters) -> Counters:
+    """Return what was sent and dropped between two readings."""
     if before is None or _was_reset(before, after):
         return after
-    return Counters(
-        _tallies_since(before.sent, after.sent),
-        _tallies_since(before.received, after.received),
-        _counts_since(before.rejected, after.rejected),
-        _counts_since(before.dropped, after.dropped),
-        after.events - before.events,
-    )
-
-
-def _tallies_since(
-    before: Mapping[str, Tally], after: Mapping[str, Tally]
-) -> dict[str, Tally]:
-    found = {}
-    for kind, tally in after.items():
-        old = before.get(kind, Tally())
-        count = tally.messages - old.messages
-        size = tally.payload_bytes - old.payload_bytes
-        if count or size:
-            found[kind] = Tally(count, size)
+    found = Counters(dropped=Counter(after.dropped) - Counter(before.dropped))
+    for kind, tally in after.sent.items():
+        if tally != (old := before.sent.get(kind, Tally())):
+            size = tally.payload_bytes - old.payload_bytes
+            found.sent[kind] = Tally(tally.messages - old.messages, size)
     return found
-
-
-def _counts_since(
-    before: Mapping[str, int], after: Mapping[str, int]
-) -> dict[str, int]:
-    since = {reason: number - before.get(reason, 0) for reason, number in after.items()}
-    return {reason: number for reason, number in since.items() if number}
 
 
 def _sum(tallies: Iterable[Tally]) -> Tally:

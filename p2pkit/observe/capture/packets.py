@@ -580,7 +580,7 @@ def open_in_wireshark(path: Path) -> str:
             f"Wireshark is not installed here: get it from wireshark.org, or the "
             f"package wireshark, and open {path}"
         )
-    if not _has_display():
+    if not has_screen():
         return (
             f"There is no screen here for Wireshark: copy {path} to where you have one"
         )
@@ -596,7 +596,8 @@ def open_in_wireshark(path: Path) -> str:
     return f"Wireshark opens {path}"
 
 
-def _has_display() -> bool:
+def has_screen() -> bool:
+    """Return whether this process can open windows."""
     if sys.platform in ("darwin", "win32"):
         return True
     return bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))

@@ -20,8 +20,8 @@ LOCAL_USE_BIT = 0x8000_0000
 RING_BLOCK, GAP_BLOCK = LOCAL_USE_BIT | 0x7032_7001, LOCAL_USE_BIT | 0x7032_7002
 """Local block types: a raw block of a packet ring, and unused filler bytes."""
 
-ETHERNET, RAW_IP = 1, 101
-"""Link types."""
+ETHERNET = 1
+"""The link type of our captures."""
 MAX_BLOCK_BYTES = 16 << 20
 """Maximum block length; a longer one is treated as damage."""
 

@@ -133,10 +133,6 @@ class Reading:
             ),
         )
 
-    @cached_property
-    def _message_types(self) -> tuple[Types, Types, Ints]:
-        return self._classify()
-
     @property
     def protocols(self) -> Types:
         return self._message_types[0]
@@ -151,7 +147,8 @@ class Reading:
         """For each packet, the index of the request it answers; -1 if unknown."""
         return self._message_types[2]
 
-    def _classify(self) -> tuple[Types, Types, Ints]:
+    @cached_property
+    def _message_types(self) -> tuple[Types, Types, Ints]:
         protocols, kinds = Types.unknown(len(self)), Types.unknown(len(self))
         for number, name in PROTOCOLS.items():
             protocols.codes[self.headers.carried == number] = protocols.code(name)
@@ -366,9 +363,11 @@ def table(reading: Reading) -> pd.DataFrame:
     for name, texts in (("", reading.hosts), ("_address", ends.texts)):
         columns[f"source{name}"] = to_categorical(ends.source, texts)
         columns[f"destination{name}"] = to_categorical(ends.destination, texts)
+    types, answers = reading.types, reading.answers
+    answered = np.where(answers >= 0, types.codes[answers], -1)
     columns["protocol"] = types_column(reading.protocols)
-    columns["type"] = types_column(reading.types)
-    columns["answers"] = answers_column(reading)
+    columns["type"] = types_column(types)
+    columns["answers"] = types_column(Types(answered, types.names))
     for layer in ("link_bytes", "network_bytes", "transport_bytes", "payload_bytes"):
         columns[layer] = getattr(headers, layer)
     columns["wire_bytes"] = records.wire
@@ -377,13 +376,6 @@ def table(reading: Reading) -> pd.DataFrame:
         {name: columns[name] for name in COLUMNS}, copy=False
     )
     return frame
-
-
-def answers_column(reading: Reading) -> Any:
-    """Return, for each packet, the type of the request that it answers."""
-    types, answers = reading.types, reading.answers
-    codes = np.where(answers >= 0, types.codes[answers], -1)
-    return types_column(Types(codes, types.names))
 
 
 def types_column(types: Types) -> Any:

@@ -21,7 +21,7 @@ import subprocess
 import sys
 import time
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -230,7 +230,6 @@ class Recorder:
 
     def __init__(self, control: socket.socket, order: RecorderConfig) -> None:
         self._control, self._config = control, order
-        self._commands = control.makefile("rb")
         self._sock = socket.socket(fileno=order.sock)
         self._ring = ring.Ring(self._sock, order.blocks, order.block_bytes)
         self._file = os.open(order.path, os.O_WRONLY | os.O_APPEND)
@@ -241,14 +240,14 @@ class Recorder:
 
     def run(self) -> None:
         """Record until the parent sends the finish command or exits."""
-        self._send({})
+        _reply(self._control, {})
         self._record()
-        request = self._receive()
+        line = _read_line(self._control)
         ring.attach(self._sock, ring.REJECT_ALL)
         self._drain_remaining()
-        request = request or {"nodes": self._config.nodes, "ends": {}}
-        names = Names(_by_address(request["nodes"]), _by_address(request["ends"]))
-        self._send(msgspec.to_builtins(self._finish(names)))
+        request = json.loads(line) if line else {"nodes": self._config.nodes}
+        names = Names(**{key: _by_address(one) for key, one in request.items()})
+        _reply(self._control, msgspec.to_builtins(self._finish(names)))
 
     def _record(self) -> None:
         """Drain the ring until the parent sends a command or exits."""
@@ -285,8 +284,7 @@ class Recorder:
             self._drain()
 
     def _drain(self) -> None:
-        spool = self._spool
-        self._drained += self._ring.drain(spool.append)
+        self._drained += self._ring.drain(self._spool.append)
 
     def _finish(self, names: Names) -> Report:
         found = self._counts
@@ -304,13 +302,16 @@ class Recorder:
             census=census,
         )
 
-    def _receive(self) -> dict[str, Any] | None:
-        line = self._commands.readline()
-        return json.loads(line) if line.endswith(b"\n") else None
 
-    def _send(self, message: dict[str, Any]) -> None:
-        with contextlib.suppress(OSError):  # the parent has exited
-            self._control.sendall(json.dumps(message).encode() + b"\n")
+def _read_line(control: socket.socket) -> bytes:
+    """Return the parent's only pending command; empty if the parent has exited."""
+    with control.makefile("rb") as commands:
+        return line if (line := commands.readline()).endswith(b"\n") else b""
+
+
+def _reply(control: socket.socket, message: dict[str, Any]) -> None:
+    with contextlib.suppress(OSError):  # the parent has exited
+        control.sendall(json.dumps(message).encode() + b"\n")
 
 
 def _by_address(names: dict[str, str]) -> dict[Address, str]:
@@ -321,15 +322,11 @@ def main() -> None:
     """Run as the recorder; stdin is the control socket."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     control = socket.socket(fileno=os.dup(0))
-    line = b""
-    while not line.endswith(b"\n"):
-        line += control.recv(1) or sys.exit(0)
+    line = _read_line(control) or sys.exit(0)
     try:
         Recorder(control, msgspec.json.decode(line, type=RecorderConfig)).run()
     except OSError as error:
-        message = {"failed": f"{error.strerror or error}"}
-        with contextlib.suppress(OSError):
-            control.sendall(json.dumps(message).encode() + b"\n")
+        _reply(control, {"failed": f"{error.strerror or error}"})
 
 
 # --- the file ------------------------------------------------------------------------
@@ -401,6 +398,25 @@ def finish(path: Path, names: Names) -> PacketCounts:
     """
     with path.open("r+b", buffering=0) as file:
         return _SpoolConverter(file.fileno(), FlowTable(names)).run()
+
+
+def append_packets(
+    path: Path, packets: Iterable[tuple[int, int, bytes]], names: Names
+) -> tuple[PacketCounts, str]:
+    """Label packets, given as time, wire length and bytes, and append them to a file.
+
+    Returns the counts of the packets in the file, and the error message if not all of
+    them could be written.
+    """
+    flows = FlowTable(names)
+    try:
+        with path.open("ab") as file:
+            for at_ns, wire_bytes, data in packets:
+                ending = flows.label_packet(at_ns, data)
+                file.write(pcapng.packet(at_ns, wire_bytes, data, ending))
+    except OSError as error:
+        return finish(path, names), f"the file could not be written: {error.strerror}"
+    return flows.census(), ""
 
 
 class _SpoolConverter:

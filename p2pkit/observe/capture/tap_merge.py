@@ -18,34 +18,19 @@ import msgspec
 import numpy as np
 
 from p2pkit.core import Address
-from p2pkit.observe.capture import pcapng, tap
-from p2pkit.observe.capture.census import FlowTable, Names, PacketCounts, StreamNames
-from p2pkit.observe.capture.recording import finish
+from p2pkit.observe.capture import tap
+from p2pkit.observe.capture.census import Names, PacketCounts, StreamNames
+from p2pkit.observe.capture.recording import append_packets
 
 
 def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[PacketCounts, str]:
-    """Append the packets that the hosts' taps logged to a capture.
+    """Append what the hosts' taps logged to a capture; see `append_packets`.
 
     `files`: the output of the `TapFile`s. `path`: a file that already has its section
     and interface blocks. `names`: node names by address.
-
-    Returns
-    -------
-    census : Census
-        Counts of the packets in the file.
-    trouble : str
-        The error message if not all packets could be written; otherwise empty.
     """
-    flows = FlowTable(names)
-    try:
-        with path.open("ab") as file:
-            for at_ns, frame in _FrameSynthesizer(names).frames(merge_by_time(files)):
-                ending = flows.label_packet(at_ns, frame)
-                file.write(pcapng.packet(at_ns, len(frame), frame, ending))
-    except OSError as error:
-        trouble = f"the file could not be written: {error.strerror}"
-        return finish(path, names), trouble
-    return flows.census(), ""
+    frames = _FrameSynthesizer(names).frames(merge_by_time(files))
+    return append_packets(path, ((at_ns, len(x), x) for at_ns, x in frames), names)
 
 
 def merge_by_time(files: Iterable[Path]) -> Iterator[TapEntry]:

@@ -45,7 +45,6 @@ TYPES = {
     6: "pushPull", 7: "compound", 8: "user", 9: "compress", 10: "encrypt",
     11: "nackResp", 12: "hasCrc", 13: "err", 244: "hasLabel",
 }  # fmt: skip
-STATES = {0: "alive", 1: "suspect", 2: "dead", 3: "left"}
 MAX_EXPANDED_BYTES = 2 << 20
 """Maximum decompressed size of a message, as in p2pkit's own codec."""
 
@@ -327,20 +326,9 @@ class MemberlistPushPull(Message):
         return f"memberlist pushPull of {len(self.States)} members"
 
 
+# The first field of each layer is its type byte.
 Memberlist.kinds = {
-    0: MemberlistPing,
-    1: MemberlistIndirectPing,
-    2: MemberlistAckResp,
-    3: MemberlistSuspect,
-    4: MemberlistAlive,
-    5: MemberlistDead,
-    6: MemberlistPushPull,
-    7: MemberlistCompound,
-    8: MemberlistUser,
-    9: MemberlistCompress,
-    10: MemberlistEncrypt,
-    11: MemberlistNackResp,
-    12: MemberlistCrc,
-    13: MemberlistErrResp,
-    244: MemberlistLabel,
-}
+    kind.fields_desc[0].default: kind
+    for base in (Memberlist, Message, Wrapper)
+    for kind in base.__subclasses__()
+} | {7: MemberlistCompound}
