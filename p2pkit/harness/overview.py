@@ -18,12 +18,11 @@ from p2pkit.view.lamport import (
     RIGHT_MARGIN,
     WIDTH,
     Arrow,
-    Box,
     Chart,
-    Polygon,
-    Shape,
-    Stroke,
-    Text,
+    box,
+    polygon,
+    stroke,
+    text,
     to_svg,
 )
 
@@ -53,8 +52,8 @@ class Overview(Chart):
                 times_s.add(max(timeline.first_s, one.flight.sent_s))
         self._times_s = sorted(times_s)
         arrows = {
-            Arrow(x.sent_s, x.heard_s, x.source, x.target, kind, x.lost, text): mark
-            for x, kind, text, mark in hops
+            Arrow(x.sent_s, x.heard_s, x.source, x.target, kind, x.lost, body): mark
+            for x, kind, body, mark in hops
             if mark or x.sent_s in times_s or x.heard_s in times_s
         }
         nodes = timeline.nodes if len(timeline.nodes) <= MAX_LANES else None
@@ -87,38 +86,26 @@ class Overview(Chart):
     def _bottom(self) -> float:
         return self._top + self._lane * max(len(self.lanes), 1)
 
-    def shapes(self) -> tuple[list[Shape], int]:
-        """Return all shapes of the diagram, and its height."""
-        rest, height = super().shapes()
+    def _layers(self, diagram: list[str]) -> list[str]:
         below = [*self._faults(), *self._draw_roles(), *self._draw_highlights()]
-        return [
-            *below,
-            *rest,
-            *self._draw_events(),
-            *self._draw_violation(self._bottom),
-        ], height
+        above = [*self._draw_events(), *self._draw_violation(self._bottom)]
+        return [*below, *diagram, *above]
 
-    def _draw_axis(self) -> list[Shape]:
-        floor, shapes, free = self._bottom, list[Shape](), 0.0
-        for name in self.lanes:
-            y = self._y(name)
-            shapes.append(
-                Stroke(((self._left, y), (WIDTH - RIGHT_MARGIN, y)), "#d3d8df")
-            )
-            shapes.append(Text(self._left - 6, y + 4, name, anchor="end"))
+    def _draw_axis(self) -> list[str]:
+        floor, shapes, free = self._bottom, list[str](), 0.0
         for at_s, next_s in pairwise(self._times_s):
             x, dashes = self.x(at_s), "2 2" if next_s - at_s > self._idle_s else ""
             shapes.append(
-                Stroke(((x, floor), (self.x(next_s), floor)), GRAY, 2, dashes)
+                stroke(((x, floor), (self.x(next_s), floor)), GRAY, 2, dashes)
             )
             if x >= free:
-                shapes.append(Stroke(((x, floor), (x, floor + 5)), GRAY))
-                shapes.append(Text(x, floor + 17, f"{at_s:.3f}", 10, "middle", GRAY))
+                shapes.append(stroke(((x, floor), (x, floor + 5)), GRAY))
+                shapes.append(text(x, floor + 17, f"{at_s:.3f}", 10, "middle", GRAY))
                 free = x + 48
         label = "time in s; a dotted axis skips idle time and its messages"
-        return [*shapes, Text(self._left, floor + 33, label, color=GRAY)]
+        return [*shapes, text(self._left, floor + 33, label, color=GRAY)]
 
-    def _faults(self) -> Iterator[Shape]:
+    def _faults(self) -> Iterator[str]:
         nodes, half = self.timeline.nodes, self._lane / 2
         for number, step in enumerate(self.timeline.played.case.steps, 1):
             until_s = step.at_s if step.do in ("delay", "repeat") else step.ends_s
@@ -130,10 +117,10 @@ class Overview(Chart):
             tops = [self._y(one) - half + 2 for one in victims] or [self._top - 14.0]
             high = self._lane - 4.0 if victims else 13.0
             for y in tops[: 1 if until_s == step.at_s else None]:
-                yield Box(x, y, max(far - x, 3.0), high, FAULT_COLOR, 0.55, str(step))
-                yield Text(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
+                yield box(x, y, max(far - x, 3.0), high, FAULT_COLOR, 0.55, str(step))
+                yield text(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
 
-    def _draw_roles(self) -> Iterator[Shape]:
+    def _draw_roles(self) -> Iterator[str]:
         """Color each node's lane by a state attribute with a few word values."""
         states = self.timeline.played.states
         values = defaultdict[str, Counter[str]](Counter)
@@ -158,26 +145,26 @@ class Overview(Chart):
                 x, far = self.x(state.at_s), self.x(min(until_s, self._times_s[-1]))
                 role = str(state.values[name]).strip("'")
                 if far > x and not state.is_down:
-                    yield Box(x, self._y(node) - 5, far - x, 10, colors[role], 1, role)
+                    yield box(x, self._y(node) - 5, far - x, 10, colors[role], 1, role)
         x = self._left
         for role, color in colors.items():
-            yield Box(x, 5, 18, 10, color)
-            yield Text(x + 22, 14, label := f"{name}: {role}")
+            yield box(x, 5, 18, 10, color)
+            yield text(x + 22, 14, label := f"{name}: {role}")
             x += 40 + CHAR_WIDTH * len(label)
 
-    def _draw_highlights(self) -> Iterator[Shape]:
+    def _draw_highlights(self) -> Iterator[str]:
         marked = [one for one in self.arrows if self._marks[one]]
         for arrow in marked[-MAX_MARKS:]:
             sent_s, heard_s = self._end_times(arrow)
             begin = self.x(sent_s), self._y(arrow.source)
             end = self.x(heard_s), self._y(arrow.target)
-            yield Stroke((begin, end), "#ffd8a8", 7)
+            yield stroke((begin, end), "#ffd8a8", 7)
             x, y = (begin[0] + end[0]) / 2, (begin[1] + end[1]) / 2
             label = f"{self._marks[arrow]} {arrow.kind}"
             anchor = "end" if x > WIDTH / 2 else "start"
-            yield Text(x, y - 6, label, 11, anchor, ORANGE)
+            yield text(x, y - 6, label, 11, anchor, ORANGE)
 
-    def _draw_events(self) -> Iterator[Shape]:
+    def _draw_events(self) -> Iterator[str]:
         """Mark every event, and label as many as fit, the rare ones first."""
         timeline, played = self.timeline, self.timeline.played
         records = [
@@ -193,7 +180,7 @@ class Overview(Chart):
         for record in records[:1000]:
             x, y = self.x(record.at_s - played.began_s), self._y(record.node)
             color = RED if record in timeline.records else "#222222"
-            yield Polygon(((x - 4, y), (x, y - 5), (x + 4, y), (x, y + 5)), color)
+            yield polygon(((x - 4, y), (x, y - 5), (x + 4, y), (x, y + 5)), color)
             if not getattr(record.event, "is_labeled", True):
                 continue
             label = truncate(stable_text(record.event, played.names), 40)
@@ -203,18 +190,18 @@ class Overview(Chart):
                 row = taken[record.node, below]
                 if all(b < left or left + wide < a for a, b in row):
                     row.append((left, left + wide))
-                    yield Text(left, y + below, label, 10, color=color)
+                    yield text(left, y + below, label, 10, color=color)
                     break
 
-    def _draw_violation(self, bottom: float) -> Iterator[Shape]:
+    def _draw_violation(self, bottom: float) -> Iterator[str]:
         if self.timeline.broke_s < inf:
             x = self.x(self.timeline.broke_s)
-            yield Stroke(((x, 18), (x, bottom)), RED, 1.5, "5 3")
-            yield Text(x, 14, "violation", 11, "end" if x > 80 else "start", RED)
+            yield stroke(((x, 18), (x, bottom)), RED, 1.5, "5 3")
+            yield text(x, 14, "violation", 11, "end" if x > 80 else "start", RED)
 
     def calls(self) -> str:
         """Return the calls as SVG, on the same axis; they share rows where they fit."""
-        timeline, shapes, ends = self.timeline, list[Shape](), list[float]()
+        timeline, shapes, ends = self.timeline, list[str](), list[float]()
         for call in sorted(timeline.played.history, key=lambda one: one.began_s):
             is_blamed = timeline.is_in_witness(call)
             if not (timeline.in_window(call.began_s) or is_blamed):
@@ -229,10 +216,10 @@ class Overview(Chart):
             ends[row : row + 1] = [max(far, left + wide)]
             y, color = ROW_HEIGHT * row + 4.0, CALL_COLORS[call.outcome]
             shapes.append(
-                Box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, 1, str(call))
+                box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, 1, str(call))
             )
             at, anchor = (left, "start") if left > x else (x - 4, "end")
             shapes.append(
-                Text(at, y + 12, label, 11, anchor, RED if is_blamed else "#222222")
+                text(at, y + 12, label, 11, anchor, RED if is_blamed else "#222222")
             )
         return to_svg(shapes, WIDTH, ROW_HEIGHT * len(ends) + 8, "Operation history")

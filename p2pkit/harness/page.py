@@ -10,7 +10,7 @@ from math import inf
 from p2pkit.harness.overview import Overview
 from p2pkit.harness.states import truncate
 from p2pkit.harness.timeline import Timeline, TimelineLine, Turn, format_value
-from p2pkit.view.lamport import WIDTH, SpaceTime, to_svg, write_page
+from p2pkit.view.lamport import SpaceTime, write_page
 
 TITLES = {
     "holds": "Every property holds",
@@ -62,8 +62,7 @@ def section(title: str, text: str, *, is_open: bool = True) -> str:
 def render_page(timeline: Timeline, more: Iterable[str]) -> str:
     """Return the HTML page of a run, with the fragments in `more` appended."""
     played, overview = timeline.played, Overview(timeline)
-    shapes, height = overview.shapes()
-    svg = to_svg(shapes, WIDTH, height, overview.caption, live=True)
+    svg = overview.svg(live=True)
     texts = [SpaceTime(overview).text(i + 1) for i in range(len(overview.arrows))]
     claims = "; ".join(one.claim for one in played.wrong or played.undecided)
     title, steps = TITLES[played.outcome] + claims, played.told()

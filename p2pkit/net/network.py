@@ -102,6 +102,7 @@ class Network:
         age_s = 0.0 if epoch_s is None else time.time() - epoch_s
         self._began_s = time.monotonic() - age_s
         self.loop = asyncio.get_running_loop()
+        self.call_soon = self.loop.call_soon
         selector = getattr(self.loop, "_selector", None)  # uvloop has none
         self._uses_select = isinstance(selector, selectors.SelectSelector)
         self._was_full = False
@@ -234,19 +235,14 @@ class Network:
     def confine(self, targets: Targets) -> None:
         """Restrict all further traffic to these addresses; see `TrafficFilter`."""
         self.gate.confine(targets)
-        for stream in [
-            s for s in self.streams if not self.gate.accepts_host(s.peer[0])
-        ]:
-            stream.abort()
+        for stream in list(self.streams):
+            if not self.gate.accepts_host(stream.peer[0]):
+                stream.abort()
 
     @property
     def confined(self) -> Targets | None:
         """The only allowed destinations; None until `confine` is called."""
         return self.gate.confined
-
-    def call_soon(self, call: Callable[..., None], *arguments: Any) -> None:
-        """Schedule a callback for the next iteration of the event loop."""
-        self.loop.call_soon(call, *arguments)
 
     def start(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
         """Run a coroutine as a task that is canceled when the network closes."""

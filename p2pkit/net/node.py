@@ -14,7 +14,7 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 import msgspec
@@ -408,28 +408,13 @@ class WireCount(msgspec.Struct):
         return found
 
 
-class StreamTotals:
-    """The traffic totals of one node's streams.
+class StreamTotals(msgspec.Struct):
+    """The traffic totals of one node's streams; its counters also include datagrams."""
 
-    `sent_messages`, `sent_bytes` and `received_messages` cover streams only, whereas
-    the node's counters also include datagrams.
-    """
-
-    __slots__ = ("_ended", "received_messages", "sent_bytes", "sent_messages")
-
-    def __init__(self) -> None:
-        self.sent_messages = self.sent_bytes = self.received_messages = 0
-        self._ended = WireCount(lives=0)
-
-    def end(self, count: WireCount) -> None:
-        """Add the final counts of a closed stream."""
-        self._ended += count
-
-    def total(self, streams: Iterable[WireCount], *, is_there: bool) -> WireCount:
-        """Return the total of the closed streams and the given open ones."""
-        found = sum(streams, self._ended + WireCount(lives=0))
-        found.lives, found.is_there = 1, is_there
-        return found
+    sent_messages: int = 0
+    sent_bytes: int = 0
+    received_messages: int = 0
+    ended: WireCount = msgspec.field(default_factory=WireCount)  # of closed streams
 
 
 def count_unread(sock: socket.socket) -> int:

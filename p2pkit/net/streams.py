@@ -78,7 +78,9 @@ class StreamNode(NetNode):
     def wire_count(self) -> WireCount:
         """Return counts of the node's traffic to and from the kernel."""
         ours = (one.wire_count() for one in self.network.streams if one.node is self)
-        return self.totals.total(ours, is_there=self.state is not NodeState.DEAD)
+        count = sum(ours, self.totals.ended + WireCount(lives=0))  # a copy
+        count.lives, count.is_there = 1, self.state is not NodeState.DEAD
+        return count
 
     def connect(self, to: Address) -> None:
         """Open a stream; on failure the protocol's `on_closed` is called."""
@@ -292,6 +294,7 @@ class StreamContext(NetContext):
     """The `Context` of a stream protocol on TCP."""
 
     __slots__ = ("_encode", "_sent")
+    _node: StreamNode
 
     def __init__(self, node: StreamNode, codec: Codec) -> None:
         super().__init__(node)
@@ -300,8 +303,7 @@ class StreamContext(NetContext):
 
     def send(self, to: Address, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
-        node: Any = self._node
-        data = self._encode(message)
+        node, data = self._node, self._encode(message)
         tally = self._sent[message.__class__]
         tally.messages += 1
         tally.payload_bytes += len(data)
@@ -317,13 +319,10 @@ class StreamContext(NetContext):
             stream.send(stream.framing.wrap(data))
 
     def connect(self, to: Address) -> None:
-        node: Any = self._node
-        node.connect(to)
+        self._node.connect(to)
 
     def close(self, to: Address) -> None:
-        node: Any = self._node
-        stream = node.streams.get(to)
-        if stream is not None:
+        if (stream := self._node.streams.get(to)) is not None:
             stream.close()
 
 
@@ -456,7 +455,7 @@ class NetStream(asyncio.Protocol):
             return
         is_closed_by_peer, self.is_open = self.is_open, False
         self._is_broken |= exc is not None
-        self.node.totals.end(self._byte_counts())
+        self.node.totals.ended += self._byte_counts()
         tap = self.node.network.wire_tap
         if tap is not None and self._transport is not None:
             tap.ended(self.local, self.peer, broken=self._is_broken)

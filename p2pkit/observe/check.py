@@ -102,7 +102,7 @@ def k_closest(
     size = _bucket_size(cluster, alive[0][0]) if k is None else k
     exact, first = 0, None
     for number, key in enumerate(chosen):
-        index, node = alive[_pick(f"{seed}/from/{number}", len(alive))]
+        index, node = alive[_digest(f"{seed}/from/{number}") % len(alive)]
         want = closest((one for one in ids if one != node.id), key, size)
         got, error = _lookup(cluster, index, key)
         if got == want:
@@ -293,10 +293,6 @@ def _random_keys(seed: int, count: int) -> list[int]:
     """Return deterministic keys for a seed; a hash is as uniform as a PRNG here."""
     digests = (_digest(f"{seed}/key/{number}") for number in range(count))
     return [digest >> (256 - ID_BITS) for digest in digests]
-
-
-def _pick(name: str, size: int) -> int:
-    return _digest(name) % size
 
 
 def _digest(name: str) -> int:

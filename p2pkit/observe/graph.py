@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import networkx as nx
 
-from p2pkit.core import Address, Contact, format_address
+from p2pkit.core import Address, format_address
 from p2pkit.core.libraries import install_line, load
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
@@ -53,17 +53,12 @@ def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
             # By id first: one address may speak for several ids, as in an attack.
             name = by_id.get(edge.to.id) or by_address.get(edge.to.address)
             if name is None and foreign:
-                name = _add_foreign(graph, edge.to)
+                name = format_address(edge.to.address)
+                if name not in graph:
+                    graph.add_node(name, id=edge.to.id, address=name, state=FOREIGN)
             if name is not None and name != node.name:
                 _add_edge(graph, node.name, name, edge.kind)
     return graph
-
-
-def _add_foreign(graph: Overlay, contact: Contact) -> str:
-    name = format_address(contact.address)
-    if name not in graph:
-        graph.add_node(name, id=contact.id, address=name, state=FOREIGN)
-    return name
 
 
 def _add_edge(graph: Overlay, source: str, target: str, kind: str) -> None:

@@ -139,29 +139,20 @@ def operations(trace: Trace, verb: str | None = None) -> list[dict[str, Any]]:
         `at_s`, `node`, `verb`, `ok`, `took_ms`, `hops`, `asked` and `failed`: peers
         asked, and those of them that never answered.
     """
-    finished = [
-        (record, record.event)
-        for record in trace.of(Finished)
-        if isinstance(record.event, Finished)
-    ]
     return [
-        _operation(record, event)
-        for record, event in finished
-        if verb is None or event.verb == verb
+        {
+            "at_s": record.at_s,
+            "node": record.node,
+            "verb": event.verb,
+            "ok": event.ok,
+            "took_ms": (record.at_s - event.began_s) * 1000,
+            "hops": hops(event),
+            "asked": len(event.steps),
+            "failed": sum(step.outcome == "failed" for step in event.steps),
+        }
+        for record in trace.of(Finished)
+        if isinstance(event := record.event, Finished) and verb in (None, event.verb)
     ]
-
-
-def _operation(record: Record, event: Finished) -> dict[str, Any]:
-    return {
-        "at_s": record.at_s,
-        "node": record.node,
-        "verb": event.verb,
-        "ok": event.ok,
-        "took_ms": (record.at_s - event.began_s) * 1000,
-        "hops": hops(event),
-        "asked": len(event.steps),
-        "failed": sum(step.outcome == "failed" for step in event.steps),
-    }
 
 
 # Hops: a common path format for lookups, broadcasts and messages.
@@ -337,21 +328,15 @@ def _hops_of_list(
         return _from_records(rows, trace, named)
     if not all(hasattr(row, "sent_s") for row in rows):
         raise LocalProtocolError(_NO_PATH.format(f"list of {type(rows[0]).__name__}"))
-    timed = sorted(rows, key=_begin_s)
-    return [
-        Hop(
-            _begin_s(row),
-            _elapsed_s(row),
-            row.source,
-            row.target,
-            row.kind,
-            not row.lost,
-            number,
-            caption=f"{row.source} sends {row.kind or 'a message'} to {row.target}"
-            + (f"; it is lost ({row.lost})" if row.lost else ""),
-        )
-        for number, row in enumerate(timed, start=1)
-    ]
+    timed = [(one.heard_s if one.sent_s is None else one.sent_s, one) for one in rows]
+    found = []
+    for number, (at_s, row) in enumerate(sorted(timed, key=lambda one: one[0]), 1):
+        took_s = 0.0 if row.heard_s is None else row.heard_s - at_s
+        text = f"{row.source} sends {row.kind or 'a message'} to {row.target}"
+        text += f"; it is lost ({row.lost})" if row.lost else ""
+        hop = (at_s, took_s, row.source, row.target, row.kind, not row.lost, number)
+        found.append(Hop(*hop, caption=text))
+    return found
 
 
 def _from_records(
@@ -366,15 +351,6 @@ def _from_records(
         msgspec.structs.replace(hop, number=number)
         for number, hop in enumerate(hops, start=1)
     ]
-
-
-def _begin_s(flight: Any) -> float:
-    return float(flight.heard_s if flight.sent_s is None else flight.sent_s)
-
-
-def _elapsed_s(flight: Any) -> float:
-    known = flight.sent_s is not None and flight.heard_s is not None
-    return float(flight.heard_s - flight.sent_s) if known else 0.0
 
 
 def news_of(news: Any, trace: Iterable[Record]) -> list[Receipt]:

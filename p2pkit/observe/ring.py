@@ -11,6 +11,7 @@ Chord Correct", 2017, for one ordered ring and appendages.
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import log
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -424,26 +425,12 @@ def _finger_gaps(places: Sequence[Position], id_bits: int) -> dict[str, str]:
 
 
 def _node_positions(node: NodeSnapshot) -> Iterator[Position]:
-    own, after, fingers, before = node.id, list[int](), list[int](), None
+    groups = [(node.id, defaultdict[str, list[int]](list))]  # the ids by edge kind
     for edge in node.edges:
         if edge.kind == POSITION:
-            yield _make_position(node, own, after, before, fingers)
-            own, after, fingers, before = edge.to.id, [], [], None
-        elif edge.kind == SUCCESSOR:
-            after.append(edge.to.id)
-        elif edge.kind == PREDECESSOR:
-            before = edge.to.id
-        elif edge.kind == FINGER:
-            fingers.append(edge.to.id)
-    yield _make_position(node, own, after, before, fingers)
-
-
-def _make_position(
-    node: NodeSnapshot,
-    own: int,
-    after: Sequence[int],
-    before: int | None,
-    fingers: Sequence[int],
-) -> Position:
-    after, fingers = tuple(after), tuple(fingers)
-    return Position(node.name, node.address, own, after, before, fingers)
+            groups.append((edge.to.id, defaultdict(list)))
+        groups[-1][1][edge.kind].append(edge.to.id)
+    for own, ids in groups:
+        *_, before = None, *ids[PREDECESSOR]
+        after, fingers = tuple(ids[SUCCESSOR]), tuple(ids[FINGER])
+        yield Position(node.name, node.address, own, after, before, fingers)

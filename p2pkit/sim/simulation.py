@@ -776,7 +776,8 @@ class StreamEnd:
             node.call_soon(partial(node.notify_closed, self.peer))
 
     def _delay_s(self, size: int) -> float | None:
-        return self.node.delay_to_s(self.other.node.me.address, size)
+        ends = self.node.me.address, self.other.node.me.address
+        return self.node.link_delay_s(*ends, size)
 
     def _send(self, delay_s: float, data: bytes | None) -> None:
         other, scheduler = self.other, self.node.sim.scheduler
@@ -832,10 +833,6 @@ class SimStreamNode(SimNode):
         if protocol.carrier == "both":
             self.on_stream_message = protocol.receive_stream
 
-    def delay_to_s(self, to: Address, size: int) -> float | None:
-        """Return the delay of `size` bytes to `to`; None if the link is cut."""
-        return self._link_delay_s(self.me.address, to, size)
-
     def run_or_defer(self, call: Callable[[], None]) -> None:
         """Run a callback now, or queue it behind those deferred by a pause."""
         if self.state is NodeState.ALIVE and not self._held_calls:
@@ -852,7 +849,7 @@ class SimStreamNode(SimNode):
         """Open a stream; on failure the protocol's `on_closed` is called."""
         if to in self.streams or to in self.connecting:
             return
-        there_s = self.delay_to_s(to, 0)
+        there_s = self.link_delay_s(self.me.address, to, 0)
         confined = self.sim.confined
         if confined is not None and to not in confined:
             self._counters.drop(OUTSIDE_CLUSTER)
@@ -878,7 +875,8 @@ class SimStreamNode(SimNode):
         self.cause = self._connect_causes.pop(peer, 0)
         self.guard(self.protocol.on_closed, peer)
 
-    def _link_delay_s(self, source: Address, to: Address, size: int) -> float | None:
+    def link_delay_s(self, source: Address, to: Address, size: int) -> float | None:
+        """Return the delay of `size` bytes on a link; None if the link is cut."""
         fixed_s = self.sim.faults.fixed_delay_s
         if fixed_s is not None:
             return fixed_s
@@ -891,7 +889,7 @@ class SimStreamNode(SimNode):
         if self.state is NodeState.DEAD:
             return
         scheduler, listener = self.sim.scheduler, self.sim.stream_listeners.get(to)
-        back_s = self._link_delay_s(to, self.me.address, 0)
+        back_s = self.link_delay_s(to, self.me.address, 0)
         at_s = scheduler.now_s + (back_s or 0.0)
         internet, own = self.sim.faults.internet, self.me.address[0]
         host = internet.stream_source(own, to[0]) if internet else own
@@ -956,12 +954,11 @@ class SimStreamContext(SimContext):
     """The `Context` of a stream protocol in virtual time."""
 
     __slots__ = ()
+    _node: SimStreamNode
 
     def send(self, to: Address, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
-        node: Any = self._node
-        encode, scheduler = self._encode, self._scheduler
-        data = encode(message)
+        node, scheduler, data = self._node, self._scheduler, self._encode(message)
         tally = self._sent[type(message)]
         tally.messages += 1
         tally.payload_bytes += len(data)
@@ -989,13 +986,10 @@ class SimStreamContext(SimContext):
             scheduler.deliver_at(end.due_s, other, NO_ADDRESS, data)
 
     def connect(self, to: Address) -> None:
-        node: Any = self._node
-        node.connect(to)
+        self._node.connect(to)
 
     def close(self, to: Address) -> None:
-        node: Any = self._node
-        end = node.streams.get(to)
-        if end is not None:
+        if (end := self._node.streams.get(to)) is not None:
             end.close()
 
 

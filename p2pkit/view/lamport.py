@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import floor, hypot, log10
 from pathlib import Path
 from statistics import median
@@ -106,15 +106,12 @@ class SpaceTime:
 
     def svg(self) -> str:
         """Return the diagram as SVG."""
-        shapes, height = self.diagram.shapes()
-        return to_svg(shapes, WIDTH, height, self.diagram.caption)
+        return self.diagram.svg()
 
     def html(self) -> str:
         """Return a self-contained page on which a click decodes a message."""
-        shapes, height = self.diagram.shapes()
-        drawn = to_svg(shapes, WIDTH, height, self.diagram.caption, live=True)
         texts = [self.text(i) for i in range(1, len(self.diagram.arrows) + 1)]
-        return write_page(drawn, texts, self.diagram.caption)
+        return write_page(self.diagram.svg(live=True), texts, self.diagram.caption)
 
     def save(self, path: str | Path) -> Path:
         """Write the diagram: ``.svg``, ``.png``, or a page as ``.html``.
@@ -219,18 +216,10 @@ def _step_arrows(
     return found
 
 
-class ArrowSelection(NamedTuple):
-    """The arrows and lanes to draw, and a caption that counts them."""
-
-    arrows: list[Arrow]
-    lanes: list[str]
-    said: str
-
-
 def choose_arrows(
     arrows: Sequence[Arrow], nodes: Sequence[str] | None, limit: int, let_go: int = 0
-) -> ArrowSelection:
-    """Choose the lanes, then the first `limit` messages between them.
+) -> tuple[list[Arrow], list[str], str]:
+    """Return the first `limit` messages between the lanes, the lanes, and a caption.
 
     Lanes follow the order of `nodes`, or else of first appearance, so that a broadcast
     runs downward. If there are too many, the busiest are kept. `let_go` is the number
@@ -249,9 +238,7 @@ def choose_arrows(
     if nodes is None:
         taking_part = {one for arrow in drawn for one in (arrow.source, arrow.target)}
         lanes = [name for name in lanes if name in taking_part]
-    return ArrowSelection(
-        drawn, lanes, _caption(drawn, len(arrows) + let_go, lanes, all_nodes)
-    )
+    return drawn, lanes, _caption(drawn, len(arrows) + let_go, lanes, all_nodes)
 
 
 def _caption(
@@ -355,39 +342,45 @@ class Chart:
     def _bottom(self) -> float:
         return self._top + LANE_HEIGHT * max(len(self.lanes), 1)
 
-    def shapes(self) -> tuple[list[Shape], int]:
-        """Return all shapes to draw, and the total height in pixels."""
+    def svg(self, *, live: bool = False) -> str:
+        """Return the diagram as SVG; `live` is as for `to_svg`."""
         legend, height = self._legend(self._bottom + 52)
+        groups = [self._arrow_group(i, x, live) for i, x in enumerate(self.arrows, 1)]
+        shapes = self._layers(
+            [*self._draw_lanes(), *self._draw_axis(), *groups, *legend]
+        )
+        return to_svg(shapes, WIDTH, height, self.caption, live)
+
+    def _layers(self, diagram: list[str]) -> list[str]:
+        """Return all shapes, from back to front, given those of the diagram itself."""
         bars = [shape for note in self.notes for shape in self._fault_bar(note)]
-        bars.sort(key=lambda one: not isinstance(one, Box))  # draw text on top of bars
-        groups = [
-            self._arrow_group(i, one) for i, one in enumerate(self.arrows, start=1)
-        ]
-        return [*bars, *self._draw_axis(), *groups, *legend], height
+        bars.sort(key=lambda one: not one.startswith("<rect"))  # text on top of bars
+        return [*bars, *diagram]
 
     # --- parts ---------------------------------------------------------------------
 
-    def _draw_axis(self) -> list[Shape]:
-        end = WIDTH - RIGHT_MARGIN
-        shapes: list[Shape] = []
+    def _draw_lanes(self) -> Iterator[str]:
         for name in self.lanes:
             y = self._y(name)
-            shapes.append(Stroke(((self._left, y), (end, y)), "#d3d8df"))
-            shapes.append(Text(self._left - 6, y + 4, name, anchor="end"))
+            yield stroke(((self._left, y), (WIDTH - RIGHT_MARGIN, y)), "#d3d8df")
+            yield text(self._left - 6, y + 4, name, anchor="end")
+
+    def _draw_axis(self) -> list[str]:
+        end, shapes = WIDTH - RIGHT_MARGIN, []
         unit, factor = ("ms", 1000.0) if self._span_s < 2 else ("s", 1.0)
         step = nice_step(self._span_s * factor / 8)
         count = floor(self._span_s * factor / step + 1e-9)
         bottom = self._bottom
         for number in range(count + 1):
             x = self.x(self._begin_s + number * step / factor)
-            shapes.append(Stroke(((x, bottom), (x, bottom + 5)), "#555555"))
-            text = f"{number * step:g}"
-            shapes.append(Text(x, bottom + 17, text, 10, "middle", "#555555"))
-        shapes.append(Stroke(((self._left, bottom), (end, bottom)), "#555555"))
+            shapes.append(stroke(((x, bottom), (x, bottom + 5)), "#555555"))
+            tick = f"{number * step:g}"
+            shapes.append(text(x, bottom + 17, tick, 10, "middle", "#555555"))
+        shapes.append(stroke(((self._left, bottom), (end, bottom)), "#555555"))
         label = f"time in {unit}; 0 is {self._begin_s:.3f} s of the run"
-        return [*shapes, Text(self._left, bottom + 33, label, color="#555555")]
+        return [*shapes, text(self._left, bottom + 33, label, color="#555555")]
 
-    def _fault_bar(self, note: Note) -> list[Shape]:
+    def _fault_bar(self, note: Note) -> list[str]:
         """Return a fault's bar, over the lane of the node it names or over all lanes.
 
         If that node has no lane, a vertical line marks the start of the fault.
@@ -398,20 +391,17 @@ class Chart:
         lane, wide = self._lane_of(note), max(far - x, 2.0)
         if lane is not None:
             y = self._y(lane) - LANE_HEIGHT / 2 + 3
-            words = Text(x + 3, y + 8, note.text, 9, color="#7a5a1e")
-            return [
-                Box(x, y, wide, LANE_HEIGHT - 6.0, FAULT_COLOR, 0.5, note.text),
-                words,
-            ]
+            bar = box(x, y, wide, LANE_HEIGHT - 6.0, FAULT_COLOR, 0.5, note.text)
+            return [bar, text(x + 3, y + 8, note.text, 9, color="#7a5a1e")]
         y = self._top - 4.0
-        words = Text(x + 3, y - 3 - NOTE_HEIGHT * self._levels[note], note.text, 10)
-        if self._overflows(note):
-            words = words._replace(x=WIDTH - 8, anchor="end")
+        at, anchor = (WIDTH - 8, "end") if self._overflows(note) else (x + 3, "start")
+        base = y - 3 - NOTE_HEIGHT * self._levels[note]
+        words = text(at, base, note.text, 10, anchor)
         if _NODE_PREFIX.match(note.text):
-            line = Stroke(((x, y), (x, self._bottom)), "#b08a4e", 1.2, "3 3")
+            line = stroke(((x, y), (x, self._bottom)), "#b08a4e", 1.2, "3 3")
             return [line, words]
         high = self._bottom - self._top + 4
-        return [Box(x, y, wide, high, FAULT_COLOR, 0.5, note.text), words]
+        return [box(x, y, wide, high, FAULT_COLOR, 0.5, note.text), words]
 
     def _lane_of(self, note: Note) -> str | None:
         first = note.text.split(" ")[0].rstrip(":,")
@@ -440,26 +430,29 @@ class Chart:
         long = CHAR_WIDTH * len(note.text)
         return WIDTH - 8 - long if self._overflows(note) else self.x(note.at_s)
 
-    def _arrow_group(self, number: int, arrow: Arrow) -> Group:
+    def _arrow_group(self, number: int, arrow: Arrow, live: bool) -> str:
         color = self.colors[arrow.kind]
         sent_s, heard_s = self._end_times(arrow)
         begin = (self.x(sent_s), self._y(arrow.source))
         end = (self.x(heard_s), self._y(arrow.target))
-        title = self.title(number)
+        title = escape(self.title(number), quote=True)
         if arrow.lost or arrow.heard_s is None:
             end = _interpolate(begin, end, 0.6)
         dashes = "" if arrow.sent_s is not None and arrow.heard_s is not None else "4 3"
-        line = Stroke((begin, end), color, 1.3, dashes)
+        inside = stroke((begin, end), color, 1.3, dashes)
         if arrow.lost:
             x, y = end
-            cross = tuple(
-                Stroke(((x - 4, y - 4 * way), (x + 4, y + 4 * way)), KEY_COLOR, 2)
-                for way in (1, -1)
-            )
-            why = Text(x + 7, y + 3, arrow.lost, 9, color=KEY_COLOR)
-            label = (why,) if self._has_few_losses else ()
-            return Group(number, title, (line, *cross, *label))
-        return Group(number, title, (line, Polygon(_arrowhead(begin, end), color)))
+            for dy in (4, -4):
+                inside += stroke(((x - 4, y - dy), (x + 4, y + dy)), KEY_COLOR, 2)
+            if self._has_few_losses:
+                inside += text(x + 7, y + 3, arrow.lost, 9, color=KEY_COLOR)
+        else:
+            inside += polygon(_arrowhead(begin, end), color)
+        if not live:
+            return f"<g><title>{title}</title>{inside}</g>"
+        hit = f'<path class="hit" d="{_path_data((begin, end))}"/>'
+        reach = f'class="m" role="button" tabindex="-1" data-number="{number}"'
+        return f'<g {reach} aria-label="{title}">{inside}{hit}</g>'
 
     def _end_times(self, arrow: Arrow) -> tuple[float, float]:
         """Return send and receive times; a missing one assumes median latency."""
@@ -468,19 +461,19 @@ class Chart:
             sent_s = (heard_s or 0.0) - self._median_s
         return sent_s, sent_s + self._median_s if heard_s is None else heard_s
 
-    def _legend(self, y: float) -> tuple[list[Shape], int]:
-        shapes: list[Shape] = []
+    def _legend(self, y: float) -> tuple[list[str], int]:
+        shapes: list[str] = []
         x = 14.0
         for kind, color in self.colors.items():
             wide = 40 + CHAR_WIDTH * len(kind)
             if x + wide > WIDTH - RIGHT_MARGIN:
                 x, y = 14.0, y + 18
-            shapes.append(Stroke(((x, y), (x + 18, y)), color, 2.5))
-            shapes.append(Text(x + 23, y + 4, kind))
+            shapes.append(stroke(((x, y), (x + 18, y)), color, 2.5))
+            shapes.append(text(x + 23, y + 4, kind))
             x += wide
         losses = sum(bool(arrow.lost) for arrow in self.arrows)
         label = f"{self.caption}" + (f"; {losses:,} lost (crosses)" if losses else "")
-        return [*shapes, Text(14, y + 24, label, 12, color="#555555")], int(y + 36)
+        return [*shapes, text(14, y + 24, label, 12, color="#555555")], int(y + 36)
 
     def title(self, number: int) -> str:
         """Return a message's one-line tooltip; `number` starts at 1."""
@@ -526,61 +519,55 @@ def _arrowhead(begin: Point, end: Point) -> tuple[Point, ...]:
     return end, (x - 2.6 * uy, y + 2.6 * ux), (x + 2.6 * uy, y - 2.6 * ux)
 
 
-# Drawing primitives and their conversion to SVG.
+# Drawing primitives, as SVG elements.
 
 
-class Box(NamedTuple):
-    """A filled rectangle; `title` is its tooltip."""
-
-    x: float
-    y: float
-    width: float
-    height: float
-    color: str
-    opacity: float = 1.0
-    title: str = ""
-
-
-class Stroke(NamedTuple):
-    """A line through points."""
-
-    points: tuple[Point, ...]
-    color: str
-    width: float = 1.0
-    dashes: str = ""
+def box(
+    x: float,
+    y: float,
+    width: float,
+    height: float,
+    color: str,
+    opacity: float = 1.0,
+    title: str = "",
+) -> str:
+    """Return a filled rectangle; `title` is its tooltip."""
+    tooltip = f"<title>{escape(title)}</title>" if title else ""
+    return (
+        f'<rect x="{x:.1f}" y="{y:.1f}" width="{width:.1f}" height="{height:.1f}" '
+        f'fill="{color}" fill-opacity="{opacity:g}">{tooltip}</rect>'
+    )
 
 
-class Polygon(NamedTuple):
-    """A filled polygon."""
-
-    points: tuple[Point, ...]
-    color: str
-
-
-class Text(NamedTuple):
-    """A line of text; `y` is its base line, `anchor` start, middle or end."""
-
-    x: float
-    y: float
-    text: str
-    size: float = 11.0
-    anchor: str = "start"
-    color: str = "#222222"
+def stroke(
+    points: Sequence[Point], color: str, width: float = 1.0, dashes: str = ""
+) -> str:
+    """Return a line through points."""
+    dash = f' stroke-dasharray="{dashes}"' if dashes else ""
+    style = f'fill="none" stroke="{color}" stroke-width="{width:g}"{dash}'
+    return f'<path d="{_path_data(points)}" {style}/>'
 
 
-class Group(NamedTuple):
-    """A numbered group of shapes, with `title` as its tooltip."""
-
-    number: int
-    title: str
-    shapes: tuple[Box | Stroke | Polygon | Text, ...]
+def polygon(points: Sequence[Point], color: str) -> str:
+    """Return a filled polygon."""
+    return f'<path d="{_path_data(points)}Z" fill="{color}"/>'
 
 
-Shape = Box | Stroke | Polygon | Text | Group
+def text(
+    x: float,
+    y: float,
+    words: str,
+    size: float = 11.0,
+    anchor: str = "start",
+    color: str = "#222222",
+) -> str:
+    """Return a line of text; `y` is its base line, `anchor` start, middle or end."""
+    style = f'font-size="{size:g}" text-anchor="{anchor}" fill="{color}"'
+    return f'<text x="{x:.1f}" y="{y:.1f}" {style}>{escape(words)}</text>'
 
 
 def to_svg(
-    shapes: Iterable[Shape], width: int, height: int, title: str, live: bool = False
+    shapes: Iterable[str], width: int, height: int, title: str, live: bool = False
 ) -> str:
     """Return shapes as an SVG element.
 
@@ -593,46 +580,7 @@ def to_svg(
     head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif"'
     paper = f'<rect width="{width}" height="{height}" fill="#ffffff"/>'
     parts = [f'{head} role="{role}">', f"<title>{escape(title)}</title>", paper]
-    return "\n".join([*parts, *(_shape_svg(one, live) for one in shapes), "</svg>"])
-
-
-def _shape_svg(shape: Shape, live: bool = False) -> str:
-    match shape:
-        case Box():
-            title = f"<title>{escape(shape.title)}</title>" if shape.title else ""
-            return (
-                f'<rect x="{shape.x:.1f}" y="{shape.y:.1f}" width="{shape.width:.1f}" '
-                f'height="{shape.height:.1f}" fill="{shape.color}" '
-                f'fill-opacity="{shape.opacity:g}">{title}</rect>'
-            )
-        case Stroke():
-            dash = f' stroke-dasharray="{shape.dashes}"' if shape.dashes else ""
-            return (
-                f'<path d="{_path_data(shape.points)}" fill="none" '
-                f'stroke="{shape.color}" '
-                f'stroke-width="{shape.width:g}"{dash}/>'
-            )
-        case Polygon():
-            return f'<path d="{_path_data(shape.points)}Z" fill="{shape.color}"/>'
-        case Text():
-            return (
-                f'<text x="{shape.x:.1f}" y="{shape.y:.1f}" font-size="{shape.size:g}" '
-                f'text-anchor="{shape.anchor}" fill="{shape.color}">'
-                f"{escape(shape.text)}</text>"
-            )
-        case Group():
-            return _group_svg(shape, live)
-
-
-def _group_svg(group: Group, live: bool) -> str:
-    inside = "".join(_shape_svg(one) for one in group.shapes)
-    title = escape(group.title, quote=True)
-    if not live:
-        return f"<g><title>{title}</title>{inside}</g>"
-    lines = [one for one in group.shapes if isinstance(one, Stroke)][:1]
-    hits = (f'<path class="hit" d="{_path_data(one.points)}"/>' for one in lines)
-    reach = f'class="m" role="button" tabindex="-1" data-number="{group.number}"'
-    return f'<g {reach} aria-label="{title}">{inside}{"".join(hits)}</g>'
+    return "\n".join([*parts, *shapes, "</svg>"])
 
 
 def _path_data(points: Sequence[Point]) -> str:

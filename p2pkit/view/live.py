@@ -26,6 +26,7 @@ from p2pkit.view.messages import DEFAULTS, Settings
 from p2pkit.view.page import Page
 from p2pkit.view.session import ProtocolMenu, Session
 from p2pkit.view.stills import Still, still
+from p2pkit.view.svg import require_suffix
 
 DisplayTarget = Literal["auto", "cell", "browser", "still"]
 
@@ -319,7 +320,7 @@ class LiveView:
         path = Path(path)
         if path.suffix in (".svg", ".png") or not hasattr(self._cluster, "frames"):
             return self.still().save(path)
-        _require_html_suffix(path)
+        require_suffix(path)
         session = self._session or Session(self._cluster, self._layout, self._settings)
         try:
             if session is self._session:
@@ -374,15 +375,6 @@ class LiveView:
         trace = getattr(self._cluster, "trace", ())
         layout = reel.layout_for_still(scene)
         return still(scene, self._session.path, layout, trace=trace, **style)
-
-
-def _require_html_suffix(path: Path) -> None:
-    if path.suffix != ".html":
-        reason = (
-            f"{path.name} should end in .html for a page, or in .svg or .png for a "
-            "picture"
-        )
-        raise LocalProtocolError(reason)
 
 
 class CellOutput:

@@ -11,10 +11,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
+from msgspec.structs import asdict
 
 from p2pkit.cluster.live.following import Follower, Report
 from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, short
-from p2pkit.observe.frames import Frame, NodeFrame
+from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop
 from p2pkit.view import picture
 
@@ -40,18 +41,14 @@ MARK_FIELDS = ("kind", "source", "target", "label", "at_s", "took_s", "ok")
 
 def plain_frame(frame: Frame) -> dict[str, Any]:
     """Return a frame as JSON-ready data, with node ids as text for JavaScript."""
-    plain = {name: getattr(frame, name) for name in frame.__struct_fields__}
-    plain["nodes"] = [_plain_node(node) for node in frame.nodes]
+    plain = asdict(frame)
+    plain["nodes"] = [
+        asdict(node) | {"id": short(node.id), "address": format_address(node.address)}
+        for node in frame.nodes
+    ]
     plain["marks"] = [
         {name: getattr(mark, name) for name in MARK_FIELDS} for mark in frame.marks
     ]
-    return plain
-
-
-def _plain_node(node: NodeFrame) -> dict[str, Any]:
-    plain = {name: getattr(node, name) for name in node.__struct_fields__}
-    plain["id"] = short(node.id)
-    plain["address"] = format_address(node.address)
     return plain
 
 

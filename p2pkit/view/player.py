@@ -9,7 +9,7 @@ from typing import Any, Self
 from p2pkit.core import ClusterError, Tally
 from p2pkit.observe.capture.packets import Packets
 from p2pkit.observe.capture.replay import frames
-from p2pkit.observe.frames import Frame
+from p2pkit.observe.frames import Frame, NodeFrame
 from p2pkit.view.live import LiveView, watch
 
 STEP_S = 0.05
@@ -39,9 +39,7 @@ class Replay:
     def __init__(self, packets: Packets, speed: float = 1.0) -> None:
         self.captured = packets
         self._frames = list(frames(packets.said, STEP_S * speed))
-        self._nodes = [
-            ReplayNode(one.name, one.address) for one in self._frames[0].nodes
-        ]
+        self._nodes = self._frames[0].nodes
         self.at_s = self._frames[0].at_s
 
     def frames(self, marks_hz: float = 0.0) -> ReplayFeed:
@@ -64,18 +62,11 @@ class Replay:
             for kind, count, size in sums.itertuples(index=False)
         }
 
-    def __iter__(self) -> Iterator[ReplayNode]:
+    def __iter__(self) -> Iterator[NodeFrame]:
         return iter(self._nodes)
 
     def __len__(self) -> int:
         return len(self._nodes)
-
-
-class ReplayNode:
-    """A node of a capture, with the name and address that a view needs."""
-
-    def __init__(self, name: str, address: tuple[str, int]) -> None:
-        self.name, self.address = name, address
 
 
 class ReplayFeed:

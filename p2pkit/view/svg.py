@@ -135,7 +135,7 @@ class Drawing:
             curve = self.curve(line)
             spots = (_point_on_curve(curve, share) for share in NUMBER_POSITIONS)
             free = (
-                at for at in spots if all(_is_apart(at, other) for _, other in found)
+                at for at in spots if all(dist(at, other) > 16 for _, other in found)
             )
             at = next(free, None)
             if at is not None:
@@ -174,15 +174,6 @@ def _repeat_counts(path: Sequence[Line]) -> dict[int, int]:
         found[line.number] = seen[pair] % MAX_PARALLEL_HOPS
         seen[pair] += 1
     return found
-
-
-def text_x(spot: LegendSlot) -> float:
-    """Return the x coordinate of a legend entry's text."""
-    return spot.x + 16 + EXTRA_WIDTH.get(spot.entry.mark, 0)
-
-
-def _is_apart(a: Position, b: Position) -> bool:
-    return (a[0] - b[0]) ** 2 + (a[1] - b[1]) ** 2 > 16**2
 
 
 def _point_on_curve(curve: Curve, t: float) -> Position:
@@ -248,12 +239,14 @@ def labels_on_circle(
     center: Point,
 ) -> list[Label]:
     """Return the labels of dots on a circle, or none if they do not all fit."""
-    named = sorted((dot for dot in dots if dot.label), key=_dot_angle)
+    named = sorted(
+        (dot for dot in dots if dot.label), key=lambda x: angle_in_turns(x.place)
+    )
     if not named:
         return []
-    rims = [hypot(at[d.name][0] - center[0], at[d.name][1] - center[1]) for d in named]
+    rims = [dist(at[dot.name], center) for dot in named]
     radius = max(rims) + max(radii[d.name] for d in named) + LABEL_GAP
-    turns = [_dot_angle(dot) for dot in named]
+    turns = [angle_in_turns(dot.place) for dot in named]
     gaps = [
         _label_angle(turn, dot.label, radius)
         for turn, dot in zip(turns, named, strict=True)
@@ -326,10 +319,6 @@ def _label_candidates(text: str, at: Point, away: float) -> list[Label]:
         Label(text, x + slant, y + slant + 8, "start"),
         Label(text, x - slant, y + slant + 8, "end"),
     ]
-
-
-def _dot_angle(dot: NodeMarker) -> float:
-    return angle_in_turns(dot.place)
 
 
 def _polar(turn: float, radius: float, center: Point) -> Point:
@@ -489,8 +478,9 @@ def _cross_svg(at: Position, arm: float, color: str, width: float) -> str:
 
 
 def _legend_entry(spot: LegendSlot) -> str:
+    x = spot.x + 16 + EXTRA_WIDTH.get(spot.entry.mark, 0)
     text = (
-        f'<text x="{text_x(spot):.0f}" y="{spot.y + 4:.0f}" font-size="12">'
+        f'<text x="{x:.0f}" y="{spot.y + 4:.0f}" font-size="12">'
         f"{escape(spot.entry.text)}</text>"
     )
     return _legend_symbol(spot) + text
@@ -558,15 +548,20 @@ def svg_to_png(svg: str) -> bytes:
 
 def save(picture: Any, path: Path) -> Path:
     """Save an object with `svg` and `html` methods in the format of the file suffix."""
+    require_suffix(path)
     if path.suffix == ".png":
         path.write_bytes(svg_to_png(picture.svg()))
-    elif path.suffix in (".html", ".svg"):
+    else:
         text = picture.html() if path.suffix == ".html" else picture.svg()
         path.write_text(text, encoding="utf-8")
-    else:
+    return path
+
+
+def require_suffix(path: Path) -> None:
+    """Raise `LocalProtocolError` unless a picture or a page can have this name."""
+    if path.suffix not in (".html", ".svg", ".png"):
         reason = (
             f"{path.name} should end in .html for a page, or in .svg or .png for a "
             "picture"
         )
         raise LocalProtocolError(reason)
-    return path

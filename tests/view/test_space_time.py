@@ -17,7 +17,6 @@ from p2pkit.view.lamport import (
     MAX_LANES,
     Chart,
     SpaceTime,
-    Text,
     nice_step,
     space_time,
 )
@@ -65,12 +64,10 @@ def test_lanes_are_in_order_of_first_appearance():
 def test_arrow_runs_between_lanes_from_send_to_receive_time():
     shown = space_time([flight(0.0, "n00", "n01", 0.1), flight(0.1, "n01", "n02", 0.1)])
 
-    (first,) = [
-        group for group in shown.diagram.shapes()[0] if getattr(group, "number", 0) == 1
-    ]
-    (x1, y1), (x2, y2) = first.shapes[0].points
+    line = ElementTree.fromstring(shown.svg()).find(f"{SVG}g/{SVG}path")
+    x1, y1, x2, y2 = map(float, re.findall(r"[\d.]+", line.get("d")))
     assert y2 - y1 == LANE_HEIGHT
-    assert (x1, x2) == pytest.approx((shown.diagram.x(0.0), shown.diagram.x(0.1)))
+    assert (x1, x2) == (round(shown.diagram.x(0.0), 1), round(shown.diagram.x(0.1), 1))
 
 
 def test_time_runs_from_left_to_right():
@@ -228,8 +225,8 @@ def test_simultaneous_notes_are_stacked():
 
     shown = space_time(flights, notes=[Note(0.8, text) for text in texts])
 
-    words = [one for one in shown.diagram.shapes()[0] if isinstance(one, Text)]
-    heights = {one.y for one in words if one.text in texts}
+    words = ElementTree.fromstring(shown.svg()).iter(f"{SVG}text")
+    heights = {float(one.get("y")) for one in words if one.text in texts}
     assert len(heights) == 3
     assert min(heights) > 8
 

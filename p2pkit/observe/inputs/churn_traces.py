@@ -38,14 +38,8 @@ JOIN_WORDS = _words(
     "join joins joined up restart restarted recover recovered arrive arrival connect "
     "connected online on start started begin enter login alive u"
 )
-BOOLEANS = {
-    "1": True,
-    "true": True,
-    "yes": True,
-    "0": False,
-    "false": False,
-    "no": False,
-}
+BOOLEANS = dict.fromkeys(("1", "true", "yes"), True)
+BOOLEANS |= dict.fromkeys(("0", "false", "no"), False)
 ONLINE = _words("online up alive available active connected present status state")
 OFFLINE = _words("offline down dead failed unavailable")
 
@@ -64,6 +58,7 @@ LAYOUTS = (
     {"node", "start", "end"},
     {"node", "start", "duration"},
 )
+NO_END_WORDS = ("", "inf", "nan", "nat", "na")
 OUTAGE_WORDS = _words("down downtime outage offline failure fail unavailable")
 
 UNITS_S = {
@@ -339,15 +334,8 @@ def _intervals(row: Row) -> Iterator[Row]:
 
 def _is_join(cell: str) -> bool | None:
     words = set(words_of(cell)) - {"node", "peer"}
-    return (
-        None
-        if not words
-        else True
-        if words <= JOIN_WORDS
-        else False
-        if words <= LEAVE_WORDS
-        else None
-    )
+    is_known = words and (words <= JOIN_WORDS or words <= LEAVE_WORDS)
+    return words <= JOIN_WORDS if is_known else None
 
 
 def _online_flags(
@@ -431,13 +419,7 @@ class _TimeColumns:
 
     def _read(self, row: Row, column: int, role: str, unit: str | None) -> float:
         cell = row.cell(column)
-        if role in ("end", "duration") and cell.lower() in (
-            "",
-            "inf",
-            "nan",
-            "nat",
-            "na",
-        ):
+        if role in ("end", "duration") and cell.lower() in NO_END_WORDS:
             return inf  # still online when the trace ends
         if DATE.match(cell) and role != "duration":
             try:
