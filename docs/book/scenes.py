@@ -15,7 +15,7 @@ SCENE_S = 12.0
 """Virtual seconds of each recording in the gallery."""
 
 LENGTHS_S = {
-    "anti-entropy": 10.1, "averaging": 10.8, "gnutella": 11.0, "random-walk": 7.6,
+    "anti-entropy": 10.1, "averaging": 10.8, "gnutella": 11.0, "random-walk": 7.7,
     "rumor": 9.6, "supernodes": 11.2, "swim": 3.0,
 }  # fmt: skip
 """Recordings that end, like their thumbnails, while an operation is under way."""

@@ -66,11 +66,11 @@ def walk(node: Actor, words: str = "birch", walkers: int = 3) -> Script:
 
 
 def _thin_out_and_share(stage: Stage) -> Script:
-    """Keep one or two links to older nodes, so that a flood takes several hops."""
+    """Keep two links to older nodes, so that a flood takes several hops."""
     for node in stage.alive:
         peers = yield node.apply(lambda it: [one.peer for one in it.links.open()])
         older = [x.address for x in stage.alive[: node.index] if x.address in peers]
-        yield [node.disconnect(one) for one in older[: -1 - node.index % 2]]
+        yield [node.disconnect(one) for one in older[:-2]]
     yield from share_songs(stage.alive)
 
 
@@ -128,7 +128,7 @@ _CONTRACT = Contract(
 )
 
 _SCENE = Scene(
-    lambda stage: _search(stage, Flood(ttl=3)),
+    lambda stage: _search(stage, Flood(ttl=2)),
     _thin_out_and_share,
     period_s=2.0,
     latency_s=0.15,

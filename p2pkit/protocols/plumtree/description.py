@@ -53,6 +53,7 @@ DESCRIPTIONS = {
         actions=(broadcast,),
         scene=Scene(
             random_workload(broadcast),
+            period_s=2.0,
             latency_s=0.1,
             edges=("eager", "lazy"),
             options=SMALL_VIEWS,
