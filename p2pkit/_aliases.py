@@ -197,6 +197,7 @@ NAMES = _qualify_paths({
     "classroom.delivery.rollout": "systems.updates.experiments",
     "classroom.delivery.show": "systems.streaming.experiments",
     "cluster.Server": "harness",
+    "cluster.nemesis.Chaos": "harness.chaos",
     "core.topologies.read_links": "observe.inputs",
     "faults.churn.read_trace": "observe.inputs",
     "harness.zoo.Sharer": "systems.bittorrent.trial",

@@ -43,9 +43,8 @@ def _load_jupyter_server_extension(server: Any) -> None:
 
     files = server.contents_manager
     files.register_pre_save_hook(keep)
-    files.get = _with_open_hook(
-        files.get, show
-    )  # Jupyter has no hook for opening files
+    # Jupyter has no hook for opening files
+    files.get = _with_open_hook(files.get, show)
 
 
 def _with_open_hook(

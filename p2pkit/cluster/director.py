@@ -210,10 +210,8 @@ class Director:
         run, number = self._run, self._started[purpose]
         trace, first = run.trace, run.trace.let_go + len(run.trace)
 
-        rng, records = (
-            seeded(run.task.seed, purpose, number),
-            partial(trace.since, first),
-        )
+        rng = seeded(run.task.seed, purpose, number)
+        records = partial(trace.since, first)
         config, now = run.task.config, run.carrier.now
         memory, is_separated = self._memory, self._is_separated
         return Stage(

@@ -34,9 +34,8 @@ class NodeRecord:
         self.disk: bytes | None = None  # the latest result of `save`
         self.joined = False  # whether its bootstrap succeeded; see `Run.set_joined`
         self.crash: Crashed | None = None  # set if a bug in its class killed it
-        self.paused_snapshot: NodeSnapshot | None = (
-            None  # set while its process is paused
-        )
+        # Set while its process is paused
+        self.paused_snapshot: NodeSnapshot | None = None
 
     @property
     def state(self) -> str:

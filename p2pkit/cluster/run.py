@@ -109,9 +109,8 @@ class Run:
         self.departed: dict[Address, NodeRecord] = {}
         self.churns = 0  # number of churn models applied so far
         self.network_model = task.network_model
-        self.spawned: list[
-            SpawnedProgram
-        ] = []  # programs that are not exempt from faults
+        # Programs that are not exempt from faults
+        self.spawned: list[SpawnedProgram] = []
         # Each node's neighbors and name, if a topology is given
         self.adjacency: Adjacency | None = None
         self.names: Sequence[str] = ()
@@ -132,16 +131,14 @@ class Run:
         self.carrier.on_counters = self._store_counters
         self.hosts = Hosts(self.carrier, self.records, self._mark_reported)
         self.history = History(self.carrier.now)
-        self.unreported_crashes: list[
-            tuple[str, Crashed]
-        ] = []  # crashes not yet reported
+        # Crashes not yet reported
+        self.unreported_crashes: list[tuple[str, Crashed]] = []
         self.socket_shortage: NoSocketLeft | None = None  # if not yet reported
         self._drop_warnings = DropWarnings()
         self.failed_step: Exception | None = None  # the first not yet reported
         self.is_virtual = not self.carrier.epoch_s
-        self.honest_hosts = (
-            self.carrier.hosts
-        )  # hosts of honest nodes; attackers get more
+        # Hosts of honest nodes; attackers get more
+        self.honest_hosts = self.carrier.hosts
         self.frame_builder = FrameBuilder(
             self.carrier.now, task.protocol_class, getattr(task.config, "id_bits", 160)
         )

@@ -119,10 +119,8 @@ class Internet:
         self, source: Address, to: Address, now_s: float, rng: Chance
     ) -> Address | None:
         """Return a packet's source after translation; None if `to` is unreachable."""
-        source_nat, to_nat = (
-            self._by_inside.get(source[0]),
-            self._by_inside.get(to[0]),
-        )
+        source_nat = self._by_inside.get(source[0])
+        to_nat = self._by_inside.get(to[0])
         if source_nat is to_nat:  # both public, or behind the same NAT
             return source
         if source_nat is None or to_nat is not None or to[0] == source_nat.home.outside:

@@ -29,7 +29,7 @@ import msgspec
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.keywords import resolve, resolves_keywords, unambiguous
-from p2pkit.cluster.nemesis import Chaos, ScheduleRunner, Step, follow
+from p2pkit.cluster.nemesis import ScheduleRunner, Step, follow
 from p2pkit.cluster.run import Run
 from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
 from p2pkit.core.driver import infrequent_gc, seeded
@@ -38,6 +38,7 @@ from p2pkit.faults.link import MAX_LATENCY_S, Constant, Pareto
 from p2pkit.harness import arguments, coverage, judging, unmodified
 from p2pkit.harness.aiming import Aim, Injector
 from p2pkit.harness.arguments import require
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.clients import Client, ClientPacing, ClosedLoopClient, plan_bursts
 from p2pkit.harness.fates import DeliveryLog, LoggedLink
 from p2pkit.harness.judging import Attempts, Claim

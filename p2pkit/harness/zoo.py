@@ -19,10 +19,11 @@ from typing import Any
 from p2pkit import protocols as kit
 from p2pkit._addons import TRIALS, load_all
 from p2pkit._aliases import getattr_for
-from p2pkit.cluster.nemesis import Chaos, Step
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Delivered, Record, RequestTimeout
 from p2pkit.faults.link import MAX_LATENCY_S, Constant, Link, Uniform
 from p2pkit.harness.arguments import require
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import (
     Removal,
     check_each,

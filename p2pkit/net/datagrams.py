@@ -155,11 +155,9 @@ class DatagramNode(NetNode):
         A read that finds the socket empty costs as much as any other. So after sparse
         traffic, read only one per call for a while; the loop calls again for the rest.
         """
-        recvfrom, take, max_bytes = (
-            self._recvfrom,
-            self._on_datagram,
-            self._max_bytes + 1,
-        )
+        recvfrom = self._recvfrom
+        take = self._on_datagram
+        max_bytes = self._max_bytes + 1
         now_s = monotonic()
         for taken in range(1 if now_s < self._single_until_s else READ_BATCH):
             try:

@@ -650,10 +650,8 @@ class DualNode(DatagramNode):
         count.sent -= self.half.totals.sent_messages
         count.sent_bytes -= self.half.totals.sent_bytes
         count.received -= self.half.totals.received_messages
-        count.stream_sent, count.stream_received = (
-            half.stream_sent,
-            half.stream_received,
-        )
+        count.stream_sent = half.stream_sent
+        count.stream_received = half.stream_received
         count.broken = half.broken
         return count
 

@@ -140,10 +140,8 @@ class LegacyReader:
                 is_object or not any(_matches_type(text, one) for one in members)
             )  # fmt: skip
             if lost_args or lost_result:
-                args, result = (
-                    (Unread("args", ()),) * is_required,
-                    Unread("repr", (text,)),
-                )
+                args = (Unread("args", ()),) * is_required
+                result = Unread("repr", (text,))
         return msgspec.structs.replace(
             call, args=args, result=_mark_abbreviated(result)
         )

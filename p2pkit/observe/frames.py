@@ -512,13 +512,11 @@ class _TransitMatcher:
         self._name_of = name_of
         self.flights: list[_PartialTransit] = []
         self._in_flight: dict[_Key, deque[_PartialTransit]] = {}
-        self._unmatched: dict[
-            _Key, deque[_PartialTransit]
-        ] = {}  # received, send not seen yet
+        # Received, send not seen yet
+        self._unmatched: dict[_Key, deque[_PartialTransit]] = {}
         self._received: dict[_Key, _PartialTransit] = {}  # the last one received
-        self._arrived: dict[
-            tuple[str, str, int], _PartialTransit
-        ] = {}  # by payload object
+        # By payload object
+        self._arrived: dict[tuple[str, str, int], _PartialTransit] = {}
 
     def add(self, sighting: Sighting) -> None:
         """Process the next observation of a message being sent, received or lost."""

@@ -678,9 +678,8 @@ class StreamEnd:
         self.inbox = bytearray()
         self.due_s = 0.0  # when the last byte sent from here arrives
         self.unread_bytes = 0  # in transit to this end
-        self.max_unsplit_bytes = (
-            -1
-        )  # a write up to this size is known to be one message
+        # A write up to this size is known to be one message
+        self.max_unsplit_bytes = -1
         self.is_open = True
         self.retransmitter: Retransmitter | None = None  # made when faults apply
 
@@ -823,9 +822,8 @@ class SimStreamNode(SimNode):
         self.connecting: set[Address] = set()
         self._connect_causes: dict[Address, int] = {}
         self._held_calls: deque[Callable[[], None]] = deque()
-        self.on_stream_message: Any = (
-            None  # replaces `hear` if the node also has datagrams
-        )
+        # Replaces `hear` if the node also has datagrams
+        self.on_stream_message: Any = None
         self.is_reading = True  # alive, with no backlog from a pause
 
     def run(self, protocol: Any) -> None:

@@ -83,10 +83,8 @@ class Controller:
     def on_rewind(self, at_s: float) -> None:
         """Discard the history and settings that a rewind has undone."""
         self.run, count = self.cluster.run, self.cluster.journal.count
-        self.first_call, self.start_s = (
-            min(self.first_call, count),
-            min(self.start_s, at_s),
-        )
+        self.first_call = min(self.first_call, count)
+        self.start_s = min(self.start_s, at_s)
         kept = [
             one
             for one in self.history
@@ -221,9 +219,8 @@ class ChurnControl:
 
     def __init__(self, cluster: Any) -> None:
         self._cluster = cluster
-        self._settings = [
-            _ChurnSetting(0)
-        ]  # all so far: a rewind restores an earlier one
+        # All so far: a rewind restores an earlier one
+        self._settings = [_ChurnSetting(0)]
         self._lock = threading.Lock()
 
     @property

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import socket
+import struct
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -25,10 +28,29 @@ def empty_capture(path: Path) -> Path:
     return path
 
 
+class Block(NamedTuple):
+    """The type and byte range of a block whose body has not been parsed."""
+
+    kind: int
+    start: int
+    end: int
+
+
+def blocks_in(path: Path) -> Iterator[Block]:
+    """Yield the complete blocks of a capture file, up to the first invalid one."""
+    data, start = path.read_bytes(), 0
+    while start + 12 <= len(data):
+        kind, length = struct.unpack_from("<II", data, start)
+        if length < 12 or length % 4 or start + length > len(data):
+            return
+        yield Block(kind, start, start + length)
+        start += length
+
+
 def packets_in(path: Path) -> list[bytes]:
     """Return the bytes of every packet in a p2pkit capture file."""
     data = path.read_bytes()
-    blocks = [one for one in pcapng.blocks(data) if one.kind == pcapng.PACKET]
+    blocks = [one for one in blocks_in(path) if one.kind == pcapng.PACKET]
     return [pcapng.packet_at(data, one.start)[2] for one in blocks]
 
 

@@ -210,11 +210,9 @@ def _ioctl(
 
 # Probing whether this machine allows a private network, and raw sockets inside it.
 
-STEP_CHILD, STEP_PACKET_SOCKET, STEP_RAW_SOCKET = (
-    "child process",
-    "packet socket",
-    "raw socket",
-)
+STEP_CHILD = "child process"
+STEP_PACKET_SOCKET = "packet socket"
+STEP_RAW_SOCKET = "raw socket"
 """Further steps of the probe: starting the child, and opening each socket type."""
 
 PROBE_TIMEOUT_S = 20.0

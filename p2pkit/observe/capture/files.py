@@ -355,9 +355,8 @@ class BlockParser:
         self.damage = ""
         # Runs of Enhanced Packet Blocks, each with its section, by byte order.
         self.packets: dict[str, list[tuple[Ints, int]]] = {one: [] for one in self.rows}
-        self.other_packets: list[
-            tuple[int, ...]
-        ] = []  # other packets: their fields and section
+        # Other packets: their fields and section
+        self.other_packets: list[tuple[int, ...]] = []
         self.rings: list[tuple[int, int, int]] = []  # offset, length, section
 
     def run(self) -> None:

@@ -10,9 +10,8 @@ from __future__ import annotations
 
 import socket
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from importlib import metadata
-from typing import NamedTuple
 
 SECTION, INTERFACE, NAMES, STATISTICS, PACKET = 0x0A0D0D0A, 1, 4, 5, 6
 LOCAL_USE_BIT = 0x8000_0000
@@ -22,8 +21,6 @@ RING_BLOCK, GAP_BLOCK = LOCAL_USE_BIT | 0x7032_7001, LOCAL_USE_BIT | 0x7032_7002
 
 ETHERNET = 1
 """The link type of our captures."""
-MAX_BLOCK_BYTES = 16 << 20
-"""Maximum block length; a longer one is treated as damage."""
 
 _COMMENT = 1
 _HEAD = struct.Struct("<II")
@@ -97,26 +94,6 @@ def options(told: Iterable[tuple[int, bytes]]) -> bytes:
     """Encode options and their end marker, omitting those with an empty value."""
     found = b"".join(_option(kind, value) for kind, value in told if value)
     return found + bytes(4) if found else b""
-
-
-class Block(NamedTuple):
-    """The type and byte range of a block whose body has not been parsed."""
-
-    kind: int
-    start: int
-    end: int
-
-
-def blocks(data: bytes | memoryview, start: int = 0) -> Iterator[Block]:
-    """Yield the complete blocks in `data`, stopping at the first invalid one."""
-    while start + 12 <= len(data):
-        kind, length = _HEAD.unpack_from(data, start)
-        if not 12 <= length <= MAX_BLOCK_BYTES or length % 4:
-            return
-        if start + length > len(data):
-            return
-        yield Block(kind, start, start + length)
-        start += length
 
 
 def packet_at(data: bytes | memoryview, start: int) -> tuple[int, int, bytes]:

@@ -4,9 +4,9 @@ from collections.abc import Generator
 from contextlib import suppress
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core import RequestTimeout
 from p2pkit.faults.link import MAX_LATENCY_S
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Removal, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict

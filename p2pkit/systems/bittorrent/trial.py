@@ -3,8 +3,9 @@
 from collections import Counter
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos, Step
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Operation
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Patch, Removal, check_each, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict

@@ -3,8 +3,8 @@
 from contextlib import suppress
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core import RequestTimeout
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Removal, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict

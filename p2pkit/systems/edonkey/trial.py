@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos, Step
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Operation, brief
 from p2pkit.faults.link import Link, Uniform
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.edonkey.protocol import Edonkey, link_of

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Removal, disable, random_value
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict

@@ -3,8 +3,8 @@
 from functools import partial
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos
 from p2pkit.faults.link import Link, Uniform
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Removal, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict

@@ -6,8 +6,9 @@ Properties are checked against client histories, never a store's own clocks.
 from collections.abc import Generator
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos, Step
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import LabError, Rng
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.checkers import history
 from p2pkit.harness.checkers.history import Call
 from p2pkit.harness.safeguards import Removal, disable, keeps_values, random_value

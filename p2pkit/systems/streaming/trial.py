@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Removal, check_each, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from p2pkit.cluster.nemesis import Chaos
 from p2pkit.core.libraries import public_key
+from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Removal, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict

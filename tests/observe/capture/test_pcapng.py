@@ -22,20 +22,5 @@ def test_a_packet_keeps_time_length_and_bytes():
     assert b"n03 > n17" in block
 
 
-def test_parsing_stops_at_a_truncated_block():
-    whole = pcapng.section() + pcapng.interface("lo")
-    whole += pcapng.packet(7, 4, b"data", b"")
-
-    kinds = [one.kind for one in pcapng.blocks(whole[:-1])]
-
-    assert kinds == [pcapng.SECTION, pcapng.INTERFACE]
-
-
-def test_parsing_stops_at_an_oversized_block_length():
-    found = list(pcapng.blocks(struct.pack("<III", 6, 0xFFFF_FFFC, 0)))
-
-    assert found == []
-
-
 def test_empty_comment_encodes_to_no_bytes():
     assert pcapng.comment("") == b""

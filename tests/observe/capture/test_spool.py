@@ -8,7 +8,7 @@ from p2pkit.observe.capture import pcapng
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.recording import Spool, finish
 from tests.observe.capture.ring_blocks import HERE, THERE, frame, ring_block
-from tests.support.capturing import empty_capture, payloads_in
+from tests.support.capturing import blocks_in, empty_capture, payloads_in
 
 NAMES = Names({HERE: "n00", THERE: "n01"})
 PAYLOADS = [[b"%d of %d" % (i, block) for i in range(20)] for block in range(5)]
@@ -34,7 +34,7 @@ def test_finished_spool_has_only_standard_blocks_and_labeled_packets(path):
 
     census = finish(path, NAMES)
 
-    kinds = {one.kind for one in pcapng.blocks(path.read_bytes())}
+    kinds = {one.kind for one in blocks_in(path)}
     assert payloads_in(path) == FLAT
     assert kinds == {pcapng.SECTION, pcapng.INTERFACE, pcapng.PACKET}
     assert path.read_bytes().count(b"n00 > n01") == len(FLAT)
@@ -89,7 +89,7 @@ def test_crash_while_finishing_loses_no_packets(path, monkeypatch, after):
 def test_unfinished_spool_is_well_formed_pcapng(path):
     spool(path)
 
-    blocks = list(pcapng.blocks(path.read_bytes()))
+    blocks = list(blocks_in(path))
 
     assert [one.kind for one in blocks][2:] == [pcapng.RING_BLOCK] * 5
     assert blocks[-1].end == path.stat().st_size

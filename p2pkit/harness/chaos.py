@@ -1,0 +1,105 @@
+"""Random schedules of faults for a trial; `cluster.nemesis` injects them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import inf
+from numbers import Integral, Real
+from typing import Any
+
+import msgspec
+
+from p2pkit.cluster.nemesis import FAULTS, Fault, Step
+from p2pkit.core import ClusterError, Rng, brief
+
+MIN_DURATION_RATIO = 0.01
+"""The shortest fault as a fraction of the longest; durations are log-uniform."""
+
+
+class Chaos(msgspec.Struct, frozen=True, kw_only=True):
+    """Random fault injection: how many faults of each kind in `FAULTS` a run gets.
+
+    Parameters
+    ----------
+    lasts_s : float
+        Maximum duration of a fault. Durations are log-uniform down to a hundredth of
+        this, because faults that peers never detect find other bugs than long ones.
+    at_once : int
+        Maximum number of nodes that are killed, wiped or paused at the same time. A
+        fault that would exceed it is skipped.
+
+    Examples
+    --------
+    >>> from p2pkit.core.driver import seeded
+    >>> chaos = Chaos(kill=2, cut=1, at_once=1)
+    >>> for step in chaos.steps(seeded(3), nodes=5, until_s=10.0):
+    ...     print(step)
+    6.074 s: kill n01, for 0.0681 s
+    0.246 s: kill n03, for 0.274 s
+    6.574 s: cut n00 off, for 0.0459 s
+    """
+
+    kill: int = 0
+    wipe: int = 0
+    pause: int = 0
+    slow: int = 0
+    clock: int = 0
+    cut: int = 0
+    mute: int = 0
+    flap: int = 0
+    loss: int = 0
+    latency: int = 0
+    duplication: int = 0
+    reordering: int = 0
+    corruption: int = 0
+    lasts_s: float = 1.0
+    at_once: int = 1
+
+    def __post_init__(self) -> None:
+        for name, value in msgspec.structs.asdict(self).items():
+            if name == "lasts_s":
+                wanted = "a finite number above 0"
+                is_right = isinstance(value, Real) and 0 < float(value) < inf
+            else:
+                wanted = "an integer of at least 0"
+                is_right = isinstance(value, Integral) and int(value) >= 0
+            if not is_right:
+                reason = f"{name} of a Chaos must be {wanted}, not {brief(value)}"
+                raise ClusterError(reason)
+        if not self.at_once and (self.kill or self.wipe or self.pause):
+            reason = (
+                "with at_once=0 no node may be down, so kill, wipe and pause would "
+                "never happen: pass at_once=1 or more"
+            )
+            raise ClusterError(reason)
+
+    def steps(self, rng: Rng, nodes: int, until_s: float) -> Iterator[Step]:
+        """Draw the faults of one run, all of which end before `until_s`."""
+        down: list[tuple[float, float, int]] = []
+        for do, fault in FAULTS.items():
+            for _ in range(getattr(self, do, 0)):
+                at_s = round(rng.uniform(0.0, until_s * 0.7), 6)
+                most_s = until_s * 0.9 - at_s
+                drawn_s = self.lasts_s * MIN_DURATION_RATIO ** rng.random()
+                lasts_s = round(min(drawn_s, most_s), 6)
+                meanwhile = {
+                    one for a, b, one in down if a <= at_s + lasts_s and at_s <= b
+                }
+                free = [one for one in range(nodes) if one not in meanwhile]
+                if fault.stops_node and (len(meanwhile) >= self.at_once or not free):
+                    continue
+                args = _draw(fault, rng, free if fault.stops_node else range(nodes))
+                if fault.stops_node:
+                    down.append((at_s, at_s + lasts_s, args[0]))
+                yield Step(at_s, do, args, lasts_s)
+
+
+def _draw(fault: Fault, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:
+    """Draw the affected nodes from `nodes`, and the magnitude."""
+    some = fault.nodes
+    if some is None:  # a proper subset, so that others remain
+        some = rng.randrange(1, max(2, len(nodes)))
+    who = sorted(rng.sample(nodes, some))
+    return *who, *(
+        [round(rng.uniform(*fault.magnitude[:2]), 2)] if fault.magnitude else []
+    )
