@@ -203,7 +203,10 @@ NAMES = _qualify_paths({
     "harness.zoo.Sharer": "systems.bittorrent.trial",
     "protocols.Diffusion": "systems.privacy.protocol",
     "systems.streaming.pictures.patched": "systems.updates.pictures",
+    "view.figures.buckets": "classroom.pictures.lecture_figures",
+    "view.figures.curve": "classroom.pictures.lecture_figures",
     "view.figures.pieces": "systems.bittorrent.pictures",
+    "view.figures.timeline": "classroom.pictures.lecture_figures",
 })  # fmt: skip
 """The module that now defines each name that moved without its module."""
 

@@ -259,12 +259,8 @@ class Scene:
     def copy(self) -> Scene:
         """Return an independent copy of the scene."""
         twin = Scene()
-        twin.nodes, twin.edges = dict(self.nodes), dict(self.edges)
-        twin.notes, twin.holdings = dict(self.notes), dict(self.holdings)
-        twin.blocks, twin.tips = dict(self.blocks), dict(self.tips)
-        twin.number, twin.at_s, twin.meters = self.number, self.at_s, self.meters
-        twin.looks, twin.legend = dict(self.looks), self.legend
-        twin.samples = self.samples
+        for name, part in vars(self).items():
+            setattr(twin, name, dict(part) if isinstance(part, dict) else part)
         return twin
 
     def frame(self) -> Frame:
@@ -488,18 +484,20 @@ def pair(
     # A drop at the sender directly follows its send; the stable sort keeps that.
     for one in sorted(sightings, key=lambda one: one.at_s):
         pairing.add(one)
-    return sorted(map(_build_transit, pairing.flights), key=lambda one: one.at_s)
+    flights = (MessageTransit(*msgspec.structs.astuple(x)) for x in pairing.flights)
+    return sorted(flights, key=lambda one: one.at_s)
 
 
-class _PartialTransit:
+class _PartialTransit(msgspec.Struct, eq=False):
     """A mutable `MessageTransit` whose send and receipt are still being matched."""
 
-    def __init__(self, source: str, target: str, sighting: Sighting) -> None:
-        self.source, self.target = source, target
-        self.kind, self.data = sighting.kind, sighting.data
-        self.sent_s: float | None = None
-        self.received_s: float | None = None
-        self.lost = ""
+    sent_s: float | None
+    received_s: float | None
+    source: str
+    target: str
+    kind: str
+    data: bytes
+    lost: str = ""
 
 
 _Key = tuple[str, str, bytes]
@@ -565,21 +563,9 @@ class _TransitMatcher:
         return first is not None and first.data is sighting.data
 
     def _new_transit(self, key: _Key, sighting: Sighting) -> _PartialTransit:
-        draft = _PartialTransit(key[0], key[1], sighting)
+        draft = _PartialTransit(None, None, *key[:2], sighting.kind, sighting.data)
         self.flights.append(draft)
         return draft
-
-
-def _build_transit(draft: _PartialTransit) -> MessageTransit:
-    return MessageTransit(
-        draft.sent_s,
-        draft.received_s,
-        draft.source,
-        draft.target,
-        draft.kind,
-        draft.data,
-        draft.lost,
-    )
 
 
 def decoded(flight: MessageTransit | Sighting, codec: Codec) -> str:
@@ -611,8 +597,7 @@ def _format_value(value: Any) -> str:
         more = f", ... ({len(value)} items)" if len(value) > PREVIEW_ITEMS else ""
         return f"({items}{more})"
     if isinstance(value, msgspec.Struct):
-        names = value.__struct_fields__
-        parts = (f"{name}={_format_value(getattr(value, name))}" for name in names)
+        parts = (f"{name}={text}" for name, text in fields_of(value))
         return f"{type(value).__name__}({', '.join(parts)})"
     text = repr(value)
     return text if len(text) <= 4 * PREVIEW_BYTES else f"{text[: 4 * PREVIEW_BYTES]}..."

@@ -12,7 +12,6 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import floor, hypot, log10
-from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
@@ -21,7 +20,7 @@ from p2pkit.observe.frames import MessageTransit, Note, decoded
 from p2pkit.observe.paths import ANSWERED, UNANSWERED, hops_of, labels, name_of
 from p2pkit.view.layout import natural_key
 from p2pkit.view.picture import KEY_COLOR, message_colors
-from p2pkit.view.svg import Point, save, svg_image
+from p2pkit.view.svg import Drawn, Point, svg_image
 from p2pkit.view.text import escape
 
 
@@ -83,7 +82,7 @@ def space_time(
     return SpaceTime(Chart(arrows, nodes, limit, notes, omitted))
 
 
-class SpaceTime:
+class SpaceTime(Drawn):
     """A space-time diagram, displayed inline in a notebook.
 
     Parameters
@@ -112,16 +111,6 @@ class SpaceTime:
         """Return a self-contained page on which a click decodes a message."""
         texts = [self.text(i) for i in range(1, len(self.diagram.arrows) + 1)]
         return write_page(self.diagram.svg(live=True), texts, self.diagram.caption)
-
-    def save(self, path: str | Path) -> Path:
-        """Write the diagram: ``.svg``, ``.png``, or a page as ``.html``.
-
-        Raises
-        ------
-        LocalProtocolError
-            If the name ends in none of these.
-        """
-        return save(self, Path(path))
 
     def _repr_html_(self) -> str:
         return svg_image(self.svg(), self.diagram.caption)

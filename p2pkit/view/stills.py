@@ -8,7 +8,6 @@ same picture as an image file, or as a page that can be dragged and zoomed.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 from p2pkit.cluster import Cluster
@@ -21,7 +20,7 @@ from p2pkit.protocols.registry import find_description
 from p2pkit.view.browser import vis_model, write_page
 from p2pkit.view.layout import Position, overlay_of
 from p2pkit.view.picture import ColorBy, Picture, picture
-from p2pkit.view.svg import save, svg_image, write_svg
+from p2pkit.view.svg import Drawn, svg_image, write_svg
 
 
 def still(
@@ -110,7 +109,7 @@ def _attack_meters(overlay: Any) -> tuple[Meter, ...]:
     )
 
 
-class Still:
+class Still(Drawn):
     """A picture of an overlay at one moment.
 
     Parameters
@@ -130,16 +129,6 @@ class Still:
     def html(self) -> str:
         """Return a self-contained page to drag and zoom, about 220 KB. Needs pyvis."""
         return write_page(vis_model(self.picture))
-
-    def save(self, path: str | Path) -> Path:
-        """Write the picture: ``.svg``, ``.png``, or a page as ``.html``.
-
-        Raises
-        ------
-        LocalProtocolError
-            If the name ends in none of these.
-        """
-        return save(self, Path(path))
 
     def _repr_html_(self) -> str:
         # JupyterLab shows a bare SVG only in a trusted notebook, but an image always.

@@ -546,15 +546,24 @@ def svg_to_png(svg: str) -> bytes:
     return painted
 
 
-def save(picture: Any, path: Path) -> Path:
-    """Save an object with `svg` and `html` methods in the format of the file suffix."""
-    require_suffix(path)
-    if path.suffix == ".png":
-        path.write_bytes(svg_to_png(picture.svg()))
-    else:
-        text = picture.html() if path.suffix == ".html" else picture.svg()
-        path.write_text(text, encoding="utf-8")
-    return path
+class Drawn:
+    """Base of pictures that have `svg` and `html` methods."""
+
+    def save(self: Any, path: str | Path) -> Path:
+        """Write the picture: ``.svg``, ``.png``, or a page as ``.html``.
+
+        Raises
+        ------
+        LocalProtocolError
+            If the name ends in none of these.
+        """
+        require_suffix(path := Path(path))
+        if path.suffix == ".png":
+            path.write_bytes(svg_to_png(self.svg()))
+        else:
+            text = self.html() if path.suffix == ".html" else self.svg()
+            path.write_text(text, encoding="utf-8")
+        return path
 
 
 def require_suffix(path: Path) -> None:

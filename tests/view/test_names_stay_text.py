@@ -4,11 +4,8 @@ from xml.etree import ElementTree
 
 import networkx as nx
 import pytest
-from matplotlib.figure import Figure
 
-from p2pkit import Cluster
-from p2pkit.protocols import Kademlia
-from p2pkit.view import figures, still
+from p2pkit.view import still
 
 NAMES = ["\x1b[32mann", "$\\nosuch$", "a\0b", "<b>&", "\udc80"]
 
@@ -19,14 +16,3 @@ def test_svg_is_well_formed_with_special_characters_in_names(name, tmp_path):
 
     texts = "".join(ElementTree.parse(path).getroot().itertext())
     assert (name if name.isprintable() else ascii(name)[1:-1]) in texts
-
-
-@pytest.mark.parametrize("name", NAMES[:2], ids=ascii)
-def test_plot_renders_names_with_special_characters(name):
-    figure = Figure()
-    with Cluster(Kademlia, topology=[(name, "bob")], carrier="virtual") as cluster:
-        node = cluster.wait_ready().snapshot(details=True).nodes[0]
-    figures.buckets(node, [], ax=figure.subplots())
-
-    figure.draw_without_rendering()  # raises for bad math, warns of a missing glyph
-    assert any(name[-3:-1] in one.get_text() for one in figure.axes[0].texts)

@@ -11,10 +11,9 @@ of an arrow is any of the words ``dashed``, ``bold``, ``lost`` (ends in a cross)
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import cos, hypot, pi, sin
-from pathlib import Path
 from typing import Any
 
-from p2pkit.view.svg import Point, save, svg_image
+from p2pkit.view.svg import Drawn, Point, svg_image
 from p2pkit.view.text import escape
 
 COLORS = {
@@ -34,7 +33,7 @@ CHAR_WIDTH, LINE_HEIGHT, MARGIN = 7.2, 16, 14
 
 
 @dataclass(frozen=True, repr=False)
-class Diagram:
+class Diagram(Drawn):
     """A finished drawing, displayed inline in a notebook or written with `save`."""
 
     body: str
@@ -55,10 +54,6 @@ class Diagram:
     def html(self) -> str:
         """Return the diagram as an HTML image element."""
         return svg_image(self.svg(), self.caption or "diagram")
-
-    def save(self, path: str | Path) -> Path:
-        """Write the diagram as ``.svg``, ``.png`` or ``.html``."""
-        return save(self, Path(path))
 
     def _repr_mimebundle_(self, **_: Any) -> dict[str, str]:
         # JupyterLab shows a bare SVG only in a trusted notebook, but an image always.

@@ -146,11 +146,11 @@ class ForkLauncher:
         if self.network == "host":
             return done(open_socket(family, kind, proto))
         order = {"do": "socket", "kind": [family, kind, proto]}
-        return self._supervisor.request(order, _socket)
+        return self._supervisor.request(order, SupervisorReply.as_socket)
 
     def spawn(self) -> Future[Channel]:
         """Have the supervisor fork a program's monitor; return its descriptors."""
-        return self._supervisor.request({"do": "spawn"}, _channel)
+        return self._supervisor.request({"do": "spawn"}, SupervisorReply.as_channel)
 
     def fileno(self) -> int | None:
         """Return the control socket, which is readable when a host has died."""
@@ -176,22 +176,6 @@ def _check_prepared(answer: SupervisorReply) -> None:
     body = answer.require()
     if "step" in body:
         raise NetworkRefused(body["step"], body["errno"])
-
-
-def _socket(answer: SupervisorReply) -> socket.socket:
-    _require_success(answer)
-    return socket.socket(fileno=answer.files[0])
-
-
-def _channel(answer: SupervisorReply) -> Channel:
-    _require_success(answer)
-    return Channel(socket.socket(fileno=answer.files[0]), answer.files[1])
-
-
-def _require_success(answer: SupervisorReply) -> None:
-    number = answer.require().get("errno")
-    if number:
-        raise OSError(number, os.strerror(number))
 
 
 class SpawnLauncher:
@@ -297,6 +281,15 @@ class SupervisorReply(NamedTuple):
             reason = "the supervisor process has ended, and the cluster with it"
             raise ControlLost(reason)
         return self.said
+
+    def as_socket(self) -> socket.socket:
+        """Return the first descriptor as a socket, or raise the supervisor's error."""
+        if number := self.require().get("errno"):
+            raise OSError(number, os.strerror(number))
+        return socket.socket(fileno=self.files[0])
+
+    def as_channel(self) -> Channel:
+        return Channel(self.as_socket(), self.files[1])
 
 
 class SupervisorClient:

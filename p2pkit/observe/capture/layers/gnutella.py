@@ -21,6 +21,7 @@ from scapy.config import conf
 from scapy.packet import Packet, bind_layers
 
 from p2pkit.observe.capture.layers.binding import Layers
+from p2pkit.observe.capture.layers.keyed import LastLayer
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.protocols.gnutella.wire import HEADERLESS_LINES, PREFIXES, end_of_head
 
@@ -94,14 +95,10 @@ class Gnutella(StreamLayer):
         return f"Gnutella {kind} ttl={self.TTL} hops={self.Hops}"
 
 
-class Payload(Packet):
+class Payload(LastLayer, Packet):
     """Base class of message payloads."""
 
     show_summary = False  # the header's summary is enough
-
-    def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Treat all remaining bytes as padding."""
-        return b"", s
 
 
 class GnutellaPing(Payload):
@@ -158,7 +155,7 @@ class GnutellaQuery(Payload):
     ]
 
 
-class GnutellaResult(Packet):
+class GnutellaResult(LastLayer, Packet):
     """One file in a QueryHit."""
 
     name = "Gnutella result"
@@ -168,10 +165,6 @@ class GnutellaResult(Packet):
         fields.StrNullField("SharedFileName", b""),
         fields.StrNullField("Extensions", b""),
     ]
-
-    def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Leave the remaining bytes for the QueryHit's next file entry."""
-        return b"", s
 
 
 class Trailer(fields.XStrField):
@@ -303,7 +296,7 @@ def body_bytes(text: Any) -> int:
     return int(length) if length.isdigit() else 0
 
 
-class GnutellaText(Packet):
+class GnutellaText(LastLayer, Packet):
     """A text block of the handshake or of an HTTP file transfer."""
 
     name = "Gnutella text"
@@ -313,10 +306,6 @@ class GnutellaText(Packet):
         fields.StrLenField("Body", b"", length_from=body_bytes),
     ]
     tcp_reassemble: ClassVar[Any] = Gnutella.tcp_reassemble  # streams start with text
-
-    def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Leave the remaining bytes for the next message."""
-        return b"", s
 
     def hashret(self) -> bytes:
         """Return an empty key: text responses are matched by order, not by id."""

@@ -114,7 +114,15 @@ def _is_present(name: str) -> Callable[[Packet], bool]:
     return lambda packet: packet.getfieldval(name) is not None
 
 
-class KeyedPacket(Packet):
+class LastLayer:
+    """Mixin for a layer that has no payload."""
+
+    def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
+        """Treat all remaining bytes as padding, for the next packet or list entry."""
+        return b"", s
+
+
+class KeyedPacket(LastLayer, Packet):
     """A packet whose fields, or some of them, are a map.
 
     `keyed`: its keyed fields in order. `unread`: while it is dissected, the part of the
@@ -149,10 +157,6 @@ class KeyedPacket(Packet):
             if value is not None:
                 values[field.key] = field.to_wire(value)
         return values | (self.getfieldval(EXTRA) or {})
-
-    def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Leave the bytes after the map for the next packet."""
-        return b"", s
 
     # Scapy detects changes only one level deep, but a contact in a list in a response
     # is three deep. Comparing the nested packets' bytes detects any change.

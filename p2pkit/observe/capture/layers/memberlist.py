@@ -36,7 +36,7 @@ from p2pkit.observe.capture.layers.go_maps import (
     Text,
     Value,
 )
-from p2pkit.observe.capture.layers.keyed import KeyedField, keyed
+from p2pkit.observe.capture.layers.keyed import KeyedField, LastLayer, keyed
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.protocols.swim.wire import lzw_decompress
 
@@ -251,7 +251,7 @@ class Lengths(FieldListField):
         return super().addfield(pkt, s, val or [len(one) for one in pkt.Messages])
 
 
-class MemberlistCompound(Packet):
+class MemberlistCompound(LastLayer, Packet):
     """Several messages in one datagram, used to piggyback updates on probes."""
 
     name = "memberlist compound"
@@ -261,10 +261,6 @@ class MemberlistCompound(Packet):
         Lengths("Lengths", [], ShortField("", 0), count_from=lambda packet: packet.Num),
         PartsField("Messages", [], Memberlist),
     ]
-
-    def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Treat all remaining bytes as padding."""
-        return b"", s
 
     def mysummary(self) -> str:
         inside = [one.mysummary() for one in self.Messages]
