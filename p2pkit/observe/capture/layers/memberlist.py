@@ -16,7 +16,7 @@ b'n07'
 from __future__ import annotations
 
 import zlib
-from typing import Any, ClassVar
+from typing import Any, ClassVar, cast
 
 from scapy.fields import (
     ByteEnumField,
@@ -324,7 +324,8 @@ class MemberlistPushPull(Message):
 
 # The first field of each layer is its type byte.
 Memberlist.kinds = {
-    kind.fields_desc[0].default: kind
+    cast(int, kind.fields_desc[0].default): kind
     for base in (Memberlist, Message, Wrapper)
     for kind in base.__subclasses__()
-} | {7: MemberlistCompound}
+}
+Memberlist.kinds[7] = MemberlistCompound
