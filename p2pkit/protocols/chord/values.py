@@ -117,37 +117,45 @@ class Values:
         self.chord.find(key, found)
 
     def get(self, key: int, operation: Operation[bytes | None]) -> None:
-        """Fetch a value from the key's owner, falling back to the replicas."""
+        """Fetch a value from the key's owner and its successor; the newer one wins.
+
+        An owner that has just joined or returned is behind, and may not know it. Its
+        successor owned the key meanwhile, so it is asked even without replicas. Further
+        replicas are asked until two holders have replied and one has the value.
+        """
         make = partial(Fetch, key=self.chord.ring.pack(key))
-        holders, lacking = list[Contact](), list[Contact]()
+        holders, replies = list[Contact](), dict[Contact, Held | None]()
 
         def found(end: Found) -> None:
             operation.steps = end.steps
             # Off the ring our tables are stale, and may name former holders.
-            if end.owner is not None and self.chord.positions[0].joined:
-                others = replica_holders(end.owner, end.followers, self.config.replicas)
-                holders.extend([end.owner, *others])
-            fetch(holders)
+            if end.owner is None or not self.chord.positions[0].joined:
+                operation.fail(LookupFailed(key, self.config.id_bits))
+                return
+            owner, count = end.owner, max(2, self.config.replicas)
+            holders.extend([owner, *replica_holders(owner, end.followers, count)])
+            for one in holders[:2]:
+                fetch(one)
 
-        def fetch(left: list[Contact]) -> None:
-            if left:
-                proceed = partial(fetch, left[1:])
-                self._ask(left[0], make, partial(on_reply, left), proceed)
-            elif (
-                lacking
-                and lacking[0] == holders[0]
-                and self._is_confirmed(holders[0], holders[1:], len(lacking) > 1)
-            ):
+        def fetch(holder: Contact) -> None:
+            on_end = partial(on_reply, holder)
+            self._ask(holder, make, on_end, on_end)
+
+        def on_reply(holder: Contact, reply: Held | None = None) -> None:
+            replies[holder] = reply
+            if len(replies) < len(holders[:2]):
+                return
+            got = [one for one in replies.values() if one]
+            held = [(one.version, one.value) for one in got if one.value is not None]
+            owner, *others = holders
+            if len(replies) < len(holders) and not (held and len(got) > 1):
+                fetch(holders[len(replies)])
+            elif held:
+                operation.finish(max(held)[1])
+            elif replies[owner] and self._is_confirmed(owner, others, len(got) > 1):
                 operation.finish(None)
             else:
                 operation.fail(LookupFailed(key, self.config.id_bits))
-
-        def on_reply(left: list[Contact], reply: Held) -> None:
-            if reply.value is None:
-                lacking.append(left[0])
-                fetch(left[1:])
-            else:
-                operation.finish(reply.value)
 
         self.chord.find(key, found)
 

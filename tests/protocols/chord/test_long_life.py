@@ -7,6 +7,7 @@ import pytest
 
 from p2pkit import Cluster, check
 from p2pkit.core import P2PError, PeerUnreachable
+from p2pkit.faults import Constant
 from p2pkit.protocols import Chord
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.lookup import LookupFailed
@@ -236,3 +237,34 @@ def test_virtual_nodes_form_one_ring_after_heavy_loss(seed):
         cluster.advance(RECOVERY_S)
 
         assert check.ring(cluster)
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(("down", "up"), [("kill", "restart"), ("pause", "resume")])
+def test_owner_that_returns_does_not_hide_later_writes(down, up, replicas):
+    with Cluster(Chord, 4, carrier="virtual", seed=1, replicas=replicas) as cluster:
+        cluster.wait_ready()
+        keys = [cluster[2].id - 1 - i for i in range(60)]
+        for key in keys:
+            cluster[0].put(b"old", key)
+        getattr(cluster, down)(2)
+        cluster.advance(30)
+        for key in keys:
+            cluster[0].put(b"new", key)
+        cluster.link(latency=Constant(0.05))
+        getattr(cluster, up)(2)
+        reads = [cluster[i].get(key) for key in keys[::-6] for i in (2, 0)]
+        assert reads == [b"new"] * 20
+
+
+def test_owner_that_has_just_joined_does_not_deny_a_value():
+    with Cluster(Chord, 4, carrier="virtual", seed=1, replicas=1) as cluster:
+        cluster.wait_ready()
+        values = {cluster[0].put(b"%d" % i): b"%d" % i for i in range(300)}
+        cluster.link(latency=Constant(0.05))
+        (new,) = cluster.add(1)
+        ids = sorted(node.id for node in cluster)
+        owners = {key: next((i for i in ids if i >= key), ids[0]) for key in values}
+        moved = [key for key in values if owners[key] == new.id][-3:]
+        assert len(moved) == 3
+        assert [new.get(key) for key in moved] == [values[key] for key in moved]
