@@ -433,7 +433,7 @@ class Counters(msgspec.Struct):
     # Messages that were malformed or violated the protocol, by reason
     rejected: dict[str, int] = {}
     # Messages that never reached the protocol or the wire, by reason: an injected
-    # fault, a full socket buffer, a paused or dead node
+    # fault, a full socket buffer. What arrives where no node listens is in no counter
     dropped: dict[str, int] = {}
     events: int = 0  # events emitted
 

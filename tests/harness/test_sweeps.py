@@ -347,3 +347,36 @@ def test_a_returned_table_keeps_its_named_index():
     result = pd.DataFrame({"op": ["get", "put"], "ms": [1, 2]}).set_index("op")
 
     assert as_rows(result, {}) == [{"op": "get", "ms": 1}, {"op": "put", "ms": 2}]
+
+
+@pytest.mark.slow
+def test_the_cache_sees_what_code_loaded_by_path_reads(tmp_path, monkeypatch):
+    variant = tmp_path / "variant.py"
+    run = notebook(f"""
+import importlib.util, time
+def run(seed):
+    spec = importlib.util.spec_from_file_location("variant", {str(variant)!r})
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return {{"value": module.VALUE, "at": time.time()}}
+""")
+
+    def swept(factor, nodes):
+        text = f"from os import getenv as g\nVALUE = {factor} * int(g('NODES'))\n"
+        variant.write_text(text)
+        monkeypatch.setenv("NODES", str(nodes))
+        return tuple(sweep(run, {}, 1, cache=tmp_path / "cache").iloc[0, 1:])
+
+    first = swept(1, 4)
+    monkeypatch.setenv("UNREAD", "1")
+
+    assert swept(1, 4) == first
+    assert [first[0], swept(10, 4)[0], swept(10, 5)[0]] == [4, 40, 50]
+
+
+def test_results_keep_their_labels_or_are_refused():
+    described = pd.DataFrame({"ms": [1, 3]}).describe()
+
+    assert as_rows(described, {})[1] == {"index": "mean", "ms": 2}
+    with pytest.raises(LabError, match="its own name"):
+        as_rows(pd.Series([1, 2], ["get", "get"]), {})

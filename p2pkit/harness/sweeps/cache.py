@@ -1,7 +1,8 @@
 """The disk cache of a sweep: one JSON file per cell.
 
 A file's name is a digest of the function, the cell, and all code and values that they
-refer to. Its content lists the files that the cell read, which are checked on loading.
+refer to, and the command line. Its content lists the files and environment variables
+that the cell read, which are checked on loading.
 """
 
 from __future__ import annotations
@@ -10,8 +11,10 @@ import hashlib
 import json
 import logging
 import os
+import re
 import secrets
 import sys
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -38,6 +41,7 @@ class Outcome(NamedTuple):
     error: str
     inputs: tuple[tuple[str, str], ...] = ()  # the path and digest of each file read
     untracked: str = ""  # one of `UNTRACKED`, if it happened
+    variables: tuple[str, ...] = ()  # the environment variables read
     package: str = ""  # the worker's `package_digest`
 
 
@@ -52,7 +56,9 @@ class Cache:
         if folder is not None:
             self._folder, self._package = Path(folder), package_digest.__wrapped__()
             self._folder.mkdir(parents=True, exist_ok=True)
-            self._base = self._fingerprint(function, self._package, _libraries())
+            # A notebook's arguments name its connection file, which is new each time.
+            argv = [] if "kernel_launcher" in sys.argv[0] else sys.argv[1:]
+            self._base = self._fingerprint(function, self._package, _libraries(), argv)
 
     def key(self, cell: Cell) -> Path | None:
         """Return the file of a cell, or None if it cannot be cached."""
@@ -63,8 +69,9 @@ class Cache:
         """Return the stored rows, unless they are missing, damaged or outdated."""
         if key is not None:
             with suppress(OSError, ValueError, TypeError):  # the cell runs again
-                inputs, rows = json.loads(key.read_bytes())
-                if all(self._digest(path) == digest for path, digest in inputs):
+                inputs, rows, variables, values = json.loads(key.read_bytes())
+                is_same = all(self._digest(path) == digest for path, digest in inputs)
+                if is_same and _environment_digest(variables) == values:
                     return [dict(row) for row in rows]
         return None
 
@@ -73,7 +80,9 @@ class Cache:
         if key is None:
             return
         try:
-            text = json.dumps([outcome.inputs, outcome.rows], default=lambda _: None)
+            read = outcome.variables, _environment_digest(outcome.variables)
+            stored = [outcome.inputs, outcome.rows, *read]
+            text = json.dumps(stored, default=lambda _: None)
             if outcome.untracked:
                 self._report(f"what other programs do is unknown ({outcome.untracked})")
             elif outcome.package != self._package:
@@ -101,7 +110,7 @@ class Cache:
 
 
 class InputLog:
-    """Records which of the user's files this process reads from now on."""
+    """Records the user's files and the variables that this process reads."""
 
     def __init__(self) -> None:
         self._inputs: dict[str, str] = {}
@@ -109,6 +118,14 @@ class InputLog:
         self._untracked, self._modules = "", set(sys.modules)
         self._is_open = True
         sys.addaudithook(self._on_event)
+        # There is no audit event for the environment, but all reads use this method.
+        self._variables, read = set[str](), type(os.environ).__getitem__
+
+        def record(environ: Any, name: Any) -> Any:
+            self._variables.add(os.fsdecode(name))
+            return read(environ, name)
+
+        type(os.environ).__getitem__ = record  # type: ignore[method-assign]
 
     def _on_event(self, event: str, args: tuple[Any, ...]) -> None:
         if event in UNTRACKED:
@@ -119,6 +136,8 @@ class InputLog:
                 self._written.add(path)  # its earlier content does not matter
             elif "importlib._bootstrap" not in sys._getframe(1).f_code.co_filename:
                 self._add(path)
+            elif event == "open":  # a loader's; the folders that imports search are not
+                self._add(re.sub(r"__pycache__.(.*)\.cpython-.*", r"\1.py", path))
 
     def _add(self, path: str) -> None:
         full = os.path.abspath(path)
@@ -127,13 +146,17 @@ class InputLog:
             self._inputs[path] = ""  # computing the digest opens the file again
             self._inputs[path] = _file_digest(path)
 
-    def close(self) -> tuple[tuple[tuple[str, str], ...], str]:
-        """Return the files and imported modules, and any event of `UNTRACKED`."""
+    def close(self) -> tuple[tuple[tuple[str, str], ...], str, tuple[str, ...]]:
+        """Return the files and modules, any event of `UNTRACKED`, and the variables."""
         self._is_open = False
         for name in sys.modules.keys() - self._modules:
             if file := getattr(sys.modules[name], "__dict__", {}).get("__file__"):
                 self._add(file)
-        return tuple(self._inputs.items()), self._untracked
+        return tuple(self._inputs.items()), self._untracked, tuple(self._variables)
+
+
+def _environment_digest(names: Iterable[str]) -> str:
+    return fingerprint([os.environ.get(name) for name in names])
 
 
 def _file_digest(path: str | Path) -> str:

@@ -89,7 +89,7 @@ def describe(cell: Cell) -> str:
 def as_rows(result: Any, cell: Cell) -> Rows:
     """Return the rows for what the user's function returned."""
     if hasattr(result, "columns"):
-        is_labeled = any(getattr(getattr(result, "index", None), "names", ()))
+        is_labeled = any(result.index.names) or result.index.dtype.kind != "i"
         result = (result.reset_index() if is_labeled else result).to_dict("records")
     rows = []
     for one in result if isinstance(result, list) else [result]:
@@ -104,6 +104,7 @@ def as_rows(result: Any, cell: Cell) -> Rows:
         wanted = "the function must return a number, a dict, or a list of dicts"
         require(hasattr(one, "items"), wanted, one)
         row = {name: _native(value) for name, value in one.items()}
+        require(len(row) == len(one), "each measurement needs its own name", one)
         for name in row.keys() & cell.keys():
             is_echo = row.pop(name) in (cell[name], _labels(cell)[name])
             require(is_echo, "a measurement must not be named like a parameter", name)

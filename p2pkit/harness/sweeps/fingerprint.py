@@ -9,7 +9,6 @@ from __future__ import annotations
 import functools
 import hashlib
 import io
-import os
 import sys
 from types import CodeType, FunctionType, MemberDescriptorType, ModuleType
 from typing import Any, TypeVar
@@ -90,8 +89,6 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             value.__closure__, vars(value),
             [] if _is_library(scope.get("__name__")) else [(x, scope[x]) for x in used],
             [sys.modules[one] for one in modules.imported_by(value)],
-            sorted(os.environ.items()) if names & {"environ", "getenv"} else [],
-            sys.argv if names & {"argv", "parse_args", "parse_known_args"} else [],
         ]  # fmt: skip
 
     def _patches(self, home: str) -> list[modules.Assignment]:

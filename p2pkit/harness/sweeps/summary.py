@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 from math import isfinite
 from numbers import Real
 from typing import TYPE_CHECKING, Any
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 def intervals(table: pd.DataFrame, confidence: float = 0.95) -> pd.DataFrame:
     """Return the mean and confidence interval of each measurement of a `sweep`.
 
+    Columns that are not numbers, such as text or durations, are left out.
     There is a row for each combination of the parameters, which are the columns before
     ``seed``. A measurement ``x`` gives ``x``, ``x_low``, ``x_high`` and ``x_seeds``,
     the number of seeds that have a value. The interval is Student's t over seeds: rows
@@ -27,7 +29,7 @@ def intervals(table: pd.DataFrame, confidence: float = 0.95) -> pd.DataFrame:
     require(0 < confidence < 1, "confidence must be between 0 and 1", confidence)
     names, student = _parameters(table), load("scipy.stats", "view").t
     for name in table.columns[len(names) + 1 :]:  # booleans with gaps have dtype object
-        if all(isinstance(x, Real) for x in table[name].dropna()):
+        if all(isinstance(x, Real | Decimal) for x in table[name].dropna()):
             table = table.astype({name: float})
     runs = table.groupby([*names, "seed"], dropna=False, sort=False)
     means = runs.mean(numeric_only=True).reset_index()
