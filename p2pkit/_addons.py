@@ -4,8 +4,6 @@ An add-on inside p2pkit lists them in the ``entry_points.toml`` of its folder, i
 notation of ``pyproject.toml``. Reading these files imports no add-on.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from pkgutil import resolve_name

@@ -5,8 +5,6 @@ identity, and class paths in stored data still resolve. ``hatch_build.py`` turns
 tables into stub files for type checkers.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from importlib import import_module

@@ -1,7 +1,5 @@
 """The adapter's base class: a `Protocol` whose methods run on the node's event loop."""
 
-from __future__ import annotations
-
 import inspect
 import os
 from collections.abc import Sequence

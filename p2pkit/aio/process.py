@@ -1,7 +1,5 @@
 """A simulated process: starts an adapter's program, and turns calls into tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import linecache

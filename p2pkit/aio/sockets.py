@@ -4,8 +4,6 @@ They behave as non-blocking IPv4 sockets do on Linux, so asyncio's own transport
 them. ``tcp.py`` has the stream socket.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -5,8 +5,6 @@ program's bytes. Other datagrams, and TCP segments, get a header that starts wit
 `MAGIC`. Fault rules match the addresses of nodes, so they apply to all ports.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any

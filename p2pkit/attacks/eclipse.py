@@ -13,8 +13,6 @@ Defense: ``kademlia/hardened.py``, for both forms.
 Read first: ``sybil.py``.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar, cast
 
 from p2pkit.attacks.sybil import Sybil, SybilConfig

@@ -9,8 +9,6 @@ Defense: `check_values` and `max_peers_per_net` in ``kademlia/values.py``.
 Read first: ``sybil.py``.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from p2pkit.attacks.sybil import Sybil, SybilConfig

@@ -7,8 +7,6 @@ Filecoin and ETH2.0 Networks", 2020.
 Defense: ``pubsub/gossipsub.py`` and ``pubsub/score.py``.
 """
 
-from __future__ import annotations
-
 from p2pkit._aliases import getattr_for
 from p2pkit.core import Address, StreamContext
 from p2pkit.protocols import Gossipsub

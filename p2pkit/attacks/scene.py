@@ -4,8 +4,6 @@ The first node publishes a value, and random honest nodes keep reading it. Actio
 and stop an eclipse attack on its key, and switch the defenses of all honest nodes.
 """
 
-from __future__ import annotations
-
 from cmath import rect
 from math import pi, sqrt
 from typing import ClassVar

@@ -12,8 +12,6 @@ Source: BEP 5 on tokens; "Kademlia", IPTPS 2002, section 2.3 on routing table ad
 Defense: ``kademlia/responder.py`` (tokens), ``kademlia/peers.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, ClassVar
 

@@ -14,8 +14,6 @@ Defense: ``kademlia/hardened.py``: ids derived from addresses, and one contact p
 Read next: ``eclipse.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any, ClassVar, cast
 

@@ -4,8 +4,6 @@ To start fast, only the chosen subcommand's options are parsed, its code is impo
 when it runs, and typer runs without rich, which alone would double the startup time.
 """
 
-from __future__ import annotations
-
 import inspect
 import keyword
 import sys

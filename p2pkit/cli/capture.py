@@ -1,7 +1,5 @@
 """`p2pkit capture`: record packets of a new cluster or of running programs."""
 
-from __future__ import annotations
-
 import json
 import signal
 import threading

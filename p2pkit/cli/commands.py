@@ -1,7 +1,5 @@
 """Options and help of the built-in commands. Each imports its module when it runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated, Any, get_args

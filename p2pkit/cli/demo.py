@@ -1,7 +1,5 @@
 """`p2pkit demo`: run a protocol's demo scenario and show it in the browser."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Error, output and Ctrl-C handling shared by all commands."""
 
-from __future__ import annotations
-
 import functools
 import os
 import sys

@@ -6,8 +6,6 @@ updated whenever the notebook is saved, and the widget is dropped once its kerne
 The package installs the configuration file that enables this extension.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

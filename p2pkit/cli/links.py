@@ -1,7 +1,5 @@
 """`p2pkit get`: pass a link to the add-on that downloads links of its kind."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import NamedTuple

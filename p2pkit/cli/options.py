@@ -1,7 +1,5 @@
 """Options that several commands share, also those of add-ons."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Any, TypeVar
 

@@ -1,7 +1,5 @@
 """Actions: a protocol's scripts and methods, with parameters that a user can type."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import typing

@@ -5,8 +5,6 @@ methods of p2pkit get values of exactly their types, or are not called. Other me
 get all other values unchanged, since Python programs work with inexact annotations.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 import math

@@ -5,8 +5,6 @@ still refers to. So after each cell a cluster is closed if the cell that created
 run again and none of the user's variables refers to it.
 """
 
-from __future__ import annotations
-
 import gc
 import re
 import sys

@@ -4,8 +4,6 @@
 bare name of both means the option; it gives a warning, and is an error in a sweep.
 """
 
-from __future__ import annotations
-
 import logging
 import warnings
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The real backend: host processes that each run some nodes on real sockets."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Start the cluster for a protocol's demo scene, as ``p2pkit demo`` does."""
 
-from __future__ import annotations
-
 import warnings
 from typing import Any
 

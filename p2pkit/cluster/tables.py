@@ -1,7 +1,5 @@
 """Tables for the node panel: read in the node's process, then labeled with names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import islice
 from typing import Any

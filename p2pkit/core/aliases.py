@@ -4,8 +4,6 @@ msgspec decodes and replaces only real fields, so a class declares each alias as
 that defaults to None. A value that arrives there moves to the ``*probability`` field.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Any, ClassVar, Self
 

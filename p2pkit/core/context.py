@@ -6,8 +6,6 @@ A protocol makes decisions; a driver performs the I/O. Each incoming call
 driver never delivers a message from inside `send`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

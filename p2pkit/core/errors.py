@@ -3,8 +3,6 @@
 ``definite`` is true if the requested operation certainly did not take effect.
 """
 
-from __future__ import annotations
-
 from reprlib import Repr
 from typing import Any
 

@@ -6,8 +6,6 @@ because virtual time calls it for every message, and computes the same value eve
 else.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Wrappers around third-party libraries: optional extras, bencoding, cryptography."""
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 from pathlib import Path

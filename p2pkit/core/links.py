@@ -6,8 +6,6 @@ port. The host is taken from the stream itself, so a peer cannot impersonate ano
 host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterator
 from functools import partial
 from typing import Annotated, Any

@@ -6,8 +6,6 @@ its requests in flight can give that slot to another peer. A reply to any transm
 is accepted until the deadline.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import count

@@ -4,8 +4,6 @@ Nodes are numbered from 0. Each link appears once, as ``(a, b)`` with ``a < b``,
 lists are sorted, so the same arguments and seed give the same list on any platform.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence

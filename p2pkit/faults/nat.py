@@ -8,8 +8,6 @@ Source: RFC 4787, sections 4.1, 4.3 and 5; the names are those of RFC 3489, sect
 Read next: ``protocols/traversal/discovery.py``.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Any, NamedTuple

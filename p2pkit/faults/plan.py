@@ -1,7 +1,5 @@
 """The fault plan: an ordered list of active rules, and a default link."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from copy import deepcopy
 from functools import partial, reduce

@@ -1,7 +1,5 @@
 """TCP's behavior on a cut link: a stream stalls, and resumes or times out."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from p2pkit.faults.link import INITIAL_RTO_S

@@ -4,8 +4,6 @@ An aim is resolved during the run. Each injection (a hit) is recorded as an ordi
 `Step` with a time and a node, so the run replays and shrinks without the aim.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from math import inf

@@ -1,7 +1,5 @@
 """Validation of a trial's arguments, so that a mistake cannot look like a pass."""
 
-from __future__ import annotations
-
 import inspect
 import warnings
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Random schedules of faults for a trial; `cluster.nemesis` injects them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import inf
 from numbers import Integral, Real

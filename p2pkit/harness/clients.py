@@ -1,7 +1,5 @@
 """Adaptive workloads: closed-loop clients, and bursts of calls after a signal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
 from functools import partial

@@ -6,8 +6,6 @@ the time that the protocol states, and checks every claim once. A protocol takes
 through the `contracts` of its description. Read next: ``docs/contract.md``.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable, Container, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """Coverage: which events, messages and faults the seeds of a trial ever reached."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -4,8 +4,6 @@
 such as the lines of the protocol that ran, and embeds the case for the replay command.
 """
 
-from __future__ import annotations
-
 import linecache
 import shlex
 import sys

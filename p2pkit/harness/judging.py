@@ -1,7 +1,5 @@
 """Judging a run: turn what properties return or raise into verdicts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence, Sized
 from dataclasses import replace

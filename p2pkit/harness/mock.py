@@ -4,8 +4,6 @@ Time advances only when the check advances it. The node's outgoing messages are 
 so that a check can assert the exact reply, and that nothing else was sent.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The diagram of a timeline: calls, messages, faults, roles and events on one axis."""
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections import Counter, defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The HTML page of a watched run: what failed, and what led to it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from html import escape
 from itertools import groupby

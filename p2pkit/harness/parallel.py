@@ -1,7 +1,5 @@
 """Run a function on many cases in parallel, in worker processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

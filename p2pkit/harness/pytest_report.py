@@ -1,7 +1,5 @@
 """Add the verdict and the evidence of a trial to pytest's report of a test."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

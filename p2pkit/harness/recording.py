@@ -1,7 +1,5 @@
 """Recording of each node's state changes during a watched run in virtual time."""
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Mapping

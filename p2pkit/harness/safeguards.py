@@ -1,7 +1,5 @@
 """Helpers for the seeded-bug trials: safeguard removal and common properties."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

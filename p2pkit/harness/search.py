@@ -8,8 +8,6 @@ References
 A. Groce et al., "Swarm Testing", ISSTA 2012.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from math import inf

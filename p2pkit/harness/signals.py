@@ -3,8 +3,6 @@
 A node emits an event, sends or receives a type of message, or changes its state.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sized
 from enum import Enum

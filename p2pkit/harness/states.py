@@ -1,7 +1,5 @@
 """Extract the state of a node, and format values as text for reports."""
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Set

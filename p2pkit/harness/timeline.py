@@ -3,8 +3,6 @@
 All times count from the start of the run's steps.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import suppress

@@ -5,8 +5,6 @@ run can be replayed and shrunk. The consistency checkers are in
 ``p2pkit/harness/checkers/history.py``, and the faults in ``p2pkit/cluster/nemesis.py``.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -4,8 +4,6 @@ Such a program may iterate a set of strings, whose order follows the *hash seed*
 Python draws when a process starts. A seed gives the same run only under one hash seed.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any

@@ -3,8 +3,6 @@
 A verdict is data: a notebook displays it, and a grader writes it to its journal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from math import comb, sqrt

@@ -7,8 +7,6 @@ the faults end. `BUGS` lists the safeguards that can be removed.
 Read next: ``docs/testing.md``.
 """
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A network of nodes on real sockets, in the current event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import selectors

@@ -1,7 +1,5 @@
 """Resolves the annotations of imported classes and methods, one at a time."""
 
-from __future__ import annotations
-
 import sys
 from collections import ChainMap
 from collections.abc import Iterator

@@ -13,8 +13,6 @@ Their writers also lost data without a mark, and this module marks it:
   is a ``repr``. Format 3 says that there is such a call, but not which.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter, OrderedDict, abc, defaultdict

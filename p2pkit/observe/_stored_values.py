@@ -7,8 +7,6 @@ Ids and integers beyond 64 bits recur, so they are indexes into `numbers`, which
 their signed big-endian bytes.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import sys

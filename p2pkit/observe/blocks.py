@@ -1,7 +1,5 @@
 """The block tree of a whole network, reconstructed from the events of its nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import count
 from typing import Any

@@ -6,8 +6,6 @@ grader. A `Verdict` is true, or shows its first counterexample, or says that the
 nothing to check.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from heapq import nsmallest

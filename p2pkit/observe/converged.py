@@ -12,8 +12,6 @@ connected component.
 Pure Python, and about a second for 10,000 nodes with 90 contacts each.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 

@@ -5,8 +5,6 @@ Messages are counted by class, so the caller names those that carry rumors; mess
 sent before the rumor began are subtracted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ A view is the set of nodes that one node lists as alive. The oracles take snapsh
 records of any membership protocol that has ``member`` edges and reports `ViewChanged`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Attack metrics, computed from the results of honest nodes' latest calls."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any
 

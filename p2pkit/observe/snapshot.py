@@ -4,8 +4,6 @@ A snapshot of a running cluster is taken host by host, so its nodes are a few
 milliseconds apart; in virtual time they are not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Verdicts: whether a property holds, fails or is inconclusive, with the evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal

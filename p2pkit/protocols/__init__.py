@@ -4,8 +4,6 @@ Every registered class and its settings class can be imported from here, also th
 add-ons. Each is loaded on first use, so running Kademlia loads only Kademlia.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib import import_module
 from typing import Any

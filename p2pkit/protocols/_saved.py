@@ -1,7 +1,5 @@
 """Decoding of a node's saved state, with one error for every kind of damage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

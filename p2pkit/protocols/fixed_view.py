@@ -4,8 +4,6 @@ The overlay is then exactly the run's topology, and gossip can be studied withou
 membership protocol below it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any
 

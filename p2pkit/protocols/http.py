@@ -4,8 +4,6 @@ Source: RFC 9110 and RFC 9112. Simplified: a message is buffered whole, and its 
 delimited by Content-Length. ``systems/web.py`` serves bodies of any size.
 """
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from typing import Self

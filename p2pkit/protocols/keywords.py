@@ -5,8 +5,6 @@ accents are dropped, and a word ends where the Unicode block changes.
 Source: the canonical form of gtk-gnutella, which follows LimeWire's.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from itertools import groupby

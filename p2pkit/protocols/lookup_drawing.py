@@ -1,7 +1,5 @@
 """What the scenes of the DHTs share: long lookups, and a drawing of the latest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice, pairwise
 from typing import Any

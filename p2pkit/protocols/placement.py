@@ -1,7 +1,5 @@
 """Rows and columns of nodes, for the drawings of scenes whose nodes have roles."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from p2pkit.core.description import Look, Overview

@@ -4,8 +4,6 @@ Data placement depends on the cluster's membership, so disks cannot just be reas
 Their contents are written again instead, and the new cluster places them itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 

@@ -16,8 +16,6 @@ To use it, an overlay adds the setting ``rejoin: bool = True`` and:
 5. may call `retry` in ``maintain``, and add `lost` to the peers that it saves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 
 from p2pkit.core import Address, Context, Timer

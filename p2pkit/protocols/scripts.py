@@ -1,7 +1,5 @@
 """Scripts that the descriptions of several protocols share, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 

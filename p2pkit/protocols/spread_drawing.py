@@ -1,7 +1,5 @@
 """What the drawings of gossip, broadcast and search share: the latest item's spread."""
 
-from __future__ import annotations
-
 from p2pkit.core import Heard
 from p2pkit.core.description import Hue, Look, Overview, Trail
 

@@ -5,8 +5,6 @@ A few files are popular and most are not: popularity falls with rank as a power 
 of a search, see `replicate`. Nodes are numbered from 0, as in `core.topologies`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

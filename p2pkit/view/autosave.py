@@ -4,8 +4,6 @@ After a kernel restart, the kernel can no longer update the notebook with its la
 picture. The Jupyter server can, by reading it from a shared folder.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

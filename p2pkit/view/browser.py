@@ -6,8 +6,6 @@ of ``static/modules`` and the copy of vis-network that pyvis ships are embedded 
 so nothing is fetched from another host.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """The controller behind a view's commands: the cluster, its clock and its history."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator

@@ -9,8 +9,6 @@ Scaling of Large Data", GD 2006, for the initial layout; T. Fruchterman, E. Rein
 "Graph Drawing by Force-directed Placement", 1991, for the forces.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """A view's recorded frames and node positions, and the messages that send them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate
 from typing import Any

@@ -5,8 +5,6 @@ A view receives ``hello`` (the whole state), ``frames``, ``set``, ``reply``, ``p
 ``command``, see `view.commands`. The page and the notebook use the same messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

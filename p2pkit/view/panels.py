@@ -4,8 +4,6 @@ A panel is a list of sections. A section has a `title`, and either `text` or a t
 `columns`, and `rows` with `cells` and the `nodes` that each row refers to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

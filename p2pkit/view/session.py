@@ -4,8 +4,6 @@ A thread reads the cluster's feed and forwards it to every connection without bl
 Commands may arrive on any connection and run in worker threads.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping
 from math import inf

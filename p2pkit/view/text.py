@@ -1,7 +1,5 @@
 """Escaping of user-supplied names for SVG, HTML and matplotlib labels."""
 
-from __future__ import annotations
-
 import html
 import re
 

@@ -4,8 +4,6 @@ Its settings are synced traits, so ``jslink``, ``observe`` and Python can drive 
 Everything else travels as custom messages, which reach the page while a cell runs.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Threads that run a view's commands, so that no server or kernel loop has to wait."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable, Mapping

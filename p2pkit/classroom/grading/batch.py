@@ -4,8 +4,6 @@ Each result is stored immediately, so a killed batch resumes where it stopped, a
 submission that crashes its grading process does not affect the others.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

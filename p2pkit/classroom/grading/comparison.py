@@ -1,7 +1,5 @@
 """The similarity report: pairs of submissions that share code, side by side."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape

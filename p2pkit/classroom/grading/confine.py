@@ -7,8 +7,6 @@ Python's and its own, and resource limits. Its results never affect a grade; thi
 isolation is a second line of defense.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """List the files of a download, and unpack its archives."""
 
-from __future__ import annotations
-
 import calendar
 import os
 import re

@@ -1,7 +1,5 @@
 """Write grades and feedback in the forms that learning platforms import."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

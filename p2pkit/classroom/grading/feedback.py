@@ -4,8 +4,6 @@ The page is one file without scripts or external resources. Everything that came
 submission is escaped, and pictures are embedded as images.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 

@@ -4,8 +4,6 @@ A page is written as soon as its submission is graded. The tables hold all stude
 they are rewritten repeatedly, but for no more than a small share of the time.
 """
 
-from __future__ import annotations
-
 import csv
 import time
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Automatic results are stored untouched and the rest is applied whenever the tabl
 written, so a regrade never loses an override and an override needs no regrade.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta

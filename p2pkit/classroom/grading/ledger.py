@@ -5,8 +5,6 @@ it, so an interrupted run leaves a valid ledger. Whatever is named by a hash is 
 against that hash when it is read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Read a submitted file as a notebook, treating its content as untrusted."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

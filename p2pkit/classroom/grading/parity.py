@@ -4,8 +4,6 @@
 result with what each cell was observed to change.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -4,8 +4,6 @@ A download is recognized as a whole, from all entries of its top folder. Student
 the end of these names and everything below them, so only the beginning is a `Label`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence

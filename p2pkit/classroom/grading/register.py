@@ -1,7 +1,5 @@
 """Match a submission's label to the students of a roster, exactly or not at all."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import defaultdict

@@ -4,8 +4,6 @@ The lab's source decides what each cell is. A submission's metadata is used only
 a cell by its name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from copy import deepcopy

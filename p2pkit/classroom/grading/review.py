@@ -3,8 +3,6 @@
 It has no scripts, and whatever a student wrote is escaped, Markdown included.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from html import escape
 from pathlib import Path

@@ -10,8 +10,6 @@ References
 .. [1] M. Weiser, "Program Slicing", ICSE 1981.
 """
 
-from __future__ import annotations
-
 import ast
 import symtable
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Write the grades of a class as CSV, as a workbook, as JSON and as JUnit XML."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

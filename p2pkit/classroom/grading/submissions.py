@@ -4,8 +4,6 @@ The search goes from the top down and stops at the first name that identifies a 
 Everything below that name belongs to that student, whatever it is called.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Translate a notebook cell from IPython's syntax to plain Python."""
 
-from __future__ import annotations
-
 import ast
 import re
 import textwrap

@@ -5,8 +5,6 @@ and stored outputs can make any cell pass. The kernel runs untrusted code, so it
 separate process that `confine` isolates.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -5,8 +5,6 @@ Timers, requests and connection attempts inherit it. Nothing is added to a messa
 host cannot know which receipts belong to an operation; `following` joins the logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Literal, NamedTuple
 

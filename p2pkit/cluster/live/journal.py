@@ -5,8 +5,6 @@ entry: it is the gap between two of them. Each entry carries the state of the ru
 and after it, so a replay that differs from the original is detected, never shown.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import warnings

@@ -3,8 +3,6 @@
 An exception in a user's function becomes a line in the picture, and affects no node.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import pickle

@@ -5,8 +5,6 @@ commands to a local launcher. It opens no listening socket. Its hosts exit when 
 connection or its process ends. Read first: ``fleet.py``, the controller's side.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The task is an agent. Once it runs, neither commands nor messages pass through D
 which is loaded only when a cluster starts. Read next: ``fleet.py``.
 """
 
-from __future__ import annotations
-
 import importlib
 import socket
 import tempfile

@@ -5,8 +5,6 @@ process and the scheduler listen. All of it lives in a private network, which ne
 privileges and has no route out. ``p2pkit rack`` runs a program there.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -5,8 +5,6 @@ reserves a /16 for its lifetime by binding one address in it, so concurrent clus
 not collide.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -5,8 +5,6 @@ class again. It is created empty and filled afterwards, which lets classes refer
 other. A msgspec struct needs its field names at creation, but not yet their types.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import typing

@@ -4,8 +4,6 @@ Only that thread touches the controller's state. Other threads submit work
 through a queue and wait for a `Future`, so Ctrl-C interrupts only the wait.
 """
 
-from __future__ import annotations
-
 import itertools
 import pickle
 import socket

@@ -1,7 +1,5 @@
 """Check for free file descriptors first: ZeroMQ aborts the process if it gets none."""
 
-from __future__ import annotations
-
 import errno
 import gc
 import os

@@ -1,7 +1,5 @@
 """A host process: runs nodes on one event loop, under the controller's command."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -8,8 +8,6 @@ The supervisor forks keepers. Other processes have threads and must not fork, so
 run this file as a script; it imports only the standard library, to start quickly.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

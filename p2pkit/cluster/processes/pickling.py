@@ -3,8 +3,6 @@
 Builds on cloudpickle. `modules` decides what goes by value, `classes` rebuilds classes.
 """
 
-from __future__ import annotations
-
 import builtins
 import functools
 import importlib

@@ -1,7 +1,5 @@
 """The control plane's ZeroMQ sockets, encrypted and authenticated with CURVE."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import zmq

@@ -12,8 +12,6 @@ The controller sends it JSON lines on the socket that is its stdin, see
 `launcher.SupervisorClient`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import gc

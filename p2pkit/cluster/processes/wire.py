@@ -5,8 +5,6 @@ and passed on an inherited channel, or by Dask on other machines. The data plane
 unpickles.
 """
 
-from __future__ import annotations
-
 import pickle
 from typing import Any
 

@@ -8,8 +8,6 @@ One process inside that network creates them and keeps them open until it exits.
 enter a home namespace only to create a socket, which stays there.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

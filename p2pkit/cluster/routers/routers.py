@@ -1,7 +1,5 @@
 """The NATs of a running cluster: reachability, paths and relay costs."""
 
-from __future__ import annotations
-
 import socket
 import warnings
 from collections import Counter

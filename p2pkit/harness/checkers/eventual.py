@@ -4,8 +4,6 @@ Each takes the calls of a history. Reads may lag while faults last; the *final* 
 which begin at `settled_s` or later, must show every acknowledged update.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Sequence
 from math import inf
 from operator import attrgetter

@@ -5,8 +5,6 @@ anything with a `history`) and returns a `Verdict`. The verdict is inconclusive 
 the history contains nothing that could have violated the property.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from dataclasses import replace
 from functools import partial

@@ -6,8 +6,6 @@ M. Herlihy and J. Wing, "Linearizability: a correctness condition for concurrent
 objects", TOPLAS 1990. G. Lowe, "Testing for linearizability", 2017.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from math import inf
 from operator import attrgetter

@@ -5,8 +5,6 @@ The calls are ``send(key, msg) -> offset``, with messages that are unique per ke
 offset})``; and ``list_committed_offsets(keys) -> {key: offset}``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence

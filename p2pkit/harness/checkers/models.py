@@ -7,8 +7,6 @@ with unique values). D. Terry et al., "Session guarantees for weakly consistent
 replicated data", PDIS 1994.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence

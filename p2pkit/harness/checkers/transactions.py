@@ -12,8 +12,6 @@ A. Adya, "Weak consistency", MIT 1999 (the anomalies G0 to G2). K. Kingsbury and
 Alvaro, "Elle: inferring isolation anomalies from experimental observations", VLDB 2020.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Hashable, Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The options and help of ``p2pkit test`` and ``p2pkit conform``."""
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib import import_module

@@ -1,7 +1,5 @@
 """`p2pkit test` runs trials; `p2pkit conform` checks a node against its wire format."""
 
-from __future__ import annotations
-
 import runpy
 import sys
 from pathlib import Path

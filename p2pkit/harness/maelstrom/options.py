@@ -1,7 +1,5 @@
 """The options of a test, with Maelstrom's defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from difflib import get_close_matches
 from math import inf

@@ -1,7 +1,5 @@
 """The process of a node: finding its program, and its pipes and log."""
 
-from __future__ import annotations
-
 import os
 import selectors
 import shlex

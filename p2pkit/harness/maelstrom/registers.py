@@ -4,8 +4,6 @@ The search for a linearization is exponential in the calls with an unknown outco
 a partition leaves many. Unique values tell which of them took effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from math import inf
 from operator import attrgetter

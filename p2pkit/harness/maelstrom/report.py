@@ -1,7 +1,5 @@
 """The result of a test: its verdicts and statistics, as text, JSON and an HTML page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple

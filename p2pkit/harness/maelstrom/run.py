@@ -1,7 +1,5 @@
 """One Maelstrom test: start nodes, run the workload under faults, recover, check."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from datetime import datetime

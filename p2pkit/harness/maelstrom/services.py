@@ -1,7 +1,5 @@
 """The services that nodes can call: three key-value stores and a timestamp oracle."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable

@@ -1,7 +1,5 @@
 """Maelstrom's wire format: one JSON object per line, and the form of each reply."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -8,8 +8,6 @@ No route leads anywhere else. So every packet to another node passes the cluster
 rules, whichever process sent it and whichever source address it chose.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, suppress

@@ -1,7 +1,5 @@
 """The commands of a host process whose nodes are external servers."""
 
-from __future__ import annotations
-
 import os
 import socket
 from functools import partial

@@ -1,7 +1,5 @@
 """The adapter that makes an external server a node: its command, and its client."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Mapping, Sequence

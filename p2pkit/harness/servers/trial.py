@@ -1,7 +1,5 @@
 """Trials of external servers, which run in real time and cannot be repeated exactly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import inf
 from typing import Any

@@ -5,8 +5,6 @@ refer to, and the command line. Its content lists the files and environment vari
 that the cell read, which are checked on loading.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

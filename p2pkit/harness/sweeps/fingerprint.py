@@ -4,8 +4,6 @@ Unlike a pickle for another process, it is the same in every interpreter, and ig
 comments, line numbers and the numbers of notebook cells.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import io

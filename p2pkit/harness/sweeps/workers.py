@@ -4,8 +4,6 @@ A local worker forks for each cell, which takes milliseconds. A Dask worker has 
 and modules of earlier sweeps, so it starts a new interpreter.
 """
 
-from __future__ import annotations
-
 import importlib
 import logging
 import os

@@ -5,8 +5,6 @@ independent counts: the kernel's and the nodes'. All are read while the nodes ar
 paused, so they match exactly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

@@ -4,8 +4,6 @@ Dumpcap writes a temporary file; `DumpcapRecording` converts it to the usual for
 adding node names and dropping packets from before the start and after the stop.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

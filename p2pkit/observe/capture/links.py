@@ -9,8 +9,6 @@ Source: the link types of tcpdump.org; RFC 1042 (LLC), 1661 (PPP), 2516 (PPPoE),
 (MPLS); IEEE 802.3, 802.1Q and 802.11; radiotap.org. Read next: ``headers.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

@@ -3,8 +3,6 @@
 There are no node counters, so the balance has only the kernel's counts.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterable, Iterator

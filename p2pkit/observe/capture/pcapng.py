@@ -6,8 +6,6 @@ unknown ones. Times are nanoseconds since 1970.
 Source: the Internet draft "PCAP Now Generic (pcapng) Capture File Format".
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Iterable

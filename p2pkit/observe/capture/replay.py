@@ -6,8 +6,6 @@ died, so edges connect the nodes that exchanged messages. Read first: ``messages
 ``observe/frames.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 import numpy as np

@@ -9,8 +9,6 @@ Source: the kernel's ``Documentation/networking/packet_mmap.rst`` and
 ``linux/if_packet.h``. Read next: ``recording.py``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import ipaddress

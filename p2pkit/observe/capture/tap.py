@@ -5,8 +5,6 @@ only a few bytes to the payload, to keep the cost per datagram low; `tap_merge` 
 the notes of all hosts into packets after the capture. Read next: ``tap_merge.py``.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

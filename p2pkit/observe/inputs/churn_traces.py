@@ -6,8 +6,6 @@ documented layouts, and ambiguous input is rejected.
 
 # ruff: noqa: EM101, EM102, TRY003
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime

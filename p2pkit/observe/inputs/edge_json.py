@@ -2,8 +2,6 @@
 
 # ruff: noqa: EM101, EM102, TRY003
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -6,8 +6,6 @@ A table is accepted only if its header, its content or an option rules out the r
 
 # ruff: noqa: EM101, EM102, TRY003
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from math import isfinite

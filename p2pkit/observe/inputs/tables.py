@@ -6,8 +6,6 @@ leaves their meaning, including which row is the header, to those readers.
 
 # ruff: noqa: EM102, TRY003
 
-from __future__ import annotations
-
 import codecs
 import csv
 import re

@@ -7,8 +7,6 @@ others.
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Annotated, Literal, TypeVar
 

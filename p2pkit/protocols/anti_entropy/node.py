@@ -9,8 +9,6 @@ certificates are not aged).
 Read next: ``store.py``; ``replica.py`` has the clock and the limits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain, islice
 from typing import Any, ClassVar

@@ -3,8 +3,6 @@
 Read first: ``node.py``.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from p2pkit.core import Address, Context, Dropped, RemoteProtocolError

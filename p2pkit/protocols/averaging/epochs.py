@@ -7,8 +7,6 @@ Source: Jelasity, Montresor, Babaoglu, "Gossip-based aggregation in large dynami
 networks", ACM TOCS 23 (2005), section 4. Read first: ``push_sum.py``.
 """
 
-from __future__ import annotations
-
 from math import nan
 
 from msgspec import Struct, msgpack

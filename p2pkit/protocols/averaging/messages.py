@@ -3,8 +3,6 @@
 Read next: ``pairwise.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 from math import isfinite

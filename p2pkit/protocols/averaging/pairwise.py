@@ -9,8 +9,6 @@ answers with the difference it took, so that exchanges may overlap and the sum h
 Read next: ``messages.py``, ``push_sum.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, ClassVar
 

@@ -6,8 +6,6 @@ Source: Kempe, Dobra, Gehrke, "Gossip-based computation of aggregate information
 FOCS 2003, section 2. Read next: ``epochs.py``, then the ``anti_entropy`` package.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from p2pkit.core import Address, Context, MsgpackCodec

@@ -6,8 +6,6 @@ and files to the connections of their peers, so no entry outlives its peer.
 Read next: ``peer.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

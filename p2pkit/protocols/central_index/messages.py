@@ -10,8 +10,6 @@ omitted. `Redirect`, `Get` and `Piece` are our additions: Napster used a separat
 for redirection, and a separate unframed stream for files.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Callable

@@ -11,8 +11,6 @@ Source: Napster, as the OpenNap project describes it (drscholl, 2000); ``message
 lists what is omitted. Read next: ``index.py``, ``peer.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from hashlib import sha1

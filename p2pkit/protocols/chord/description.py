@@ -1,7 +1,5 @@
 """Chord: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import groupby

@@ -11,8 +11,6 @@ Simplified: values do not expire, and those under a chosen key are not authentic
 Read first: ``node.py``. Read next: ``joining.py``, ``values.py``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from functools import partial

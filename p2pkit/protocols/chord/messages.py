@@ -5,8 +5,6 @@ A request names the sending and the receiving position, since a node may have se
 Source: I. Stoica et al., "Chord", ToN 2003, figures 5 and 6. Read next: ``peers.py``.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -9,8 +9,6 @@ Read first: ``ring.py``, ``lookup.py``, ``fingers.py``; ``naive.py`` for what br
 Read next: ``stabilize.py``, ``rectify.py``, then ``joining.py``, ``values.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from p2pkit.core import Contact, Context

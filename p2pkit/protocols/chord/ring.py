@@ -7,8 +7,6 @@ Source: I. Stoica et al., "Chord", IEEE/ACM Transactions on Networking 2003, 4.2
 Read next: ``lookup.py``, ``fingers.py``, ``node.py``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 from collections.abc import Sequence

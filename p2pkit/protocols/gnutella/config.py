@@ -1,7 +1,5 @@
 """Settings and events of servents."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, Self, get_args
 
 from msgspec import Meta

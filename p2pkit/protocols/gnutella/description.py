@@ -1,7 +1,5 @@
 """Gnutella and its supernodes: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Literal

@@ -1,7 +1,5 @@
 """The pictures of a flood, of random walks and of supernodes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from typing import Any

@@ -9,8 +9,6 @@ Source: A. Singla and C. Rohrs, "Ultrapeers: Another Step Towards Gnutella Scala
 Lime Wire LLC (2002), sections 2 and 3. Read next: ``ultrapeer.py``.
 """
 
-from __future__ import annotations
-
 from p2pkit.core import Address, BothContext, Recent
 from p2pkit.protocols.gnutella.config import Role, RoleChanged, SupernodesConfig
 from p2pkit.protocols.gnutella.links import Link, Links

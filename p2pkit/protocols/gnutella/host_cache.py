@@ -7,8 +7,6 @@ false address spreads at most one hop.
 Source: RFC-Gnutella 0.6, section 2.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from functools import lru_cache
 from ipaddress import IPv4Address

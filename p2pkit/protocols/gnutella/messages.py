@@ -7,8 +7,6 @@ Source: "The Gnutella Protocol Specification v0.4" (Clip2, 2001), and "RFC-Gnute
 Read next: ``links.py``, then ``servent.py``.
 """
 
-from __future__ import annotations
-
 import zlib
 from base64 import b32decode, b32encode
 from binascii import Error

@@ -8,8 +8,6 @@ Source: C. Rohrs, "Query Routing for the Gnutella Network", version 1.0 (2002), 
 Read next: ``query_table.py``, ``query_tables.py``.
 """
 
-from __future__ import annotations
-
 MULTIPLIER = 0x4F1BBCDC
 """2**32 times (sqrt(5) - 1) / 4: the golden-ratio constant of the QRP hash."""
 

@@ -8,8 +8,6 @@ by the size of a whole patch.
 Read first: ``query_table.py``.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Collection, Iterator
 

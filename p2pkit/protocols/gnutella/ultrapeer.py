@@ -9,8 +9,6 @@ Source: Singla and Rohrs, "Ultrapeers" (2002); Rohrs, "Query Routing" (2002); Fi
 Read next: ``query_tables.py``, ``dynamic_query.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, ClassVar
 

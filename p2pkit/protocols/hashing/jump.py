@@ -10,8 +10,6 @@ Source: J. Lamping and E. Veach, "A Fast, Minimal Memory, Consistent Hash Algori
 Read next: ``maglev.py``, which uses memory to find a key in one step.
 """
 
-from __future__ import annotations
-
 from typing import Self
 
 from p2pkit.core import LocalProtocolError

@@ -10,8 +10,6 @@ Balancer", NSDI 2016, section 3.4.
 Read next: ``placement.py``, which compares all five schemes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Self
 

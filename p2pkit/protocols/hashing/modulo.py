@@ -9,8 +9,6 @@ which starts from this flaw.
 Read next: ``ring.py``, which fixes it.
 """
 
-from __future__ import annotations
-
 from p2pkit.protocols.hashing.placement import Key, Placement, hash_of
 
 

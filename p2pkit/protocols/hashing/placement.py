@@ -6,8 +6,6 @@ balance, and in how many keys move when a node joins or leaves.
 Read next: ``modulo.py``, the obvious solution and its flaw.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping

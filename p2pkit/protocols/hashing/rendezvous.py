@@ -9,8 +9,6 @@ IEEE/ACM Transactions on Networking 6 (1998), section III.
 Read next: ``jump.py``, which needs log(n) steps and has other limitations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from p2pkit.protocols.hashing.placement import Key, Placement, hash_of, mix

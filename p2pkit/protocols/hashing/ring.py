@@ -10,8 +10,6 @@ Read next: ``rendezvous.py``, which needs no ring; ``protocols/chord``, where no
 knows the whole ring.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 from typing import Self

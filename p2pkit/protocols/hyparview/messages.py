@@ -6,8 +6,6 @@ none of these needs to name its sender.
 Source: the paper's algorithm 1, and sections 4.3 (`Neighbor`) and 4.4 (`Shuffle`).
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

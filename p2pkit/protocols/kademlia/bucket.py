@@ -7,8 +7,6 @@ Source: "Kademlia", IPTPS 2002, sections 2.2 and 4.1.
 Read next: ``table.py``.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from msgspec import Struct

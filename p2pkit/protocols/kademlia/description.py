@@ -1,7 +1,5 @@
 """Kademlia: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from p2pkit.core import Id, short

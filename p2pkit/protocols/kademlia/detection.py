@@ -11,8 +11,6 @@ Source: S. Sridhar et al., "Content Censorship in the InterPlanetary File System
 NDSS 2024 (arXiv 2307.12212).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from math import exp, log, log1p

@@ -7,8 +7,6 @@ Source: P. Maymounkov and D. Mazieres, "Kademlia", IPTPS 2002, section 2.1.
 Read next: ``bucket.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from p2pkit.core import Rng

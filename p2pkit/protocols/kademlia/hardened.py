@@ -8,8 +8,6 @@ The limit: an attacker with k subnets really is closest to the key, and so ends 
 path.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import lru_cache

@@ -11,8 +11,6 @@ Source: BEP 5 "KRPC Protocol" and "Contact Encoding", and the BEPs named in
 ``messages.py``.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from functools import lru_cache

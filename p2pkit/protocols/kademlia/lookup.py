@@ -8,8 +8,6 @@ Source: "Kademlia", IPTPS 2002, section 2.3, with loose instead of strict parall
 Read next: ``messages.py``, then ``node.py``.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Iterable, Sequence
 from enum import Enum

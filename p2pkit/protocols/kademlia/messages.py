@@ -7,8 +7,6 @@ Source: BEP 5 (ping, find_node, get_peers, announce_peer), BEP 44 (get, put), BE
 Read next: ``krpc.py``.
 """
 
-from __future__ import annotations
-
 from hashlib import sha1
 from typing import Annotated, Any, Literal, Self
 

@@ -4,8 +4,6 @@ A node's id cannot change, so one that is to enforce BEP 42 later must start wit
 ``bep42=True``: its id then fits, while local addresses are still exempt from the check.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

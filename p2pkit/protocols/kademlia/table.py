@@ -8,8 +8,6 @@ Source: "Kademlia", IPTPS 2002, section 2.4; table size: re-run, see the oracle.
 Read next: ``lookup.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

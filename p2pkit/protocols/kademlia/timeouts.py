@@ -8,8 +8,6 @@ Source: S. Rhea et al., "Handling Churn in a DHT", USENIX 2004, section 3.2, whi
 keeps TCP's mean and variance for each neighbor of a recursive lookup.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from p2pkit.protocols.kademlia.messages import KademliaConfig

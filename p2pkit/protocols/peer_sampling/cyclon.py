@@ -10,8 +10,6 @@ not answer are retried, see ``../rejoining.py``.
 Read next: ``random_walk.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """Messages of peer sampling; an entry is a peer's address and the entry's age."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Plumtree: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

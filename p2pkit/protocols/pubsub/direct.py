@@ -5,8 +5,6 @@ most, and needs a link to every subscriber. The other routers exist to avoid tha
 Read next: ``floodsub.py``.
 """
 
-from __future__ import annotations
-
 from p2pkit.core import Address
 from p2pkit.protocols.pubsub.messages import Publish
 from p2pkit.protocols.pubsub.node import PubSub

@@ -7,8 +7,6 @@ Source: the libp2p specification of floodsub.
 Read next: ``gossipsub.py``.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from p2pkit.core import Address

@@ -8,8 +8,6 @@ and ask for). Left out: peer exchange on prune.
 Read first: ``floodsub.py``. Read next: ``score.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, ClassVar
 

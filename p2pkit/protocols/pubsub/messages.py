@@ -4,8 +4,6 @@ Source: the libp2p specifications of floodsub and gossipsub 1.0 and 1.1, which c
 same fields in one protobuf frame.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Self
 
 from msgspec import Meta

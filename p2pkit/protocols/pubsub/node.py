@@ -6,8 +6,6 @@ Source: the libp2p specification of publish and subscribe.
 Read next: ``direct.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, ClassVar
 

@@ -4,8 +4,6 @@ Source: Demers et al., section 1.4: blind or feedback, counter or coin.
 Read first: ``mongering.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from p2pkit.core import Address

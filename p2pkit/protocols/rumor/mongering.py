@@ -8,8 +8,6 @@ Read next: ``interest.py``; then ``naive.py``, the naive version, and the
 ``anti_entropy`` package, which reaches the rest.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from p2pkit.core import (

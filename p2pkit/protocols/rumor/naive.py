@@ -7,8 +7,6 @@ s = exp(-c (1 - s)) for a mean fanout of c (Erdos and Renyi 1960).
 Read next: ``mongering.py``, which goes on until peers report that they already know it.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from p2pkit.core import Address, Context, MsgpackCodec

@@ -9,8 +9,6 @@ Source: memberlist's net.go; the msgpack specification of 2011, "raw bytes".
 Read first: ``messages.py``. Read next: ``memberlist.py``.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from functools import lru_cache

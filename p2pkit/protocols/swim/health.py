@@ -6,8 +6,6 @@ and a response from a helper shows that the fault is not ours.
 Source: Lifeguard, section IV.A (the Local Health Multiplier).
 """
 
-from __future__ import annotations
-
 
 class Health:
     """Lifeguard's local health multiplier: a score from 0 (healthy) to `most`.

@@ -6,8 +6,6 @@ Source: SWIM, section 1, on heartbeating and its faults.
 Read next: ``detector.py``, which probes one member per period instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Any, ClassVar
 

@@ -3,8 +3,6 @@
 Read first: ``bodies.py``. Read next: ``wire.py``, for the envelopes around them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import singledispatch
 from typing import Final, TypeVar

@@ -9,8 +9,6 @@ incarnation, as in memberlist, or a partition would never heal.
 Read next: ``updates.py``.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -9,8 +9,6 @@ that of memberlist, protocol versions 1 to 5. The settings are below.
 Read next: ``members.py`` for the effect of updates, or ``wire.py`` for the encoding.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Self
 
 from msgspec import Meta

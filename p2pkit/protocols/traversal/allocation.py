@@ -7,8 +7,6 @@ Source: RFC 8656, sections 6, 9, 11 and 12.
 Read next: ``relayed.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """NAT traversal: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import inf
 from typing import Any

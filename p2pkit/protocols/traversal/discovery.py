@@ -8,8 +8,6 @@ Source: RFC 8489, section 6.3; RFC 5780, sections 4.3 and 4.4.
 Read next: ``stun_server.py``.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from p2pkit.core import (

@@ -4,8 +4,6 @@ A node's *name* is its listening address. Behind a NAT that is a private address
 is not reachable from outside.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from hashlib import blake2s
 from hmac import compare_digest

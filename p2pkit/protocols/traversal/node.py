@@ -4,8 +4,6 @@ Clients connect over UDP or TCP; data is relayed to peers over UDP.
 Read first: ``discovery.py``, ``turn.py``.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from p2pkit.core import Address, LocalProtocolError, Operation, Protocol, parse_address

@@ -9,8 +9,6 @@ Source: the connectivity checks of ICE, RFC 8445, sections 2.2 and 7.
 Read next: ``turn.py``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from hashlib import blake2s

@@ -9,8 +9,6 @@ the same three kinds of address.
 Read next: ``paths.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from p2pkit.core import Address, Operation

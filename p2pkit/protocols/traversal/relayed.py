@@ -6,8 +6,6 @@ Source: RFC 8656, sections 7 to 11; RFC 8489, section 9.2.5.
 Read next: ``streams.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from math import inf
 from typing import Any

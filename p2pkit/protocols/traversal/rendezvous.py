@@ -9,8 +9,6 @@ Address Translators", USENIX 2005, sections 3.1 and 3.6.
 Read next: ``punching.py``.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from p2pkit.core import Address, Context, Recent

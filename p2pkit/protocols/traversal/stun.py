@@ -6,8 +6,6 @@ Source: RFC 8489, sections 5, 9.2.2 and 14; RFC 8656, sections 12.4 and 18.
 Read next: ``discovery.py``.
 """
 
-from __future__ import annotations
-
 import hmac
 import struct
 from collections.abc import Mapping

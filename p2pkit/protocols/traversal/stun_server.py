@@ -6,8 +6,6 @@ Source: RFC 8489, section 6.3; RFC 5780, section 6.
 Read next: ``rendezvous.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from p2pkit.core import Address, LocalProtocolError, format_address

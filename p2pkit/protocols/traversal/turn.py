@@ -7,8 +7,6 @@ Source: RFC 8656, sections 5 to 12; RFC 8489, section 9.2.4.
 Read next: ``allocation.py``.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from contextlib import suppress

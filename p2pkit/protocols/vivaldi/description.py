@@ -1,7 +1,5 @@
 """Vivaldi: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from statistics import fmean

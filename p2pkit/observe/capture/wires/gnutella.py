@@ -3,8 +3,6 @@
 Source: RFC-Gnutella 0.6. Types are those of `protocols.gnutella`.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from p2pkit.observe.capture.byte_slices import ByteSlices

@@ -7,8 +7,6 @@ else is examined: validating the fields requires a full decode.
 Source: BEP 5. Types are those of `protocols.kademlia.messages`.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -4,8 +4,6 @@ A leading checksum is skipped; compressed messages are left to the codec.
 Source: memberlist's net.go, as seen on the wire.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from p2pkit.observe.capture.byte_slices import ByteSlices

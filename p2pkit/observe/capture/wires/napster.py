@@ -1,7 +1,5 @@
 """Classifies Napster's messages by their type number, without decoding them."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from p2pkit.observe.capture.byte_slices import ByteSlices

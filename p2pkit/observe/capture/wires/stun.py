@@ -1,7 +1,5 @@
 """Classifies STUN and TURN messages without decoding them."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from p2pkit.observe.capture.byte_slices import ByteSlices

@@ -4,8 +4,6 @@ A protocol may declare a classifier, `look`, which labels a million messages at 
 those that it does not recognize go to the codec. Without one, the codec handles all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any

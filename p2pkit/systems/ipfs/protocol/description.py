@@ -1,7 +1,5 @@
 """IPFS: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Any, cast

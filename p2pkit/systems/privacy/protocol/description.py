@@ -1,7 +1,5 @@
 """Dandelion and onion routing: actions, scenes and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """CRDTs: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from msgspec import msgpack

@@ -1,7 +1,5 @@
 """Dynamo: actions, scene and tables, see `core.description`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from heapq import nlargest
 
