@@ -100,7 +100,6 @@ class Network:
         age_s = 0.0 if epoch_s is None else time.time() - epoch_s
         self._began_s = time.monotonic() - age_s
         self.loop = asyncio.get_running_loop()
-        self.call_soon = self.loop.call_soon
         selector = getattr(self.loop, "_selector", None)  # uvloop has none
         self._uses_select = isinstance(selector, selectors.SelectSelector)
         self._was_full = False
@@ -241,6 +240,10 @@ class Network:
     def confined(self) -> Targets | None:
         """The only allowed destinations; None until `confine` is called."""
         return self.gate.confined
+
+    def call_soon(self, call: Callable[..., None], *arguments: Any) -> None:
+        """Schedule a callback for the next iteration of the event loop."""
+        self.loop.call_soon(call, *arguments)
 
     def start(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
         """Run a coroutine as a task that is canceled when the network closes."""
