@@ -246,7 +246,6 @@ def test_search_results_beyond_max_hits_are_reported(protocol):
     [
         (p.Rumor, {"memory": 1}, lambda one, x: one.publish(x), "memory"),
         (p.NaiveGossip, {"memory": 1}, lambda one, x: one.publish(x), "memory"),
-        (p.Floodsub, {"memory": 1}, lambda one, x: one.publish("t", x), "memory"),
         (p.Gossipsub, {"keep_bytes": 1}, lambda one, x: one.publish("t", x), "keep_"),
     ],
 )

@@ -137,9 +137,8 @@ class Values:
             for one in holders[:2]:
                 fetch(one)
 
-        def fetch(holder: Contact) -> None:
-            on_end = partial(on_reply, holder)
-            self._ask(holder, make, on_end, on_end)
+        def fetch(one: Contact) -> None:
+            self._ask(one, make, partial(on_reply, one), partial(on_reply, one))
 
         def on_reply(holder: Contact, reply: Held | None = None) -> None:
             replies[holder] = reply

@@ -145,7 +145,7 @@ class Downloads:
             self._waiting[stream].append(one)
             if self.pool.mark_busy(stream):
                 self._send_next(stream)
-        elif self.streams.dial(hit.address, self):
+        elif self.streams.dial(hit.address, self, Uploads, PushHandler):
             self.pool.add(hit.address, hit.address)
             self._waiting[hit.address] = [one]
         else:
@@ -450,7 +450,7 @@ class PushHandler:
         name = "" if shared is None else shared.name
         if len(self._dialing) >= MAX_PUSH_DIALS:
             raise RemoteProtocolError("too many pushes")
-        if self.streams.dial(push.address, self):
+        if self.streams.dial(push.address, self, Downloads):
             line = f"GIV {push.index}:{self.servent.hex().upper()}/{name}"
             self._dialing[push.address] = line
 

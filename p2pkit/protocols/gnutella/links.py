@@ -533,6 +533,7 @@ class Streams:
         )
         self._owners: dict[Address, StreamOwner] = {}
         self._dialing: dict[Address, StreamOwner] = {}
+        self._queued: dict[Address, StreamOwner] = {}  # dials that wait for a close
         self._closing: set[Address] = set()  # outgoing streams that are still closing
         self._incoming: set[Address] = set()  # incoming streams
         self._by_host: dict[str, int] = {}  # their number per host
@@ -541,8 +542,13 @@ class Streams:
         """Return whether a stream to an address is open or being dialed."""
         return to in self._owners or to in self._dialing
 
-    def dial(self, to: Address, user: StreamOwner) -> bool:
-        """Open a stream; return False if one exists or the address is our own."""
+    def dial(self, to: Address, user: StreamOwner, *after: type) -> bool:
+        """Open a stream; return False if one exists or the address is our own.
+
+        If the existing stream's owner has a type in `after`, dial once it has closed.
+        """
+        if isinstance(self._owners.get(to) or self._dialing.get(to), after):
+            return self._queued.setdefault(to, user) is user
         if to in self or to == self.ctx.me.address:
             return False
         self._dialing[to] = user
@@ -563,6 +569,7 @@ class Streams:
             if not self._forget_incoming(stream):
                 self._closing.add(stream)
             self.ctx.close(stream)
+            self._dial_queued(stream)
 
     def on_connected(self, stream: Address) -> None:
         """Hand a new stream to its owner.
@@ -589,6 +596,7 @@ class Streams:
             return
         self._forget_incoming(stream)
         user = self._owners.pop(stream, None) or self._dialing.pop(stream, None)
+        self._dial_queued(stream)
         if user is not None:
             user.on_close(stream)
 
@@ -600,6 +608,10 @@ class Streams:
     def stop(self) -> None:
         for stream in list(self._owners):
             self.close(stream)
+
+    def _dial_queued(self, to: Address) -> None:
+        if to in self._queued:
+            self.dial(to, self._queued.pop(to))
 
     def _forget_incoming(self, stream: Address) -> bool:
         if stream not in self._incoming:

@@ -15,6 +15,7 @@ import msgspec
 from p2pkit.core import (
     Address,
     BothContext,
+    Dropped,
     LocalProtocolError,
     Operation,
     PeerUnreachable,
@@ -39,6 +40,8 @@ from p2pkit.protocols.gnutella.messages import (
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
 from p2pkit.protocols.gnutella.rules import Course, Courses, Rule, WalkerChecks
 from p2pkit.protocols.gnutella.wire import read_steps, write_trailer
+
+ROUTE_LOST = Dropped("a hit: the route of its query was evicted", "raise max_routes")
 
 
 class Router:
@@ -121,7 +124,10 @@ class Router:
 
         Raises `RemoteProtocolError` if no query with its GUID is known.
         """
+        is_full = len(self.reverse_path) == self.config.max_routes
         if hit.guid not in self.reverse_path:
+            if is_full:
+                self.ctx.emit(ROUTE_LOST)
             raise RemoteProtocolError("hit for no question")
         self.push_routes.put(hit.servent, link.stream)
         self.ctx.emit(HitRouted(hit.guid, link.peer, hit.hops + 1))
@@ -136,6 +142,8 @@ class Router:
             self.ctx.send_stream(back, msgspec.structs.replace(hit, ttl=1, hops=hops))
         elif hit.ttl > 1:
             self.ctx.send_stream(back, next_hop_copy(hit))
+        elif is_full:  # a route that was evicted and learned again may form a cycle
+            self.ctx.emit(ROUTE_LOST)
 
     def _answer(self, link: Link, query: Query, course: Course) -> None:
         for hit in self.answer(query):

@@ -30,7 +30,6 @@ from p2pkit.core import (
     MsgpackCodec,
     Operation,
     Protocol,
-    Recent,
     RemoteProtocolError,
     StreamContext,
     Timer,
@@ -39,6 +38,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.events import MAX_HOPS, next_hop
 from p2pkit.protocols._saved import load
+from p2pkit.protocols._seen import NONCE_BYTES, Seen
 from p2pkit.protocols.hyparview.joining import Joining
 from p2pkit.protocols.hyparview.messages import (
     Disconnect,
@@ -141,8 +141,6 @@ class Shuffler:
 # Source: J. Leitao, J. Pereira, L. Rodrigues, "HyParView", DSN 2007, section 4.6.
 # Read next: ``plumtree/node.py``, which sends the payload along a tree instead.
 
-NONCE_BYTES = 8
-
 
 class Flooded(Message, frozen=True):
     """A broadcast message; `hops` counts the links that it has crossed."""
@@ -164,14 +162,13 @@ class FloodBroadcast:
 
     def __init__(self, node: HyParView) -> None:
         self.node, self.config = node, node.config
-        self.seen = Recent[bytes, None](node.config.memory)
+        self.seen = Seen(node.ctx, node.config.memory)
 
     def publish(self, payload: bytes) -> bytes:
         """Broadcast `payload` to all nodes; return the id of the message."""
         require_payload(payload, self.config.max_payload_bytes)
         warn_if_isolated(self.node)
-        nonce = self.node.ctx.rng.randbytes(NONCE_BYTES)
-        return self._spread(Flooded(nonce, 1, payload), None)
+        return self._spread(Flooded(self.seen.next_nonce(), 1, payload), None)
 
     def receive(self, sender: Address, message: Flooded) -> None:
         """Deliver and forward a message unless it is a duplicate."""
@@ -189,9 +186,9 @@ class FloodBroadcast:
 
     def _spread(self, message: Flooded, sender: Address | None) -> bytes:
         number = message_id("", message.nonce, message.payload)
-        if number in self.seen:
+        if self.seen.is_duplicate(number, message.nonce):
             return number
-        self.seen.put(number, None)
+        self.seen.add(number, message.nonce)
         hops = message.hops if sender is not None else 0
         self.node.ctx.emit(Delivered(number, sender, hops))
         further = Flooded(message.nonce, next_hop(hops), message.payload)

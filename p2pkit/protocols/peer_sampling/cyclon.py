@@ -5,8 +5,8 @@ are moved and not copied, so each node stays known to about as many others as it
 and the overlay is nearly a random graph that never stops changing.
 Source: S. Voulgaris, D. Gavidia, M. van Steen, "CYCLON: inexpensive membership
 management for unstructured P2P overlays", J. Network and Systems Management 13 (2005).
-Differs: a node with an empty slot sends a joining node its own entry; peers that did
-not answer are retried, see ``../rejoining.py``.
+Differs: a node with an empty slot sends a joining node its own entry, and keeps a peer
+that returns too few; peers that did not answer are retried, see ``../rejoining.py``.
 Read next: ``random_walk.py``.
 """
 
@@ -61,9 +61,10 @@ class Cyclon(Protocol):
         self.requests = Requests(ctx, resend_s=resend_s, timeout_s=timeout_s)
         self.joiner, self.walks = Joiner(self), RandomWalks(self)
         self.rejoiner = Rejoiner(
-            ctx, self._retry, lambda: self.view.ages, is_on=self.config.rejoin
+            ctx, self._exchange, lambda: self.view.ages, is_on=self.config.rejoin
         )
         self.saved_peers: list[Address] = []  # from before a restart
+        self.partner: Address | None = None  # the peer that the last shuffle removed
         self._timer: Timer | None = None
         self._handlers: dict[type, Callable[[Address, Any], None]] = {
             m.Exchange: self._on_exchange,
@@ -102,15 +103,20 @@ class Cyclon(Protocol):
             self.joiner.retry()
             on_end()
             return
+        self.partner = peer
         self._exchange(peer, on_end)
 
-    def _exchange(self, peer: Address, on_end: Callable[[], None]) -> None:
+    def _exchange(
+        self, peer: Address, on_end: Callable[[], None] = lambda: None
+    ) -> None:
         sent = self.view.sample(self.config.shuffle - 1)
         offer = ((self.ctx.me.address, 0), *sent)
 
         def answered(reply: m.ExchangeReply) -> None:
             self.rejoiner.forget(peer)
             self.view.merge(reply.entries, sent)
+            if len(reply.entries) < len(offer):  # it had no entry to replace its own
+                self.view.merge([(peer, 0)], ())
             on_end()
 
         def failed() -> None:
@@ -118,9 +124,6 @@ class Cyclon(Protocol):
             on_end()
 
         self.requests.ask(peer, partial(m.Exchange, entries=offer), answered, failed)
-
-    def _retry(self, peer: Address) -> None:
-        self._exchange(peer, lambda: None)
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the peers in the view."""

@@ -87,7 +87,8 @@ class RandomWalks:
         self._pending.clear()
 
     def _start_walk(self, batch: WalkBatch) -> None:
-        peer, tid = self.node.view.random(), self.ctx.rng.randbytes(TID_BYTES)
+        peer = self.node.view.random() or self.node.partner
+        tid = self.ctx.rng.randbytes(TID_BYTES)
         if peer is not None:
             self._pending[tid] = batch
             batch.tids.append(tid)

@@ -13,13 +13,12 @@ from msgspec import Meta
 
 from p2pkit.core import Address, Message, Timer
 from p2pkit.core.events import MAX_HOPS, MAX_TOPIC_LENGTH
+from p2pkit.protocols._seen import NONCE_BYTES
 from p2pkit.protocols.hyparview.messages import HyParViewConfig
 
 if TYPE_CHECKING:
     from p2pkit.protocols.plumtree.tree import Tree
 
-
-NONCE_BYTES = 8
 
 MAX_ANNOUNCED = 256
 

@@ -26,7 +26,6 @@ from p2pkit.core import (
     Edge,
     LocalProtocolError,
     MsgpackCodec,
-    Recent,
     RemoteProtocolError,
     Timer,
     message_id,
@@ -34,6 +33,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.events import next_hop, require_topic
 from p2pkit.protocols._saved import load
+from p2pkit.protocols._seen import Seen
 from p2pkit.protocols.hyparview.messages import codec_with
 from p2pkit.protocols.hyparview.node import HyParView, warn_if_isolated
 from p2pkit.protocols.plumtree import messages as m
@@ -69,7 +69,7 @@ class Trees:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self.by_topic: dict[str, Tree] = {}
         self.topics = {BROADCAST_TOPIC: None}  # subscriptions
-        self.seen = Recent[bytes, None](node.config.memory)
+        self.seen = Seen(node.ctx, node.config.memory)
         self.cache = MessageCache(node.config.keep_bytes, node.config.memory)
         self.announcements = Announcements(node)
         self._used_s: dict[str, float] = {}  # by topic, the least recently used first
@@ -88,9 +88,8 @@ class Trees:
         """Send `payload` to the topic's subscribers; return the message id."""
         require_topic(topic)
         require_payload(payload, self.config.max_payload_bytes)
-        nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
-        message = m.Gossip(topic, nonce, 0, payload)
-        tree, number = self._own_tree(topic), message_id(topic, nonce, payload)
+        message = m.Gossip(topic, self.seen.next_nonce(), 0, payload)
+        tree, number = self._own_tree(topic), message_id(topic, message.nonce, payload)
         warn_if_isolated(self.node)
         self.deliver(number, message, None)
         tree.push(number, message, None)
@@ -134,7 +133,7 @@ class Trees:
 
     def deliver(self, number: bytes, message: m.Gossip, sender: Address | None) -> None:
         """Cache a new message, and deliver it if subscribed to its topic."""
-        self.seen.put(number, None)
+        self.seen.add(number, message.nonce)
         self.cache.put(number, message, self.ctx.now())
         if message.topic in self.topics:
             self.ctx.emit(Delivered(number, sender, message.hops, message.topic))
@@ -175,7 +174,7 @@ class Trees:
         found = None if number is None else self.cache.get(number)
         if found is not None:
             self.send(peer, msgspec.structs.replace(found, hops=next_hop(found.hops)))
-        elif number in self.seen:
+        elif number in self.seen or (number and len(self.seen) == self.seen.limit):
             self.ctx.emit(NOT_CACHED)
 
     def _tree(self, topic: str, *, is_needed: bool = False) -> Tree:

@@ -53,7 +53,7 @@ class Tree:
 
     def on_gossip(self, sender: Address, number: bytes, message: Gossip) -> None:
         """Handle a payload: the link that delivers it first becomes eager."""
-        if number in self.trees.seen:
+        if self.trees.seen.is_duplicate(number, message.nonce):
             self.eager.pop(sender, None)
             self.send(sender, Prune(self.topic))
             return

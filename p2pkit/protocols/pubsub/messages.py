@@ -10,9 +10,8 @@ from msgspec import Meta
 
 from p2pkit.core import Hello, Message, MsgpackCodec, Settings
 from p2pkit.core.events import MAX_HOPS, MAX_TOPIC_LENGTH
+from p2pkit.protocols._seen import NONCE_BYTES
 from p2pkit.protocols.peer_sampling.messages import PeerAddress
-
-NONCE_BYTES = 8
 
 MAX_EXCHANGED = 16
 """Maximum addresses in one peer exchange, as in go-libp2p's `Prune`."""

@@ -34,6 +34,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.events import require_topic
 from p2pkit.protocols._saved import load
+from p2pkit.protocols._seen import Seen
 from p2pkit.protocols.pubsub import messages as m
 from p2pkit.protocols.pubsub.messages import PubSubConfig, Subscriptions
 from p2pkit.protocols.rejoining import Rejoiner
@@ -43,9 +44,6 @@ NO_SUBSCRIBER = Dropped(
     "subscribe first and wait for that to arrive, or choose a denser topology",
 )
 TOO_MANY_TOPICS = Dropped("a neighbor's subscription", "raise max_topics")
-FORGOTTEN = Dropped(
-    "a recent message's id, so it may deliver that message twice", "raise memory"
-)
 
 
 class PubSub(Protocol):
@@ -111,9 +109,9 @@ class PubSub(Protocol):
         has_peers = self.dialing.contacts or self.topics.had_neighbors
         if has_peers and not any(self.topics.peers(topic)):
             self.ctx.emit(NO_SUBSCRIBER)
-        nonce = self.ctx.rng.randbytes(m.NONCE_BYTES)
+        nonce = self.seen.next_nonce()
         number = message_id(topic, nonce, payload)
-        self.seen.add(number)
+        self.seen.add(number, nonce)
         if topic in self.topics.subscribed:
             self.ctx.emit(Delivered(number, None, topic=topic))
         self.spread(number, m.Publish(topic, nonce, 1, payload), None)
@@ -168,9 +166,10 @@ class PubSub(Protocol):
         if message.topic not in self.topics.subscribed:
             raise RemoteProtocolError("topic not ours")
         number = message_id(message.topic, message.nonce, message.payload)
-        if not self.seen.add(number):
+        if self.seen.is_duplicate(number, message.nonce):
             self.on_duplicate(sender, number, message)
             return
+        self.seen.add(number, message.nonce)
         self.ctx.emit(Delivered(number, sender, message.hops, message.topic))
         self.spread(number, message, sender)
 
@@ -246,7 +245,7 @@ class Topics:
             self.links.send(peer, message)
 
 
-class SeenCache:
+class SeenCache(Seen):
     """The seen cache: message ids of the last `seconds`, at most `limit` of them.
 
     An id expires `seconds` after it was first seen, not last: a peer that repeats an
@@ -254,29 +253,20 @@ class SeenCache:
     """
 
     def __init__(self, ctx: Context, seconds: float, limit: int) -> None:
-        self.ctx, self.seconds = ctx, seconds
-        self._since_s = Recent[bytes, float](limit)
+        super().__init__(ctx, limit)
+        self.seconds = seconds
+        self._until_s = Recent[bytes, float](limit)
 
-    def __contains__(self, number: bytes) -> bool:
-        return self._is_fresh(self._since_s.get(number))
+    def __contains__(self, number: object) -> bool:
+        while self and next(iter(self._until_s.values())) <= self.ctx.now():
+            del self[self._until_s.popitem(last=False)[0]]
+        return super().__contains__(number)
 
-    def __len__(self) -> int:
-        return len(self._since_s)
-
-    def add(self, number: bytes) -> bool:
-        """Remember an id; return whether it is new."""
-        if number in self:
-            return False
-        self._since_s.pop(number, None)
-        while self._since_s and not self._is_fresh(next(iter(self._since_s.values()))):
-            del self._since_s[next(iter(self._since_s))]
-        if len(self) >= self._since_s.limit:
-            self.ctx.emit(FORGOTTEN)
-        self._since_s.put(number, self.ctx.now())
-        return True
-
-    def _is_fresh(self, since_s: float | None) -> bool:
-        return since_s is not None and self.ctx.now() - since_s < self.seconds
+    def add(self, number: bytes, nonce: bytes) -> None:
+        """Remember a new message for `seconds`."""
+        if number not in self:
+            super().add(number, nonce)
+            self._until_s.put(number, self.ctx.now() + self.seconds)
 
 
 MIN_LINKS = 6
