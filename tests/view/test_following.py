@@ -115,6 +115,32 @@ def test_each_step_of_a_walker_is_one_hop_and_its_checks_are_none():
     assert count(played, role="edge") <= 1
 
 
+def test_a_rumor_in_periodic_rounds_is_called_incomplete_and_has_no_edge():
+    with Cluster(PROTOCOLS["rumor"], 12, carrier="virtual", seed=1) as cluster:
+        do = CommandRunner(cluster.wait_ready())
+        with cluster.messages(100_000) as window:
+            played = follow(do, "publish")
+
+    tells = [one for one in window.flights if one.kind == "Tell"]
+    assert count(played, label="Tell") < len(tells)
+    assert played["notes"][0].startswith("Incomplete")
+    ends = {one["target"] for one in played["hops"] if one["role"] == "edge"}
+    assert not ends & {one.source for one in tells}
+
+
+@pytest.mark.parametrize("name", ["dandelion", "onion"])
+def test_a_broadcast_that_begins_at_another_node_has_its_duplicates(name):
+    with start_scene(name, 11, carrier="virtual", seed=5) as cluster:
+        played = follow(CommandRunner(cluster), "publish", "n04")
+
+    tells = [one for one in played["hops"] if one["label"] == "Tell"]
+    informed = {tells[0]["source"]}
+    for hop in sorted(tells, key=lambda one: one["at_s"] + one["took_s"]):
+        assert hop["role"] == ("duplicate" if hop["target"] in informed else "")
+        informed.add(hop["target"])
+    assert len(tells) > len(informed) == 11
+
+
 def test_requests_that_a_lookup_no_longer_needed_are_not_failures():
     with Cluster(PROTOCOLS["kademlia"], 24, carrier="virtual", seed=7) as cluster:
         director(cluster.wait_ready()).act("put", 5)

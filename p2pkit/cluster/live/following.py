@@ -11,6 +11,7 @@ import threading
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from functools import cache
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import replace
@@ -37,6 +38,8 @@ MIN_ID_BYTES = 8
 NOTES = {
     "full": "Incomplete: there was too much traffic to record.",
     "late": f"Incomplete: it still sent messages {MAX_TAIL_S:g} s after its result.",
+    "unmarked": "Incomplete: periodic rounds carry it without its id, so their "
+    "duplicates are not counted.",
     "carried": "Sent in periodic rounds, possibly with other data: {:,}.",
     "timed": "Sent by its timers, which may also serve other work: {:,}.",
     "ambiguous": "Matched by order, since equal messages were in flight: {:,}.",
@@ -68,11 +71,11 @@ class _Message:
     depth: int = 1
     is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
 
-    def descend_from(self, parent: _Message | None) -> None:
+    def descend_from(self, parent: _Message | None, is_copy: bool) -> None:
         self.parent, kind = parent, self.sent.kind
         self.chain = dict(parent.chain if parent else {})
         # A walker or a flood that meets an earlier node again is not a reply.
-        self.is_return = self.chain.get(self.target, kind) != kind
+        self.is_return = not is_copy and self.chain.get(self.target, kind) != kind
         self.chain.setdefault(self.sent.node, "")
         if not self.is_return:
             self.chain[self.sent.node] = kind
@@ -177,26 +180,31 @@ class _Operation:
         self._log, self._root = log.events, root
         self._names = {one.id: one.name for one in run.records}
         self._dead = {one.name for one in run.records if one.state == "dead"}
-        self._ours: list[_Message] = []
         self._by_receipt: dict[tuple[str, int], _Message] = {}
-        self._counts = Counter[str]()  # for `NOTES`
-        self._end_s = float("inf") if ended_s is None else ended_s + QUIET_S
-        self._find_broadcasts(log.messages)
-        self._select(log.messages, self._end_s - QUIET_S + MAX_TAIL_S)
+        origins = None
+        for _ in range(2):  # a message may start a broadcast, as at the end of a stem
+            before, origins = origins, self._events("origin")
+            if origins != before:
+                self._find_broadcasts(log.messages, origins)
+                self._select(log.messages, origins, inf if ended_s is None else ended_s)
 
-    def _find_broadcasts(self, messages: list[_Message]) -> None:
-        """Find the operation's broadcasts, and the first receipt at each node."""
-        origins = [x for x in self._log if x.way == "origin" and self._is_root(x)]
+    def _events(self, way: str) -> list[LogEntry]:
+        events = (one for one in self._log if one.way == way)
+        return [one for one in events if self._is_root(one) or self._cause_of(one)]
+
+    def _find_broadcasts(self, sent: list[_Message], origins: list[LogEntry]) -> None:
+        """Find the first receipt of the operation's broadcasts at each node."""
         ours = {(one.kind, one.what) for one in origins}
         ids = (what for _, what in ours if isinstance(what, bytes))
         self._ids = [one for one in ids if len(one) >= MIN_ID_BYTES]
-        first = {(one.node, one.what): one for one in origins}
+        first = {(one.node, one.kind, one.what): one for one in origins}
         for one in self._log:
             if one.way == "receipt" and (one.kind, one.what) in ours:
-                first.setdefault((one.node, one.what), one)
-        causes = {(one.node, one.cause) for one in first.values()}
+                first.setdefault((one.node, one.kind, one.what), one)
+        causes = {(x.node, x.cause) for x in first.values() if x.way == "receipt"}
+        self._since_s = {x.node: x.at_s for x in sorted(first.values(), reverse=True)}
         self._firsts = {
-            x for x in messages if x.heard and (x.target, x.heard.cause) in causes
+            x for x in sent if x.heard and (x.target, x.heard.cause) in causes
         }
         self._carriers = {one.sent.kind for one in self._firsts}
 
@@ -206,21 +214,24 @@ class _Operation:
     def _cause_of(self, entry: LogEntry) -> _Message | None:
         return self._by_receipt.get((entry.node, entry.cause & ~VIA_TIMER))
 
-    def _carries(self, one: _Message) -> bool:
-        """Return whether a message carries one of the operation's broadcasts."""
-        payload, is_carrier = one.sent.what[0], one.sent.kind in self._carriers
-        return one in self._firsts or (
-            is_carrier and any(x in payload for x in self._ids)
-        )
+    def _has_id(self, sent: LogEntry) -> bool:
+        return sent.kind in self._carriers and any(x in sent.what[0] for x in self._ids)
 
-    def _select(self, messages: list[_Message], last_s: float) -> None:
-        reached: dict[str, _Message] = {}  # each node's first receipt of a broadcast
+    def _select(
+        self, messages: list[_Message], origins: list[LogEntry], ended_s: float
+    ) -> None:
+        # Each node's first receipt of a broadcast
+        reached = {one.node: self._cause_of(one) for one in origins}
+        self._ours, self._by_receipt = list[_Message](), {}
+        self._counts = Counter[str]()  # for `NOTES`
+        self._end_s, last_s = ended_s + QUIET_S, ended_s + MAX_TAIL_S
         for one in messages:
             sent, parent = one.sent, self._cause_of(one.sent)
             if sent.at_s > self._end_s:
                 break
             is_caused = parent is not None or self._is_root(sent)
-            if self._carries(one) and (not is_caused or sent.cause & VIA_TIMER):
+            is_copy = one in self._firsts or self._has_id(sent)
+            if is_copy and (not is_caused or sent.cause & VIA_TIMER):
                 parent = reached.get(sent.node)  # a timer forwards what came first
             elif not is_caused:
                 self._counts["other"] += 1
@@ -230,8 +241,9 @@ class _Operation:
                 break
             self._counts["timed"] += is_caused and sent.cause & VIA_TIMER
             self._counts["carried"] += not is_caused
+            self._counts["unmarked"] += not (is_caused or self._has_id(sent))
             self._counts["ambiguous"] += one.is_ambiguous
-            one.descend_from(parent)
+            one.descend_from(parent, sent.kind in self._carriers)
             # The answer to a periodic round may concern anything that it carried.
             if one.heard is not None and (is_caused or one in self._firsts):
                 self._by_receipt[one.target, one.heard.cause] = one
@@ -245,11 +257,8 @@ class _Operation:
     def report(self, now_s: float) -> Report:
         log = [one for one in self._log if one.at_s <= self._end_s]
         self._counts["full"] = sum(one.way == "full" for one in log)
-        lookups = [
-            Record(one.at_s, one.node, one.what)
-            for one in log
-            if one.way == "lookup" and (self._is_root(one) or self._cause_of(one))
-        ]
+        ended = (one for one in self._events("lookup") if one.at_s <= self._end_s)
+        lookups = [Record(one.at_s, one.node, one.what) for one in ended]
         steps = defaultdict(list)
         for lookup in [] if self._carriers else lookups:
             for step in hops_of(lookup, named=self._names):
@@ -279,10 +288,13 @@ class _Operation:
             role, text = "lost", "; it was not seen to arrive"
         elif one in self._firsts:
             text = f" at hop {one.depth}"
-            if is_complete and not one.is_continued:
+            # A node that forwards from a timer may do so later, or unrecognized.
+            is_exact = not any(self._counts[x] for x in NOTES if x != "other")
+            if is_complete and is_exact and not one.is_continued:
                 role, text = "edge", f"{text}; {target} does not forward it"
         elif one.heard is not None and sent.kind in self._carriers:
-            role, text = "duplicate", f"; {target} has seen it before"
+            if self._since_s.get(target, inf) <= one.heard.at_s:
+                role, text = "duplicate", f"; {target} has seen it before"
         elif one.is_return and sent.node != next(iter(one.chain)):
             role = "back"
         way = "back to" if role == "back" else "to"
