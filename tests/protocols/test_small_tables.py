@@ -8,6 +8,9 @@ from p2pkit import Cluster
 from p2pkit.core import Delivered, Dropped
 from p2pkit.faults import Constant
 from p2pkit.protocols import Cyclon, Floodsub, Gnutella, Gossipsub, HyParView, Plumtree
+from p2pkit.protocols.gnutella import router
+from p2pkit.protocols.gnutella.config import HitRouted
+from p2pkit.protocols.gnutella.random_walk import RandomWalk
 
 
 def remedies(cluster):
@@ -57,6 +60,20 @@ def test_gnutella_warns_when_it_evicts_a_route_in_use(searches, warns):
                 cluster.begin(0, "search", "song")
             cluster.advance(10)
         assert remedies(cluster) == ({"raise max_routes"} if warns else set())
+
+
+def test_hits_of_a_walk_do_not_circle_forever(monkeypatch):
+    monkeypatch.setattr(router, "MAX_HITS", 20)
+    with Cluster(Gnutella, 8, carrier="virtual", seed=0, max_routes=16) as cluster:
+        cluster.wait_ready().advance(2)
+        cluster[4].share("song", b"x")
+        for number in range(30):
+            cluster.begin(number % 3, "search", "song", RandomWalk(walkers=4, most=16))
+        cluster.advance(3)
+        routed = len(cluster.trace.of(HitRouted))
+        cluster.advance(1)
+        assert len(cluster.trace.of(HitRouted)) == routed
+        assert remedies(cluster) == {"raise max_routes"}
 
 
 @pytest.mark.parametrize("nodes", [2, 3])

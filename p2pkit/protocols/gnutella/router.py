@@ -64,7 +64,8 @@ class Router:
         self.links, self.answer, self.courses = links, answer, courses
         # The reverse path: each query's incoming stream, or None for our own.
         self.reverse_path: Recent[bytes, Address | None] = Recent(config.max_routes)
-        self._beyond_ttl: Recent[bytes, None] = Recent(config.max_routes)
+        # Hits relayed per query that has no TTL, since only a count ends a cycle.
+        self._beyond_ttl: Recent[bytes, int] = Recent(config.max_routes)
         self.searches: dict[bytes, Search] = {}
         # The stream on which each servent's hits arrive, for routing a Push.
         self.push_routes: Recent[bytes, Address] = Recent(config.max_routes)
@@ -107,7 +108,7 @@ class Router:
         if is_new:
             self.reverse_path.put(query.guid, link.stream)
             if course.is_far:
-                self._beyond_ttl.put(query.guid, None)
+                self._beyond_ttl.put(query.guid, 0)
             event = QueryHeard(query.guid, link.peer, course.crossed(query))
             self.ctx.emit(event)
             self._answer(link, query, course)
@@ -137,7 +138,8 @@ class Router:
             if search is not None:
                 hops = read_steps(hit.trailer) or hit.hops + 1
                 search.on_hit(self.ctx.now(), hit, hops)
-        elif hit.guid in self._beyond_ttl:
+        elif self._beyond_ttl.get(hit.guid, MAX_HITS) < MAX_HITS:
+            self._beyond_ttl[hit.guid] += 1
             hops = min(hit.hops + 1, self.config.max_ttl - 1)
             self.ctx.send_stream(back, msgspec.structs.replace(hit, ttl=1, hops=hops))
         elif hit.ttl > 1:
