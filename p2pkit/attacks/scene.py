@@ -206,6 +206,7 @@ class EclipseScene(SwitchableKademlia):
             colors={HOLDER: "green", HONEST: "blue", "Sybils": "red", ROUTE: "orange"},
             edges={"bucket": "selected"},
             combine=_combine,
+            is_state=True,
         ),
         tables=DESCRIPTIONS[Kademlia].tables,
         colors=DESCRIPTIONS[Kademlia].colors,

@@ -379,6 +379,8 @@ class Drawing:
     edges: Mapping[str, str] = field(default_factory=dict)
     # Returns the looks to replace, by name, for what no single node knows
     combine: Callable[[Overview], Mapping[str, Look]] | None = None
+    # `combine` draws no single operation, so its looks stay while a path is shown
+    is_state: bool = False
 
     def __post_init__(self) -> None:
         hues = get_args(Hue)

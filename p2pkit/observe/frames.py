@@ -78,6 +78,8 @@ class Legend(msgspec.Struct, frozen=True):
     scale: tuple[str, float, float] | None = None  # label, lowest and highest so far
     chart: tuple[str, str] | None = None  # title and kind
     error: str = ""  # of a function of the drawing
+    is_of_operation: bool = False  # the looks and the chart show the latest operation
+    is_truncated: bool = False  # even recent events were too many to keep
 
 
 def _extended(samples: Samples, more: Samples) -> Samples:

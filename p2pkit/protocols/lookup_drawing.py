@@ -18,7 +18,7 @@ MAX_SMALL_NODES = 64
 READER_CHOICES = 8
 """Random nodes among which the workload looks for the one with the longest lookup."""
 
-RECENT_KEYS = 16
+RECENT_KEYS = 64
 """How many of its newest keys a node reports."""
 
 Distance = Callable[[int, int], float]
@@ -78,8 +78,10 @@ def draw_lookup(overview: Overview, distance: Distance, keys: int) -> dict[str, 
     if not latest:
         return {}
     source, done = next(iter(latest.values()))
-    marks = {key: Key(key, "", REPLICAS) for key in latest}
-    marks[done.target] = Key(done.target, "key", "red")
+    is_cut = any(len(x.data or ()) >= RECENT_KEYS for x in overview.looks.values())
+    note = " (replicas may be missing)" * is_cut
+    marks = {key: Key(key, "", REPLICAS + note) for key in latest}
+    marks[done.target] = Key(done.target, "key" + note, "red")
     looks = {
         name: look._replace(keys=[marks[key] for key in look.data if key in marks])
         for name, look in overview.looks.items()

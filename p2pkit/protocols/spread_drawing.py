@@ -14,6 +14,7 @@ def latest_spread(overview: Overview) -> dict[str, Heard]:
     # A key may be written again, and a publisher that does not subscribe has no event.
     firsts = {event.what: i for i, (_, event) in reversed(list(enumerate(heard)))}
     starts = [i for i in firsts.values() if getattr(heard[i][1], "topic", "")]
+    starts = [i for i in starts if heard[i][1].hops <= 1]  # or its start is not known
     starts += [i for i, (_, event) in enumerate(heard) if event.sender is None]
     since = heard[max(starts) :] if starts else []
     return {name: event for name, event in since if event.what == since[0][1].what}

@@ -74,6 +74,19 @@ def place_new(places: Points, newcomers: NDArray[np.int64], pairs: Pairs) -> Poi
     return np.clip(moved, -1, 1)
 
 
+def spread_evenly(places: Points) -> Points:
+    """Return the positions, moved to share a disc evenly (Lloyd's algorithm)."""
+    axis = np.linspace(-1, 1, 48)
+    grid = np.stack(np.meshgrid(axis, axis), axis=2).reshape(-1, 2)
+    grid = grid[(grid**2).sum(axis=1) <= 1]
+    places = places * np.float32(0.7)  # a node outside the disc would get no share
+    for _ in range(ROUNDS // 2):
+        owners = ((grid[:, None] - places) ** 2).sum(axis=2).argmin(axis=1)
+        sums = np.stack([np.bincount(owners, x, len(places)) for x in grid.T], axis=1)
+        places = (sums + places) / (np.bincount(owners, None, len(places))[:, None] + 1)
+    return scale_to_fit(places)
+
+
 def scale_to_fit(places: Points) -> Points:
     """Return the positions, centered and scaled to fill the range -1 to 1."""
     low, high = places.min(axis=0), places.max(axis=0)

@@ -127,7 +127,7 @@ class FrameStore:
     def _needs_layout(self, frame: Frame) -> bool:
         is_open = self._layouter.layout is None and bool(frame.linked)
         if self._layouter.awaits_tree:
-            is_open |= any(edge[2] == EAGER for edge in frame.linked)
+            is_open |= any(edge[2] == EAGER for edge in frame.linked + frame.unlinked)
         known, ids = self._layouter.places, self._layouter.ids
         return (
             is_open

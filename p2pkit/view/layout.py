@@ -24,7 +24,7 @@ from p2pkit.observe.frames import Link, Scene
 from p2pkit.observe.graph import overlay_graph
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
-from p2pkit.view.forces import force_layout, place_new
+from p2pkit.view.forces import force_layout, place_new, spread_evenly
 
 if TYPE_CHECKING:
     Links = nx.Graph[str]
@@ -37,6 +37,9 @@ Positions = dict[str, Position]
 
 MAX_LAYERED_NODES = 40
 """Maximum nodes for a layered tree; larger trees use the narrower radial layout."""
+
+MAX_SPREAD_NODES = 100
+"""Maximum nodes that a live view spreads evenly; more are drawn small enough."""
 
 MIN_TREE_SHARE = 0.75
 """Share of the nodes that a broadcast tree must reach before it decides the layout."""
@@ -356,7 +359,10 @@ class Layouter:
                 return self._arrange(self._graph(shown, is_bare=True))
             is_open = self.layout is None and not self._pinned and bool(shown.edges)
             if self.awaits_tree and _has_eager_edges(shown):
-                is_open = _has_tree(self._graph(shown))
+                graph = self._graph(shown)
+                # A repair has cycles for a moment; nodes move once it is done.
+                is_settled = nx.is_forest(undirected_links(graph, EAGER))
+                is_open |= _has_tree(graph) and (is_settled or self.layout != "tree")
             if not newcomers and not is_open:
                 return {}
             if is_open or self._needs_relayout(len(newcomers)):
@@ -376,8 +382,8 @@ class Layouter:
 
     @property
     def awaits_tree(self) -> bool:
-        """Whether a broadcast tree that forms later would change the layout."""
-        return self.is_free and self.layout in ("force", "loop")
+        """Whether a broadcast tree that forms or changes would change the layout."""
+        return self.is_free and self.layout in ("force", "loop", "tree")
 
     def relayout(self, layout: str | None = None) -> Positions:
         """Recompute all positions, switching to `layout` if it is given.
@@ -423,6 +429,12 @@ class Layouter:
         else:
             name = self._requested or choose_layout(graph)
             self.places = places(graph, name)
+            is_loose = name == "force" or _has_eager_edges(self._shown)
+            if self.is_free and is_loose and len(graph) <= MAX_SPREAD_NODES:
+                even = spread_evenly(np.array(list(self.places.values())))
+                self.places = dict(
+                    zip(self.places, map(round_point, even), strict=True)
+                )
             self.layout = name if self._requested or graph.edges else None
         self._last_layout_size = len(graph)
         return {

@@ -19,6 +19,7 @@ from typing import Any, Literal, Self
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load, notebook_shell
 from p2pkit.observe.capture.packets import has_screen
+from p2pkit.observe.frames import NodeLook
 from p2pkit.view import recording
 from p2pkit.view.autosave import StillSaver
 from p2pkit.view.layout import Position, layout_name
@@ -372,6 +373,13 @@ class LiveView:
             return still(self._cluster, self._path, self._layout, **style)
         reel = self._session.frame_store
         scene = reel.film.scene(shown["at_s"])
+        if self._session.path is not None and scene.legend.is_of_operation:
+            # They may show another operation than the path.
+            bare = {
+                k: NodeLook(x.at, position=x.position, ranges=x.ranges)
+                for k, x in scene.looks.items()
+            }
+            scene.looks, scene.samples = bare, ()
         trace = getattr(self._cluster, "trace", ())
         layout = reel.layout_for_still(scene)
         return still(scene, self._session.path, layout, trace=trace, **style)

@@ -520,6 +520,9 @@ MAX_FULL_WIDTH_LINES = 80
 MAX_LEGEND_DEPTHS = 6
 """Maximum hop depths listed in the legend."""
 
+ROLE_TEXTS = {"duplicate": "duplicate", "back": "going back", "unneeded": "not needed"}
+"""The roles of hops that are drawn gray."""
+
 
 def path_hops(
     graph: Overlay, path: Any, trace: Sequence[Record], source: str | None
@@ -564,7 +567,7 @@ def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
             hop.source,
             hop.target,
             OTHER_COLOR
-            if hop.role == "unneeded"
+            if hop.role in ROLE_TEXTS
             else colors[i]
             if hop.ok
             else FAILED_COLOR,
@@ -614,6 +617,8 @@ def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[Swatch, ...
         return ()
     deepest = max(hop.depth for hop in hops)
     entries = _depth_legend(hops, lines) if deepest else _time_legend(hops)
+    if roles := [x for k, x in ROLE_TEXTS.items() if any(y.role == k for y in hops)]:
+        entries.append(Swatch("line", OTHER_COLOR, " or ".join(roles)))
     if any(line.dashed for line in lines):
         entries.append(Swatch("dash", FAILED_COLOR, "no answer" if deepest else "lost"))
     return tuple(entries)
@@ -623,7 +628,7 @@ def _depth_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> list[Swatch]:
     by_number = {line.number: line.color for line in lines}
     colors: dict[str, list[int]] = {}
     for hop in sorted(hops, key=lambda hop: hop.depth):
-        if hop.ok and hop.number in by_number:
+        if hop.ok and hop.role not in ROLE_TEXTS and hop.number in by_number:
             colors.setdefault(by_number[hop.number], []).append(hop.depth)
     label = [(color, depths[0], depths[-1]) for color, depths in colors.items()]
     return [

@@ -8,6 +8,8 @@ from xml.etree import ElementTree
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.cluster.director import director
+from p2pkit.cluster.live import looks
 from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import LocalProtocolError, Protocol
 from p2pkit.core.description import Chart, Description, Drawing, Look, Trail
@@ -21,7 +23,8 @@ from p2pkit.observe.frames import (
     Scene,
     merged,
 )
-from p2pkit.protocols import Kademlia
+from p2pkit.protocols import PROTOCOLS, Kademlia, lookup_drawing
+from p2pkit.protocols.gnutella.drawing import FloodScene
 from p2pkit.view import still
 from p2pkit.view.frame_store import FrameStore
 from p2pkit.view.layout import IdAxis, Layouter
@@ -181,6 +184,66 @@ def test_kademlia_scene_shows_buckets_that_tile_the_id_space_and_a_long_lookup()
     assert len(viewer.trails) == len(distances) - 1 >= 2
     assert distances == sorted(distances, reverse=True)
     assert "bucket 0" in still(scene, layout="id-tree").svg()
+
+
+@pytest.mark.parametrize("limit", [2, 64])
+def test_a_key_is_drawn_at_all_its_holders_or_says_so(limit, monkeypatch):
+    monkeypatch.setattr(lookup_drawing, "RECENT_KEYS", limit)
+    scene, cluster = Scene(), Cluster(PROTOCOLS["chord"], 8, carrier="virtual", seed=2)
+    with cluster, cluster.wait_ready().frames() as feed:
+        cluster.advance(30)
+        key, *_ = [cluster[0].put(b"value %02d" % i) for i in range(30)]
+        tables = director(cluster).tables
+        holders = {x.name for x in cluster if "value 00" in str(tables(x.name))}
+        next(x for x in cluster if x.name not in holders).get(key)
+        cluster.advance(0.5)
+        for frame in feed.take(0):
+            scene.apply(frame)
+
+    drawn = {k for k, x in scene.looks.items() if any(y[1] == "key" for y in x.keys)}
+    assert drawn == (holders if limit == 64 else set())
+    assert ("may be missing" in str(scene.looks)) == (limit == 2)
+
+
+@pytest.mark.parametrize("is_scene", [True, False])
+def test_a_chart_of_a_search_agrees_with_the_wire_or_names_what_it_lacks(is_scene):
+    scene, kind = Scene(), FloodScene if is_scene else PROTOCOLS["gnutella"]
+    with Cluster(kind, 16, carrier="virtual", seed=2) as cluster:
+        cluster.wait_ready().advance(5)
+        cluster[9].share("rare", b"x")
+        with cluster.frames() as feed, cluster.messages(100_000) as window:
+            cluster[3].search("rare")
+            cluster.advance(2)
+            for frame in feed.take(0):
+                scene.apply(frame)
+
+    sent = sum(one.kind in ("Query", "QueryHit") for one in window.flights)
+    assert (sum(scene.samples[-1][1].values()) == sent) == is_scene
+    assert ("without duplicates" in scene.legend.chart[0]) != is_scene
+
+
+@pytest.mark.parametrize("name", ["gnutella", "floodsub", "dandelion"])
+def test_a_drawing_says_when_it_had_to_drop_recent_events(name, monkeypatch):
+    monkeypatch.setattr(looks, "MAX_RECORDS", 3)
+    with start_scene(name, 16, carrier="virtual") as cluster:
+        scene = watched(cluster, 7.9)
+
+    assert scene.legend.is_truncated
+    assert not any(one.trails for one in scene.looks.values())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["gnutella", "hyparview", "gossipsub", "plumtree"])
+def test_a_live_layout_hides_no_node_and_follows_the_tree(name):
+    store = FrameStore(None)
+    with start_scene(name, carrier="virtual") as cluster, cluster.frames() as feed:
+        for _ in range(20):
+            cluster.advance(1)
+            store.append(feed.take(0), cluster.now())
+
+    assert min(dist(a, b) for a, b in combinations(store.places.values(), 2)) > 0.2
+    if name == "plumtree":
+        assert store.places == Layouter().update(store.film.scene())
 
 
 def test_entries_for_a_departed_node_are_not_edges_to_its_successor():

@@ -4,6 +4,8 @@ import pytest
 from PIL import Image
 
 from p2pkit import Cluster, watch
+from p2pkit.cluster.director import director
+from p2pkit.cluster.scenes import start_scene
 from p2pkit.protocols import Kademlia
 from tests.support.browser import Visitor
 
@@ -39,6 +41,26 @@ def test_more_tabs_than_connections_all_work_after_the_first_closes(browser, vie
         for one in others:
             one.until("(view) => view.film.latest.nodes.size === 6")
             assert one.errors == []
+
+
+def test_a_followed_action_hides_the_state_of_other_operations(visitor):
+    badges = "(view) => view.drawing.living.some(([, look]) => look.badge)"
+    with (
+        start_scene("gossipsub", 8, carrier="virtual") as cluster,
+        watch(cluster, where="browser", show=False) as view,
+    ):
+        visitor.open(view.url)
+        director(cluster).act("publish", 3)
+        cluster.advance(5)
+        visitor.until("(view) => view.player.isFollowing && !view.drawing.chart")
+        assert not visitor.evaluate(badges)
+        assert not any(x.badge for x in view.still().picture.scene.looks.values())
+
+        visitor.click("Clear the path")
+        visitor.until(badges)
+        visitor.until("(view) => view.legend.textContent.includes('publisher')")
+        names = visitor.tab.locator(".p2p-legend > *").all_text_contents()
+        assert names.count("mesh") == 1
 
 
 def test_wheel_scrolls_a_long_page_and_zooms_with_ctrl(visitor, view):

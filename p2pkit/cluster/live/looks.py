@@ -29,6 +29,9 @@ HUES = {
 MAX_RECORDS = 2_000
 """Maximum recent events in an `Overview`."""
 
+RECENT_S = 10.0
+"""A picture says so if it had to drop events that are younger than this."""
+
 MAX_CURVES = 40
 """Maximum curves or bars of a chart."""
 
@@ -103,6 +106,12 @@ class LookTracker:
                 changed[name] = new
         shown = scene.looks | changed
         legend = self._legend(scene.legend, shown, errors[0] if errors else "")
+        if combine is not None and not self._drawing.is_state:
+            kept = self._records
+            is_cut = (
+                len(kept) == kept.maxlen and kept[-1].at_s - kept[0].at_s < RECENT_S
+            )
+            legend = replace(legend, is_of_operation=True, is_truncated=is_cut)
         sample = self._sample({name: shown[name] for name in ids if name in shown})
         is_new = sample != (scene.samples[-1][1] if scene.samples else {})
         return {

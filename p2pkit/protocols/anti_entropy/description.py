@@ -110,6 +110,7 @@ DESCRIPTIONS = {
             Chart("Replicas in sync"),
             colors={FRESH: "green", STALE: "orange"},
             combine=_combine,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Versions", "Want", "Digest", "Summary"),

@@ -145,7 +145,7 @@ _GNUTELLA = Description(
     ),
     actions=(search, share),
     scene=replace(_SCENE, protocol=drawing.FloodScene),
-    drawing=drawing.FLOOD,
+    drawing=drawing.PLAIN,
     tables=_tables,
     colors=("Query", "QueryHit", "Ping", "Pong"),
     wire="p2pkit.observe.capture.wires.gnutella:WIRE",
@@ -158,7 +158,7 @@ _GNUTELLA = Description(
 
 DESCRIPTIONS = {
     Gnutella: _GNUTELLA,
-    drawing.FloodScene: replace(_GNUTELLA, scene=_SCENE),
+    drawing.FloodScene: replace(_GNUTELLA, scene=_SCENE, drawing=drawing.FLOOD),
     drawing.WalkScene: replace(
         _GNUTELLA,
         title="Random walks",

@@ -104,4 +104,6 @@ FLOOD = Drawing(
     combine=_draw_search,
 )
 WALKS = replace(FLOOD, colors=_REACH | {"walker 1": "blue", "walker 2": "purple"})
-TIERS = replace(FLOOD, colors=_TIERS | {ASKED: "orange", QUERY: "orange"})
+# Only a `FloodScene` reports duplicates.
+PLAIN = replace(FLOOD, chart=Chart("Latest search, without duplicates", "bars"))
+TIERS = replace(PLAIN, colors=_TIERS | {ASKED: "orange", QUERY: "orange"})

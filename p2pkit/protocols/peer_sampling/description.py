@@ -103,6 +103,7 @@ DESCRIPTIONS = {
             colors={IN_VIEW: "blue", DEAD: "red", SHUFFLE: "orange", OFFERED: "green"},
             edges={"view": "faint"},
             combine=_combine,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Exchange", "ExchangeReply", "Sample", "Sampled"),

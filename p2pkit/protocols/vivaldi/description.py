@@ -107,6 +107,7 @@ DESCRIPTIONS = {
             colors={PING: "orange"},
             scale="error (ms)",
             combine=_keep_first_springs,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Ping", "Pong"),

@@ -3,6 +3,7 @@
 
 import { Drawing } from "./modules/drawing.js";
 import { Header } from "./modules/header.js";
+import { distinctRows } from "./modules/legend.js";
 import { leaveWheelToPage } from "./modules/wheel.js";
 
 const LASTING_CLASSES = ["p2pkit", "p2p-presenting", "p2p-with-side"]; // the others belong to one scene
@@ -157,7 +158,7 @@ Object.assign(View.prototype, {
 
   describe() {
     const { scene, looks } = this;
-    const rows = [...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend(), ...this.player.legend()];
+    const rows = distinctRows([...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend(), ...this.player.legend()]);
     if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
     const sizes = [];
     for (const side of scene.sides().values()) sizes[side] = (sizes[side] ?? 0) + 1;

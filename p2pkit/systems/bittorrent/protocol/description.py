@@ -232,6 +232,7 @@ _TRACKER = Description(
         _tracker_look,
         colors={TRACKER: "purple", SEEDER: "green", LEECHER: "blue"},
         combine=_draw_swarms,
+        is_state=True,
     ),
     tables=_tracker_tables,
     colors=("Announce", "Announced", "Connect", "Connected"),

@@ -133,6 +133,7 @@ DESCRIPTIONS = {
             },
             edges={"computing": "orange", "idle": "faint"},
             combine=_combine,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Request", "Response"),

@@ -119,6 +119,7 @@ DESCRIPTIONS = {
             colors={INNER: "purple", LEAF: "cyan", WANTED: "red", TRANSFER: "green"},
             edges={"peer": "selected"},
             combine=_combine,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Noise",),

@@ -71,6 +71,8 @@ def _draw_rumor(overview: Overview) -> dict[str, Look]:
     """Draw how each node first received the rumor that was published last."""
     heard = [(x.node, x.event) for x in overview.records if isinstance(x.event, Heard)]
     begun = [x.what for _, x in heard if isinstance(x, Stemmed) and not x.sender]
+    if heard and not begun:  # its start is no longer among the records
+        return {}
     looks: dict[str, Look] = {}
     for name, event in heard:
         if [event.what] != begun[-1:]:

@@ -126,6 +126,7 @@ DESCRIPTIONS = {
             Chart("Replicas that merged every update"),
             colors={FRESH: "green", STALE: "orange", ELEMENT: "purple"},
             combine=_combine,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Versions", "Want", "Digest", "Summary"),

@@ -116,6 +116,7 @@ DESCRIPTIONS = {
             colors={DATA: "blue", PARITY: "orange", SPARE: "gray", OTHER: "green"},
             edges={"member": "selected"},
             combine=_combine,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Store", "Fetch", "Fetched", "Probe"),

@@ -120,6 +120,7 @@ DESCRIPTIONS = {
             },
             edges={"passive": "selected"},
             combine=_combine,
+            is_state=True,
         ),
         tables=_tables,
         colors=("Block", "GetBlock", "Release", "Want"),

@@ -45,6 +45,7 @@ function paintBars({ context, plot, names, color, write, px, inks }, values) {
     const y = plot.top + (i + 0.4) * row, long = Math.max(1, (plot.right - left - 3.4 * px) * values[name] / most);
     context.fillStyle = color(name);
     context.fillRect(left, y - 0.35 * row, long, 0.7 * row);
+    if (i % Math.ceil(0.9 * px / row)) return; // the labels of thin bars would overlap
     write(name, plot.left, y, "left");
     write(brief(values[name]), left + long + 5, y, "left", inks.ink);
   });

@@ -36,7 +36,7 @@ export function paintGroups({ context, layer, inks, px, drawing }, looks) {
 export function paintIdSpace(tools, axis) {
   const { viewer, living } = tools.drawing, keys = new Map();
   for (const [, look] of living) {
-    for (const key of tools.drawing.isAboutAnother ? [] : look.keys ?? []) {
+    for (const key of look.keys ?? []) {
       if (!keys.has(String(key))) keys.set(String(key), { key, holders: [] });
       keys.get(String(key)).holders.push(look.at);
     }
@@ -207,7 +207,8 @@ export function paintNodeParts({ context, layer, inks, px, drawing }) {
     if (!badge) continue;
     Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
     if (Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
-      pill(context, badge, [x + 0.4 * reach, y - 0.8 * reach], inks.edge, inks, px - 1, 1);
+      const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
+      pill(context, badge, [x + side * 0.4 * reach, y - 0.8 * reach], inks.edge, inks, px - 1, side);
     } else {
       context.fillStyle = inkOn(body.options.color.background);
       context.fillText(badge, x, y + 0.5);

@@ -11,6 +11,8 @@ const MIN_COMPLETE_NODES = 6;
 const COMPLETE_SHARE = 0.8; // of all possible edges, from which they are only a gray disc
 const MAX_LEGEND_ROWS = 12;
 
+const bare = ({ at, position, group, ranges, sees }) => ({ at, position, group, ranges, sees });
+
 export class Drawing {
   constructor(view) {
     this.view = view;
@@ -31,8 +33,12 @@ export class Drawing {
     const before = framing();
     this.film = view.film;
     this.findComplete();
-    this.chart = scene.legend.chart;
-    this.living = [...scene.looks].filter(([name]) => (scene.nodes.get(name)?.state ?? "dead") !== "dead");
+    // The protocol draws its latest operation, which may not be the one that is played.
+    const wasBare = this.isBare;
+    this.isBare = view.player.hops.length > 0 && Boolean(scene.legend.is_of_operation);
+    this.looks = this.isBare ? new Map([...scene.looks].map(([name, look]) => [name, bare(look)])) : scene.looks;
+    this.chart = this.isBare ? null : scene.legend.chart;
+    this.living = [...this.looks].filter(([name]) => (scene.nodes.get(name)?.state ?? "dead") !== "dead");
     if (isNewFilm || isPlaced || scene.looks.size !== this.lookCount) this.findAxis();
     this.lookCount = scene.looks.size;
     if (this.living.some(([, look]) => look.badge)) this.radius = 21;
@@ -40,7 +46,7 @@ export class Drawing {
     this.findFills();
     this.move();
     this.inputs = [...inputs.slice(0, -1), stage.placings];
-    if (framing() !== before) {
+    if (framing() !== before || this.isBare !== wasBare) {
       changed.all = true;
       view.fit();
     }
@@ -84,15 +90,12 @@ export class Drawing {
     const { selection, player } = this.view, able = this.living.filter(([, look]) => look.sees || look.ranges);
     const chosen = selection.node ?? player.hops[0]?.source;
     const found = chosen ? able.find(([name]) => name === chosen) : able.find(([, look]) => look.is_viewer) ?? able[0];
-    // A path is played, and the keys and the chart are those of some other operation.
-    this.isAboutAnother = player.hops.length > 0 &&
-      able.some(([name, look]) => look.is_viewer && name !== player.hops[0].source);
     this.viewer = found ? { name: found[0], ...found[1] } : null;
   }
 
   findFills() {
     const { scene, changed } = this.view, sees = this.viewer?.sees;
-    for (const [name, look] of scene.looks) {
+    for (const [name, look] of this.looks) {
       const isSeen = sees || scene.nodes.get(name)?.state !== "dead";
       const fill = isSeen ? this.color(sees?.[name] ?? look.color ?? this.rangeColor(name, look)) : undefined;
       if (fill !== this.fills.get(name)) changed.nodes.add(name);
@@ -169,14 +172,14 @@ export class Drawing {
   // The direction from a node to its name, if that is not outward.
   nameSide(name) {
     if (this.axis?.isRow) return [0, 1];
-    const { cells, badge } = this.view.scene.looks.get(name) ?? {};
+    const { cells, badge } = this.looks?.get(name) ?? {};
     if (badge?.length > 3) return [-1, 0]; // such a badge is at the upper right
     return cells ? [0, -1] : undefined;
   }
 
   // A node's radius with its rings, in pixels.
   reach(layer, name) {
-    return layer.radius(name) + 4 * (this.view.scene.looks.get(name)?.rings?.length ?? 0);
+    return layer.radius(name) + 4 * (this.looks?.get(name)?.rings?.length ?? 0);
   }
 
   paint(context, layer) {
@@ -192,12 +195,16 @@ export class Drawing {
     if (!player.hops.length) paintTrails(tools);
     paintNodeParts(tools);
     const [across, down] = this.chartSize(wide, high);
-    if (across && !this.isAboutAnother) {
+    if (across) {
       paintChart(context, [wide - across, high - down, across - 10, down - 6], scene, inks, px);
     }
     Object.assign(context, { font: font(px), textAlign: "right" });
     if (this.viewer?.sees) layer.ring(context, this.viewer.name, inks.ink, 2.5);
-    const { error } = scene.legend, note = this.viewer ? `as ${this.viewer.name} sees it` : "";
+    const { error, is_truncated } = scene.legend;
+    const note = [
+      this.viewer && `as ${this.viewer.name} sees it`,
+      this.isBare ? "Clear shows the latest operation" : is_truncated && "too many events: only the latest are drawn",
+    ].filter(Boolean).join("; ");
     layer.write(
       context,
       error ? `The drawing failed in ${error}` : note,
@@ -213,7 +220,11 @@ export class Drawing {
     const { scene: { legend: { colors, scale } }, settings, looks } = this.view;
     const has = (part, name) => this.living?.some(([, look]) => look[part]?.some((one) => one[2] === name));
     const mark = (name) => (has("trails", name) ? "line" : has("keys", name) ? "diamond" : "dot");
-    const rows = Object.entries(colors).slice(0, MAX_LEGEND_ROWS).map(([name, color]) => [mark(name), color, name]);
+    const isDrawn = ([name]) =>
+      !this.isBare || Object.values(this.viewer?.sees ?? {}).includes(name) ||
+      this.viewer?.ranges?.some((one) => one[3] === name);
+    const rows = Object.entries(colors).filter(isDrawn).slice(0, MAX_LEGEND_ROWS)
+      .map(([name, color]) => [mark(name), color, name]);
     if (this.axis?.isRow && this.viewer?.ranges) {
       rows.push(["dot", this.color("gray"), `unknown to ${this.viewer.name}`]);
       rows.push([
