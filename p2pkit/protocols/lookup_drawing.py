@@ -75,27 +75,26 @@ def draw_lookup(overview: Overview, distance: Distance, keys: int) -> dict[str, 
             latest.setdefault(done.target, (record.node, done))
             if len(latest) == keys:
                 break
-    if not latest:
+    source, done = next(iter(latest.values()), ("", None))
+    if done is None or source not in overview.ids:
         return {}
-    source, done = next(iter(latest.values()))
     is_cut = any(len(x.data or ()) >= RECENT_KEYS for x in overview.looks.values())
-    note = " (replicas may be missing)" * is_cut
-    marks = {key: Key(key, "", REPLICAS + note) for key in latest}
-    marks[done.target] = Key(done.target, "key" + note, "red")
+    marks = {key: Key(key, "", REPLICAS) for key in latest}
+    marks[done.target] = Key(done.target, "key", "red")
     looks = {
         name: look._replace(keys=[marks[key] for key in look.data if key in marks])
         for name, look in overview.looks.items()
         if look.data and not marks.keys().isdisjoint(look.data)
     }
-    if source in overview.ids:
-        route = [overview.ids[source], *_route(done, distance)]
-        hops = enumerate(pairwise(route), 1)
-        looks[source] = looks.get(source, overview.looks[source])._replace(
-            is_viewer=True,
-            trails=[Trail(pair, str(number), ROUTE) for number, pair in hops],
-            values={
-                f"hop {number}" if number else "start": 100 * distance(one, done.target)
-                for number, one in enumerate(route)
-            },
-        )
+    route = [overview.ids[source], *_route(done, distance)]
+    hops = enumerate(pairwise(route), 1)
+    looks[source] = looks.get(source, overview.looks[source])._replace(
+        is_viewer=True,
+        badge="replicas may be missing" * is_cut,
+        trails=[Trail(pair, str(number), ROUTE) for number, pair in hops],
+        values={
+            f"hop {number}" if number else "start": 100 * distance(one, done.target)
+            for number, one in enumerate(route)
+        },
+    )
     return looks

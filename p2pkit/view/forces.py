@@ -76,10 +76,7 @@ def place_new(places: Points, newcomers: NDArray[np.int64], pairs: Pairs) -> Poi
 
 def spread_evenly(places: Points) -> Points:
     """Return the positions, moved to share a disc evenly (Lloyd's algorithm)."""
-    axis = np.linspace(-1, 1, 48)
-    grid = np.stack(np.meshgrid(axis, axis), axis=2).reshape(-1, 2)
-    grid = grid[(grid**2).sum(axis=1) <= 1]
-    places = places * np.float32(0.7)  # a node outside the disc would get no share
+    grid = _spiral(2000) * np.float32(1.45)  # a node outside it would get no share
     for _ in range(ROUNDS // 2):
         owners = ((grid[:, None] - places) ** 2).sum(axis=2).argmin(axis=1)
         sums = np.stack([np.bincount(owners, x, len(places)) for x in grid.T], axis=1)

@@ -431,10 +431,8 @@ class Layouter:
             self.places = places(graph, name)
             is_loose = name == "force" or _has_eager_edges(self._shown)
             if self.is_free and is_loose and len(graph) <= MAX_SPREAD_NODES:
-                even = spread_evenly(np.array(list(self.places.values())))
-                self.places = dict(
-                    zip(self.places, map(round_point, even), strict=True)
-                )
+                even = spread_evenly(as_points(list(graph), self.places))
+                self.places = dict(zip(graph, map(round_point, even), strict=True))
             self.layout = name if self._requested or graph.edges else None
         self._last_layout_size = len(graph)
         return {
@@ -793,7 +791,8 @@ def overlay_of(shown: Any, is_bare: bool = False) -> Overlay:
     if hasattr(shown, "snapshot"):
         graph = _snapshot_graph(shown.snapshot())
         bits = getattr(getattr(shown, "config", None), "id_bits", None)
-        return graph if bits is None else _set_id_bits(graph, int(bits))
+        graph.graph.update({} if bits is None else {"id_bits": int(bits)})
+        return graph
     found: Overlay = shown.graph() if callable(shown.graph) else shown
     return found
 
@@ -825,11 +824,6 @@ def _scene_graph(scene: Scene, edges: Iterable[Link]) -> Overlay:
             ) else ()  # fmt: skip
             kinds = (*kinds, kind)
             graph.add_edge(source, target, kind=kinds[0], kinds=kinds)
-    return graph
-
-
-def _set_id_bits(graph: Overlay, bits: int) -> Overlay:
-    graph.graph["id_bits"] = bits
     return graph
 
 

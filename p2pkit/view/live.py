@@ -375,11 +375,9 @@ class LiveView:
         scene = reel.film.scene(shown["at_s"])
         if self._session.path is not None and scene.legend.is_of_operation:
             # They may show another operation than the path.
-            bare = {
-                k: NodeLook(x.at, position=x.position, ranges=x.ranges)
-                for k, x in scene.looks.items()
-            }
-            scene.looks, scene.samples = bare, ()
+            scene.samples = ()
+            for name, x in scene.looks.items():
+                scene.looks[name] = NodeLook(x.at, position=x.position, ranges=x.ranges)
         trace = getattr(self._cluster, "trace", ())
         layout = reel.layout_for_still(scene)
         return still(scene, self._session.path, layout, trace=trace, **style)

@@ -108,9 +108,7 @@ class LookTracker:
         legend = self._legend(scene.legend, shown, errors[0] if errors else "")
         if combine is not None and not self._drawing.is_state:
             kept = self._records
-            is_cut = (
-                len(kept) == kept.maxlen and kept[-1].at_s - kept[0].at_s < RECENT_S
-            )
+            is_cut = len(kept) == kept.maxlen and now_s - kept[0].at_s < RECENT_S
             legend = replace(legend, is_of_operation=True, is_truncated=is_cut)
         sample = self._sample({name: shown[name] for name in ids if name in shown})
         is_new = sample != (scene.samples[-1][1] if scene.samples else {})
