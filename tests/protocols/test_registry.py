@@ -139,7 +139,7 @@ print(*{x.split(".")[2] for x in sys.modules if x.startswith("p2pkit.protocols."
 """
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True)
 
-    shared = {"recovery", "registry", "rejoining", "scripts"}
+    shared = {"lookup_drawing", "recovery", "registry", "rejoining", "scripts"}
     assert set(loaded.split()) == {"kademlia", *shared}
 
 
