@@ -380,3 +380,31 @@ def test_results_keep_their_labels_or_are_refused():
     assert as_rows(described, {})[1] == {"index": "mean", "ms": 2}
     with pytest.raises(LabError, match="its own name"):
         as_rows(pd.Series([1, 2], ["get", "get"]), {})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "read",
+    [
+        "os.chdir('large') or pathlib.Path('nodes.txt').read_text()",
+        "Pool(1, get_context('spawn')).submit(file.read_text).result()",
+    ],
+)
+def test_the_cache_serves_nothing_stale_from_another_folder_or_process(
+    read, tmp_path, monkeypatch
+):
+    run = notebook(f"""
+import os, pathlib
+from concurrent.futures import ProcessPoolExecutor as Pool
+from multiprocessing import get_context
+def run(seed):
+    file = pathlib.Path("large/nodes.txt")
+    return int({read})
+""")
+    monkeypatch.chdir(tmp_path)
+    Path("large").mkdir()
+    Path("nodes.txt").write_text("1")
+    for nodes in 1, 22:
+        Path("large/nodes.txt").write_text(str(nodes))
+
+        assert list(sweep(run, {}, 1, cache="cache").result) == [nodes]

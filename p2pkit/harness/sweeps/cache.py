@@ -15,8 +15,10 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
+from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import unquote, urlsplit
 
 from p2pkit.core.events import LIBRARY_DIRS
 from p2pkit.harness.arguments import require
@@ -24,7 +26,8 @@ from p2pkit.harness.sweeps.cells import Cell, Rows
 from p2pkit.harness.sweeps.fingerprint import fingerprint
 
 UNTRACKED = (
-    "subprocess.Popen", "os.system", "os.fork", "os.posix_spawn", "socket.connect",
+    "subprocess.Popen", "os.system", "os.fork", "os.forkpty", "os.posix_spawn",
+    "socket.connect", "socket.sendto", "socket.sendmsg", "socket.bind",
 )  # fmt: skip
 """Audit events after which a result may depend on anything."""
 
@@ -114,7 +117,7 @@ class InputLog:
         self._inputs: dict[str, str] = {}
         self._written: set[str] = set()
         self._untracked, self._modules = "", set(sys.modules)
-        self._is_open = True
+        self._is_open, self._home = True, os.getcwd()
         sys.addaudithook(self._on_event)
         # There is no audit event for the environment, but all reads use this method.
         self._variables, read = set[str](), type(os.environ).__getitem__
@@ -124,12 +127,23 @@ class InputLog:
             return read(environ, name)
 
         type(os.environ).__getitem__ = record  # type: ignore[method-assign]
+        start_process = BaseProcess.start
+
+        def start(self: BaseProcess) -> None:  # "spawn" has no audit event either
+            sys.audit("os.fork")
+            start_process(self)
+
+        BaseProcess.start = start  # type: ignore[method-assign]
 
     def _on_event(self, event: str, args: tuple[Any, ...]) -> None:
         if event in UNTRACKED:
             self._untracked = event
         elif event in READS and self._is_open and not isinstance(args[0], int):
             path = os.fsdecode(args[0] or ".")
+            if event == "sqlite3.connect" and path.startswith("file:"):
+                path = unquote(urlsplit(path).path)
+            if not os.path.isabs(path):  # the cell may have changed its folder
+                path = os.path.relpath(path, self._home)
             if event == "open" and args[2] & (os.O_TRUNC | os.O_EXCL):
                 self._written.add(path)  # its earlier content does not matter
             elif "importlib._bootstrap" not in sys._getframe(1).f_code.co_filename:
