@@ -75,9 +75,9 @@ def draw_lookup(overview: Overview, distance: Distance, keys: int) -> dict[str, 
             latest.setdefault(done.target, (record.node, done))
             if len(latest) == keys:
                 break
-    source, done = next(iter(latest.values()), ("", None))
-    if done is None or source not in overview.ids:
+    if not latest or next(iter(latest.values()))[0] not in overview.ids:
         return {}
+    source, done = next(iter(latest.values()))
     is_cut = any(len(x.data or ()) >= RECENT_KEYS for x in overview.looks.values())
     marks = {key: Key(key, "", REPLICAS) for key in latest}
     marks[done.target] = Key(done.target, "key", "red")

@@ -80,7 +80,8 @@ def spread_evenly(places: Points) -> Points:
     for _ in range(ROUNDS // 2):
         owners = ((grid[:, None] - places) ** 2).sum(axis=2).argmin(axis=1)
         sums = np.stack([np.bincount(owners, x, len(places)) for x in grid.T], axis=1)
-        places = (sums + places) / (np.bincount(owners, None, len(places))[:, None] + 1)
+        counts = np.bincount(owners, None, len(places))[:, None]
+        places = ((sums + places) / (counts + 1)).astype(np.float32)
     return scale_to_fit(places)
 
 
