@@ -65,7 +65,7 @@ class NodeLook(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return the color of every part that has a category or a hue."""
         found = [self.color] if isinstance(self.color, str) else []
         found += (*self.cells, *self.rings, *(self.sees or {}).values())
-        found += [one[-1] for one in (*self.keys, *self.ranges)]
+        found += [one[2] for one in self.keys] + [one[3] for one in self.ranges]
         return found + [one[2] for one in self.trails]
 
 

@@ -70,9 +70,9 @@ def draw_lookup(overview: Overview, distance: Distance, keys: int) -> dict[str, 
     """
     latest: dict[int, tuple[str, Finished]] = {}
     for record in reversed(overview.records):
-        done = record.event
-        if isinstance(done, Finished) and done.verb in ("get", "lookup") and done.steps:
-            latest.setdefault(done.target, (record.node, done))
+        one = record.event
+        if isinstance(one, Finished) and one.verb in ("get", "lookup") and one.steps:
+            latest.setdefault(one.target, (record.node, one))
             if len(latest) == keys:
                 break
     if not latest or next(iter(latest.values()))[0] not in overview.ids:

@@ -283,7 +283,9 @@ class Telemetry:
         self._visited: set[str] = set()  # each node appears once per update
         self._active_at = self._idle_at = 0  # where each sweep resumes
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
-        self._look_of = cache(lambda kind: find_description(kind)[1].drawing.look)
+        self._look_of: Callable[[Any], Any] = cache(
+            lambda kind: find_description(kind)[1].drawing.look
+        )
         self._totals: dict[str, Totals] = {}
         self.sent = 0
         self._update_totals()

@@ -66,8 +66,9 @@ def plot_intervals(
     if x in names and not all(isinstance(v, Real) and isfinite(v) for v in summary[x]):
         ticks = summary[x].astype(object).where(summary[x].notna(), "not set")
         texts = [escape_mathtext(str(one)) for one in ticks]
-        ax.xaxis.update_units(texts)  # categories, in the order of the grid
-        summary[x] = ax.xaxis.convert_units(texts)
+        axis: Any = ax.xaxis  # matplotlib has no types for these methods
+        axis.update_units(texts)  # categories, in the order of the grid
+        summary[x] = axis.convert_units(texts)
     groups = summary.groupby(lines or (lambda _: 0), dropna=False, sort=False)
     for number, (key, points) in enumerate(groups, len(ax.containers)):
         points = points.sort_values(x)
