@@ -237,6 +237,15 @@ def tree(graph: Overlay) -> Positions:
     }
 
 
+def _fill_layers(where: Positions) -> Positions:
+    """Space the nodes of each layer evenly over the whole width, in their order."""
+    found = {}
+    for name, (x, y) in where.items():
+        row = sorted(across for across, down in where.values() if down == y)
+        found[name] = (2 * row.index(x) + 1) / len(row) - 1, y
+    return found
+
+
 def radial(graph: Overlay) -> Positions:
     """Place nodes on concentric circles around the tree's center."""
     across, depths = _tree_positions(graph)
@@ -429,8 +438,9 @@ class Layouter:
         else:
             name = self._requested or choose_layout(graph)
             self.places = places(graph, name)
-            is_loose = name == "force" or _has_eager_edges(self._shown)
-            if self.is_free and is_loose and len(graph) <= MAX_SPREAD_NODES:
+            if self.is_free and name == "tree" and _has_eager_edges(self._shown):
+                self.places = _fill_layers(self.places)
+            if self.is_free and name == "force" and len(graph) <= MAX_SPREAD_NODES:
                 even = spread_evenly(as_points(list(graph), self.places))
                 self.places = dict(zip(graph, map(round_point, even), strict=True))
             self.layout = name if self._requested or graph.edges else None

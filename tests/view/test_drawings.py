@@ -241,7 +241,8 @@ def test_a_live_layout_hides_no_node_and_follows_the_tree(name):
             cluster.advance(1)
             store.append(feed.take(0), cluster.now())
 
-    assert min(dist(a, b) for a, b in combinations(store.places.values(), 2)) > 0.2
+    # A node is 0.105 wide.
+    assert min(dist(a, b) for a, b in combinations(store.places.values(), 2)) > 0.19
     if name == "plumtree":
         assert store.places == Layouter().update(store.film.scene())
 
