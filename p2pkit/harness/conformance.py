@@ -96,8 +96,11 @@ def conform(protocol: str, address: Address) -> Iterator[Found]:
         )
         raise LocalProtocolError(reason)
     make_peer, rules = SUITES[protocol]
-    with _udp_client(address) as line:
-        peer = make_peer(line)
+    family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+    with socket.socket(family, socket.SOCK_DGRAM) as asker:
+        asker.connect(address)
+        asker.settimeout(TIMEOUT_S)
+        peer = make_peer(Line(address, asker))
         for rule in rules:
             try:
                 rule.ask(peer)
@@ -127,7 +130,11 @@ class Line:
             with suppress(TimeoutError, ConnectionRefusedError):
                 while True:
                     data_in = self.socket.recv(65_536)
-                    found = self._read(data_in, read)
+                    try:
+                        found = read(data_in)
+                    except (IndexError, ValueError, RemoteProtocolError) as error:
+                        reason = f"{data_in[:60]!r} cannot be parsed: {error}"
+                        raise Deviation(reason) from None
                     if found is not None:
                         return found
         reason = (
@@ -135,22 +142,6 @@ class Line:
             "of this protocol there?"
         )
         raise RequestTimeout(reason)
-
-    def _read(self, data_in: bytes, read: Callable[[bytes], T | None]) -> T | None:
-        try:
-            return read(data_in)
-        except (IndexError, ValueError, RemoteProtocolError) as error:
-            reason = f"{data_in[:60]!r} cannot be parsed: {error}"
-            raise Deviation(reason) from None
-
-
-@contextmanager
-def _udp_client(address: Address) -> Iterator[Line]:
-    family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as asker:
-        asker.connect(address)
-        asker.settimeout(TIMEOUT_S)
-        yield Line(address, asker)
 
 
 class KrpcPeer:

@@ -140,7 +140,7 @@ class Shrinker:
     ) -> Played | None:
         """Search for a run with this fault mix that shows the original failure."""
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
-        for luck in self._seeds_in_budget(tries):
+        for luck in takewhile(lambda _: self._budget > 0, range(tries)):
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
             if self._is_same_failure(played):
                 ends_s = mix.lasts_s + mix.settles_s
@@ -148,9 +148,6 @@ class Shrinker:
                 if self._is_same_failure(played):
                     return played
         return None
-
-    def _seeds_in_budget(self, tries: int) -> Iterator[int]:
-        return takewhile(lambda _: self._budget > 0, range(tries))
 
     def _is_same_failure(self, played: Played) -> bool:
         """Return whether a run fails in the same way, and charge it to the budget."""

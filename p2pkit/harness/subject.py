@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial, partialmethod
+from itertools import count
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, ClassVar, TypeVar
@@ -308,18 +309,10 @@ def plain(value: Any) -> Any:
     >>> plain({"heard": (3, 1), "who": {b"b", b"a"}})
     {'heard': [3, 1], 'who': [b'a', b'b']}
     """
-    return _PlainConverter().convert(value, 0)
+    items = count(1)
 
-
-class _PlainConverter:
-    """Converts one answer to built-in types, and counts its items."""
-
-    def __init__(self) -> None:
-        self.items = 0
-
-    def convert(self, value: Any, depth: int) -> Any:
-        self.items += 1
-        if self.items > MAX_ITEMS or depth > MAX_DEPTH:
+    def convert(value: Any, depth: int) -> Any:
+        if next(items) > MAX_ITEMS or depth > MAX_DEPTH:
             reason = f"an answer has at most {MAX_ITEMS:,} values, {MAX_DEPTH} deep"
             raise LabError(reason)
         if value is None or isinstance(value, msgspec.Struct):
@@ -328,21 +321,23 @@ class _PlainConverter:
             if isinstance(value, atom):
                 return atom(value)
         if isinstance(value, (list, tuple)):
-            return [self.convert(one, depth + 1) for one in value]
+            return [convert(one, depth + 1) for one in value]
         if isinstance(value, (set, frozenset)):
-            return sorted((self.convert(one, depth + 1) for one in value), key=repr)
+            return sorted((convert(one, depth + 1) for one in value), key=repr)
         if isinstance(value, Mapping):
             return {
-                _to_hashable(self.convert(key, depth + 1)): self.convert(one, depth + 1)
+                _to_hashable(convert(key, depth + 1)): convert(one, depth + 1)
                 for key, one in value.items()
             }
         if hasattr(value, "item") and not hasattr(value, "__len__"):
-            return self.convert(value.item(), depth + 1)  # a numpy scalar
+            return convert(value.item(), depth + 1)  # a numpy scalar
         reason = (
             f"an answer is made of numbers, text, bytes, lists and dicts, not of "
             f"{type(value).__name__}: give the value itself"
         )
         raise LabError(reason)
+
+    return convert(value, 0)
 
 
 def _to_hashable(key: Any) -> Any:

@@ -448,7 +448,7 @@ class Trial:
         except Storm as storm:
             verdicts = [_storm_verdict(storm)]
         verdicts.insert(0, judging.no_crash(cluster))  # properties call nodes too
-        history = _relative_to(began_s, cluster.history)
+        history = relative_to(began_s, cluster.history)
         if began_s:
             verdicts = [_retime_verdict(x, cluster.history, history) for x in verdicts]
         added += (step for one in clients for step in one.steps)
@@ -464,7 +464,7 @@ class Trial:
             book,
             {one.address: one.name for one in cluster.run.records},
             cluster.counters,
-            _relative_to(began_s, () if window is None else window.flights),
+            relative_to(began_s, () if window is None else window.flights),
             overlay,
             began_s,
             coverage.reached(cluster, steps, hit),
@@ -794,7 +794,7 @@ def _storm_verdict(storm: Storm) -> Verdict:
     return Verdict(judging.NO_STORM_CLAIM, 0, 1, detail)
 
 
-def _relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
+def relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
     """Return calls or message records with times relative to `began_s`."""
     return tuple(map(partial(_shift_times, began_s), some) if began_s else some)
 

@@ -43,9 +43,9 @@ def run_bench(
     """
     rows = experiment(name)
     options = options | dict(_parse_option(rows, text) for text in others)
-    unknown = [one for one in options if one not in signature(rows).parameters]
-    if unknown:
-        fail(f"{name} has no option {unknown[0]}: it has {_option_names(rows)}")
+    known = signature(rows).parameters
+    if unknown := [one for one in options if one not in known]:
+        fail(f"{name} has no option {unknown[0]}: it has {', '.join(known)}")
     out = _heat_map_path(name, out)
     found: list[Any] = []
     for one in _with_progress(rows(**options), name):
@@ -120,10 +120,6 @@ def _parse_option(rows: Any, text: str) -> tuple[str, Any]:
     except msgspec.ValidationError as error:
         reason = f"{text!r} is no NAME=VALUE of this experiment: {error}"
         raise LabError(reason) from error
-
-
-def _option_names(rows: Any) -> str:
-    return ", ".join(signature(rows).parameters)
 
 
 def _format_row(row: Row) -> str:

@@ -129,10 +129,6 @@ class History(NamedTuple):
         return Submission(path, student, self.attempts[0].lab, self.team)
 
 
-Histories = dict[tuple[str, str], History]
-"""By student and lab."""
-
-
 def merged(old: Attempt | None, new: Attempt) -> Attempt:
     """Return an attempt with the sightings of both; it keeps its students."""
     if old is None:

@@ -24,7 +24,7 @@ from msgspec import structs
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.grader import Grader, Policy, key_of, refused_result
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
-from p2pkit.classroom.grading.results import Record, Result, Store
+from p2pkit.classroom.grading.results import Record, Store
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
@@ -146,9 +146,8 @@ class Batch:
         self.todo, self.jobs, self.fresh = deque(tasks), jobs, fresh
         self.limit_s = limit_s
         self._running: dict[int, _Job] = {}
-        self._team_records: dict[
-            str, Record
-        ] = {}  # by key, for the other members of a team
+        # By key, for the other members of a team
+        self._team_records: dict[str, Record] = {}
         self._processors = _processors()
         # Fork from a single-threaded server that has preloaded the modules.
         self._context: Any = get_context("forkserver")
@@ -190,9 +189,7 @@ class Batch:
         try:
             data = notebooks.content(submission.path)
         except Unreadable as error:
-            return Outcome(
-                submission, Record("", refused_result(submission, b"", str(error)))
-            )
+            return Outcome(submission, _refusal(submission, b"", str(error)))
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
         is_this_file = record and record.result.content == notebooks.digest(data)
@@ -243,23 +240,15 @@ class Batch:
             data = notebooks.content(submission.path)
             key = task.key(data)
         except LabError as error:
-            return Outcome(
-                submission, Record("", refused_result(submission, b"", str(error)))
-            )
+            return Outcome(submission, _refusal(submission, b"", str(error)))
         record = Store(task.store).get(submission, key) if code == 0 else None
         if record is not None and submission.team:
             self._team_records[key] = record
-        return Outcome(
-            submission,
-            record or Record("", refused_result(submission, data, why)),
-            took_s,
-        )
+        return Outcome(submission, record or _refusal(submission, data, why), took_s)
 
 
-def results_of(outcomes: Sequence[Outcome]) -> list[Result]:
-    """Return the results of a batch in order of student and lab."""
-    results = [one.record.result for one in outcomes]
-    return sorted(results, key=lambda one: (one.student, one.lab))
+def _refusal(submission: Submission, data: bytes, why: str) -> Record:
+    return Record("", refused_result(submission, data, why))
 
 
 def _is_complete(record: Record, task: Task) -> bool:

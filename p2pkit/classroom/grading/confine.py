@@ -16,10 +16,9 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from p2pkit.classroom.sandbox.isolation import die_with_parent, set_rlimit
+from p2pkit.classroom.sandbox.isolation import MIB, die_with_parent, set_rlimit
+from p2pkit.cluster.processes.private import call_libc, enter_private_network
 from p2pkit.core import P2PError
-
-MIB = 1 << 20
 
 MEMORY_BYTES = 8192 * MIB
 """Address space limit per process: numpy and similar map a lot and use little."""
@@ -76,8 +75,8 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
     if _set_limits():
         layers.add(LIMITS)
     if sys.platform == "linux":
-        _call_libc("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-        _call_libc("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
+        call_libc("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+        call_libc("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
     if landlock_version():
         layers.add(FOLDERS)
     active = [one for one in ISOLATION_LAYERS if one in layers]
@@ -108,10 +107,8 @@ def _can_unshare() -> bool:
 
 def _unshare() -> None:
     """Enter new network, PID, IPC and mount namespaces."""
-    from p2pkit.cluster.processes.private import enter_private_network
-
     enter_private_network()
-    _call_libc("unshare", CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWNS)
+    call_libc("unshare", CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWNS)
     set_rlimit("RLIMIT_NPROC", MAX_PROCESSES)
 
 
@@ -149,15 +146,15 @@ def _fork_as_init() -> None:
     if pid:
         _, status = os.waitpid(pid, 0)
         os._exit(max(0, os.waitstatus_to_exitcode(status)))
-    _call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
 def _mount_proc() -> None:
     """Mount a /proc that shows only this namespace, if permitted."""
     flags = MS_NOSUID | MS_NODEV | MS_NOEXEC
     with contextlib.suppress(OSError):
-        _call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
-        _call_libc("mount", b"proc", b"/proc", b"proc", flags, None)
+        call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
+        call_libc("mount", b"proc", b"/proc", b"proc", flags, None)
 
 
 def _mount_shm() -> bool:
@@ -168,17 +165,11 @@ def _mount_shm() -> bool:
     options = f"size={FILE_BYTES},mode=1777".encode()
     shm, flags = os.fsencode(SHARED_MEMORY), MS_NOSUID | MS_NODEV | MS_NOEXEC
     try:
-        _call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
-        _call_libc("mount", b"shm", shm, b"tmpfs", flags, options)
+        call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
+        call_libc("mount", b"shm", shm, b"tmpfs", flags, options)
     except OSError:
         return False
     return True
-
-
-def _call_libc(name: str, *arguments: object) -> None:
-    if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{name}: {os.strerror(number)}")
 
 
 # Landlock: lets an unprivileged process tree restrict its own file access.

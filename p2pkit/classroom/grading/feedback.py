@@ -7,6 +7,8 @@ submission is escaped, and pictures are embedded as images.
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 
+from msgspec import structs
+
 from p2pkit.classroom.grading.gradebook import WRITTEN, Grade
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.visible import VisibleRun
@@ -201,10 +203,7 @@ def _list(items: Iterable[str]) -> str:
 def _limit_pictures(verdict: Verdict) -> Verdict:
     few = verdict.pictures[:MAX_PICTURES]
     kept = tuple(one for one in few if _is_within_limits(one) and _can_draw(one))
-    return Verdict(
-        verdict.findings, verdict.seed, verdict.events, kept, verdict.stopped,
-        verdict.own_lines,
-    )  # fmt: skip
+    return structs.replace(verdict, pictures=kept)
 
 
 def _is_within_limits(one: Picture) -> bool:

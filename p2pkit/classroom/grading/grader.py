@@ -96,7 +96,36 @@ class Grader:
             left = self.restore(holder, data)
         except LabError as error:
             return refused_result(submission, data, str(error), self.lab.points)
-        return self._run_checks(submission, data, left, self.tickets(holder), progress)
+        policy, preload = self.policy, imported(one.source for one in left.code.cells)
+        preload.append(f"{LABS_PACKAGE}.{self.lab.slug}")
+        closed = self.lab.all_closed
+        with Sandbox(
+            preload, policy.limits, closed=closed, trust=policy.trust
+        ) as sandbox:
+            cells, cell_notes = dry_run(sandbox, left.code.cells, policy.trial)
+            sandbox.load(cells)
+            examiner = Examiner(
+                self.lab, self.hidden, self.tickets(holder), sandbox,
+                structs.replace(left.code, cells=cells), policy.together,
+                policy.allowance,
+            )  # fmt: skip
+            checks = []
+            for check in self.lab:
+                if self.only and check.id not in self.only:
+                    continue
+                progress(check.id)
+                checks.append(examiner.check(check))
+        notes = [*left.notes, *_sandbox_notes(sandbox)]
+        return Result(
+            student=submission.student,
+            lab=submission.slug,
+            content=notebooks.digest(data),
+            points=sum(one.points for one in checks),
+            earned=round(sum(one.earned for one in checks), 2),
+            checks=tuple(checks),
+            cells=tuple(cell_notes),
+            notes=tuple(notes),
+        )
 
     def ticket_holder(self, submission: Submission, data: bytes) -> str:
         """Return whose parameters apply: a team may use any member's notebook."""
@@ -131,36 +160,6 @@ class Grader:
         visible = ticket_of(student, secret) if self.policy.personal else GENERIC_TICKET
         return Tickets(visible, hidden_ticket_of(student, secret))
 
-    def _run_checks(
-        self,
-        submission: Submission,
-        data: bytes,
-        left: Restored,
-        tickets: Tickets,
-        progress: Callable[[str], None],
-    ) -> Result:
-        policy, preload = self.policy, imported(one.source for one in left.code.cells)
-        preload.append(f"{LABS_PACKAGE}.{self.lab.slug}")
-        closed = self.lab.all_closed
-        with Sandbox(
-            preload, policy.limits, closed=closed, trust=policy.trust
-        ) as sandbox:
-            cells, cell_notes = dry_run(sandbox, left.code.cells, policy.trial)
-            sandbox.load(cells)
-            examiner = Examiner(
-                self.lab, self.hidden, tickets, sandbox,
-                structs.replace(left.code, cells=cells), policy.together,
-                policy.allowance,
-            )  # fmt: skip
-            checks = []
-            for check in self.lab:
-                if self.only and check.id not in self.only:
-                    continue
-                progress(check.id)
-                checks.append(examiner.check(check))
-        notes = [*left.notes, *_sandbox_notes(sandbox)]
-        return _result(submission, data, checks, cell_notes, notes)
-
 
 def refused_result(
     submission: Submission, data: bytes, why: str, points: float = 0.0
@@ -168,25 +167,6 @@ def refused_result(
     """Return the result of a file that cannot be graded."""
     return Result(
         submission.student, submission.slug, notebooks.digest(data), points, refused=why
-    )
-
-
-def _result(
-    submission: Submission,
-    data: bytes,
-    checks: list[CheckResult],
-    cells: list[CellNote],
-    notes: list[str],
-) -> Result:
-    return Result(
-        student=submission.student,
-        lab=submission.slug,
-        content=notebooks.digest(data),
-        points=sum(one.points for one in checks),
-        earned=round(sum(one.earned for one in checks), 2),
-        checks=tuple(checks),
-        cells=tuple(cells),
-        notes=tuple(notes),
     )
 
 
@@ -355,9 +335,8 @@ class Examiner:
         finally:
             remote.close()
         if answer.raised is not None:
-            return self._judge_isolated(
-                check, case, within
-            )  # it cannot run in one process
+            # It cannot run in one process.
+            return self._judge_isolated(check, case, within)
         return decode_verdict(data, case.seed)
 
     def _judge_isolated(self, check: Check, case: Case, within: Cells) -> Verdict:
@@ -498,7 +477,8 @@ def dry_run(
             break
     else:
         kept, reports = [], []
-    notes = [_note(one, _title(cells, one.cell)) for one in reports]
+    titles = {one.number: one.title for one in cells}
+    notes = [_note(one, titles.get(one.cell, f"cell {one.cell}")) for one in reports]
     shown = [one for one in [*notes, *fatal] if one.problem or one.printed]
     return kept, sorted(shown, key=lambda one: one.cell)
 
@@ -522,10 +502,6 @@ def _run_cells(
         rest, reports = kept[len(ran) :], bad + ran
     how = child.end("" if child.has_exited else "did not come to an end")
     return kept, reports, rest[0] if rest else None, how
-
-
-def _title(cells: Sequence[Cell], number: int) -> str:
-    return next((one.title for one in cells if one.number == number), f"cell {number}")
 
 
 def _note(report: CellReport, title: str) -> CellNote:

@@ -5,6 +5,7 @@ a cell by its name.
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from copy import deepcopy
 from typing import Any
@@ -180,17 +181,15 @@ def _restore_locked(
     places: list[_Cell], originals: dict[str, tuple[Any, Mark]], notes: list[str]
 ) -> None:
     """Restore the lab's fixed cells, and reinsert those that are missing."""
-    seen: dict[str, int] = {}
     for place in places:
         if place.mark is None:
             continue
-        seen[place.name] = seen.get(place.name, 0) + 1
         original, mark = originals[place.name]
         if mark.is_fixed:
             if place.cell.source.strip() != original.source.strip():
                 notes.append(f"{place.title} had been edited; it was restored")
             place.cell = deepcopy(original)
-    for name, count in seen.items():
+    for name, count in Counter(one.name for one in places if one.mark).items():
         if count > 1:
             notes.append(f"cell {name} is there {count} times; all ran, in their order")
     after = 0

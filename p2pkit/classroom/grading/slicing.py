@@ -257,9 +257,7 @@ def _add_effects(one: Statement, modules: set[str]) -> None:
 def _modified(node: ast.AST, modules: set[str]) -> set[str]:
     """Return the names whose objects one piece of syntax modifies in place."""
     match node:
-        case ast.Attribute(ctx=ast.Store() | ast.Del()):
-            return _root(node)
-        case ast.Subscript(ctx=ast.Store() | ast.Del()):
+        case ast.Attribute() | ast.Subscript() if not isinstance(node.ctx, ast.Load):
             return _root(node)
         case ast.ImportFrom(names=[ast.alias(name="*")]):
             return {ANY}

@@ -123,8 +123,7 @@ def workbook_of(table: Table) -> bytes:
     book = load("openpyxl", "notebook").Workbook(write_only=True)
     sheet = book.create_sheet("grades")
     last = table[0].index("notes")
-    for row in table[:1]:
-        sheet.append([_xml(_escape_formula(cell)) for cell in row])
+    sheet.append([_xml(_escape_formula(cell)) for cell in table[0]])
     for row in table[1:]:
         sheet.append(
             float(cell) if cell and 2 <= column < last else _xml(_escape_formula(cell))

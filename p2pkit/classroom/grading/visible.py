@@ -188,9 +188,8 @@ def _read_report(path: Path, walls: tuple[str, ...]) -> VisibleRun:
     """Read a report that a hostile notebook may have written."""
     try:
         text = content(path)
-        if len(text) > MAX_REPORT_BYTES:
-            return VisibleRun(stopped="its report cannot be read", walls=walls)
-        if b"<!" in text.replace(b"<![CDATA[", b""):  # prevent entity expansion
+        # Declarations are refused to prevent entity expansion.
+        if len(text) > MAX_REPORT_BYTES or b"<!" in text.replace(b"<![CDATA[", b""):
             return VisibleRun(stopped="its report cannot be read", walls=walls)
         cells = list(ElementTree.fromstring(text).iter("testcase"))
     except (Unreadable, ElementTree.ParseError, ValueError):

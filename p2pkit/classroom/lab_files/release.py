@@ -127,20 +127,15 @@ class Template:
     `source`: as `Course.source` returns it.
     """
 
-    OPEN_SLOT, CHECKSUM_SLOT = (
-        "\ue000",
-        "\ue001",
-    )  # private-use characters, which no lab contains
+    # Private-use characters, which no lab contains
+    OPEN_SLOT, CHECKSUM_SLOT = "\ue000", "\ue001"
 
     def __init__(self, source: Any) -> None:
         notebook = released(source)
-        self._personal = [
-            (deepcopy(cell), mark)
-            for cell, mark in marked(notebook)
-            if OPEN_CALL.search(cell.source)
-        ]
+        self._personal = []
         for cell, mark in marked(notebook):
             if OPEN_CALL.search(cell.source):
+                self._personal.append((deepcopy(cell), mark))
                 cell.source = OPEN_CALL.sub(self.OPEN_SLOT, cell.source)
                 cell.metadata["nbgrader"]["checksum"] = (
                     self.CHECKSUM_SLOT + mark.grade_id
@@ -180,12 +175,7 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             )
             raise LabError(reason)
         return
-    kept = (
-        line
-        for line, region in _classify_lines(cell.source, SCHEME)
-        if region == "outside"
-    )
-    text = "\n".join(kept)
+    text = _text(cell.source, "outside", SCHEME)
     source = without_hidden(without_solutions(text)).strip("\n")
     if mark.is_written and f"{BEGIN} {SOLUTION}" not in text:
         source = ""  # all of it is the model answer
@@ -273,10 +263,7 @@ def without_solutions(source: str) -> str:
 
 def without_hidden(source: str) -> str:
     """Return the source of a cell without its hidden tests."""
-    kept = [
-        line for line, region in _classify_lines(source, HIDDEN) if region == "outside"
-    ]
-    return "\n".join(kept)
+    return _text(source, "outside", HIDDEN)
 
 
 def hidden_cases(source: str) -> list[HiddenCase]:
@@ -285,10 +272,7 @@ def hidden_cases(source: str) -> list[HiddenCase]:
     Raises `LabError` if a hidden region holds anything else, or an argument is not a
     literal.
     """
-    inside = [
-        line for line, region in _classify_lines(source, HIDDEN) if region == "inside"
-    ]
-    return [_parse_case(one) for one in ast.parse("\n".join(inside)).body]
+    return [_parse_case(one) for one in ast.parse(_text(source, "inside", HIDDEN)).body]
 
 
 def check_ids(source: str) -> list[str]:
@@ -332,6 +316,11 @@ def _is_call_of(call: ast.Call, verb: str) -> bool:
         case ast.Attribute(value=ast.Name(id="lab"), attr=attr):
             return attr == verb and bool(call.args)
     return False
+
+
+def _text(source: str, where: str, what: str) -> str:
+    """Return the lines that are inside, or outside, the regions of one kind."""
+    return "\n".join(line for line, at in _classify_lines(source, what) if at == where)
 
 
 def _classify_lines(source: str, what: str) -> Iterator[tuple[str, str]]:
@@ -576,7 +565,8 @@ class Course:
     @property
     def slugs(self) -> list[str]:
         """The names of the course's labs, in order."""
-        return [path.stem for path in self._sources()]
+        names = in_order(one.name for one in (self.root / SOURCE_DIR).glob("lab*"))
+        return [one for one in names if self.source_path(one).is_file()]
 
     def require_labs(self) -> list[str]:
         """Return the names of the course's labs.
@@ -627,12 +617,6 @@ class Course:
     def wrong_paths(self, slug: str) -> list[Path]:
         """Return the files with wrong answers to a lab, in order of their names."""
         return sorted((self.root / SOURCE_DIR / slug / "wrong").glob("*.toml"))
-
-    def _sources(self) -> Iterator[Path]:
-        for slug in in_order(one.name for one in (self.root / SOURCE_DIR).glob("lab*")):
-            path = self.root / SOURCE_DIR / slug / f"{slug}.ipynb"
-            if path.is_file():
-                yield path
 
 
 def read(path: Path) -> Any:

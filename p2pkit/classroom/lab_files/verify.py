@@ -8,17 +8,13 @@ file lists, and each mutant of the solution loses some.
 from __future__ import annotations
 
 import ast
-import os
 import re
-import sys
 import tomllib
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
-from contextlib import contextmanager
+from contextlib import closing
 from copy import deepcopy
 from dataclasses import dataclass
-from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
@@ -56,9 +52,9 @@ from p2pkit.classroom.labs.lab import (
 )
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, Subject, Verdict
+from p2pkit.harness.parallel import map_parallel
 from p2pkit.harness.subject import watched
 
-HASH_SEED = "PYTHONHASHSEED"
 SOLUTION, STUB, NO_WORK, MUTANTS = "solution", "stub", "without work", "mutants"
 
 STUDENTS = ("", "ada", "grace")
@@ -115,48 +111,24 @@ def trials_of(
 
 
 def verify(trials: list[Trial], jobs: int = 1) -> Iterator[TrialResult]:
-    """Run trials, `jobs` at a time, and yield their results in order."""
-    with (
-        _fixed_hash_seed(),
-        ProcessPoolExecutor(
-            jobs,
-            get_context("spawn"),
-            initializer=_exit_with_parent,
-            initargs=(os.getpid(),),
-        ) as pool,
-    ):
-        try:
-            yield from pool.map(run_trial, trials)
-        except BrokenProcessPool:
-            reason = (
-                "a verifying process ended abruptly: look for an exit call, or code "
-                "that exhausts memory, in the lab's checks, solution or wrong answers"
-            )
-            raise LabError(reason) from None
+    """Run trials, `jobs` at a time, and yield their results in order.
 
-
-@contextmanager
-def _fixed_hash_seed() -> Iterator[None]:
-    """Fix the hash seed of processes started in this block, as the grader does.
-
-    A wrong answer that depends on set order then loses the same points each time.
+    The hash seed is fixed, as in the grader, so a wrong answer that depends on set
+    order loses the same points each time.
     """
-    before = os.environ.get(HASH_SEED)
-    os.environ[HASH_SEED] = "0"
+    early: dict[int, TrialResult] = {}
     try:
-        yield
-    finally:
-        del os.environ[HASH_SEED]
-        if before is not None:
-            os.environ[HASH_SEED] = before
-
-
-def _exit_with_parent(parent: int) -> None:
-    """Make this worker exit when its parent dies or is killed."""
-    if sys.platform == "linux":
-        from p2pkit.classroom.sandbox.isolation import die_with_parent
-
-        die_with_parent(parent)
+        with closing(map_parallel(run_trial, trials, jobs, hash_seed=0)) as finished:
+            for index in range(len(trials)):
+                while index not in early:
+                    early.update([next(finished)])
+                yield early.pop(index)
+    except BrokenProcessPool:
+        reason = (
+            "a verifying process ended abruptly: look for an exit call, or code "
+            "that exhausts memory, in the lab's checks, solution or wrong answers"
+        )
+        raise LabError(reason) from None
 
 
 def run_trial(trial: Trial) -> TrialResult:
@@ -176,17 +148,17 @@ def _run_unguarded(trial: Trial) -> TrialResult:
         return TrialResult(trial, {}, tuple(_unearned_points(source, lab, hidden)))
     if trial.what == MUTANTS:
         return _test_mutants(trial, source, lab, hidden)
-    plan = _plan(course, source, trial, lab)
-    namespace, problems = _run(plan.notebook)
+    notebook, affected, should_lose = _plan(course, source, trial, lab)
+    namespace, problems = _run(notebook)
     if trial.what != SOLUTION:
         problems = []  # a stub or wrong answer may raise; only its points matter
     subject = LocalSubject(namespace, lab.all_closed)
     points = {
         check.id: points_of(lab, check, subject, trial.student, hidden[check.id])
-        if check in plan.affected else check.points
+        if check in affected else check.points
         for check in lab
     }  # fmt: skip
-    problems += _compare_points(lab, points, plan.should_lose)
+    problems += _compare_points(lab, points, should_lose)
     return TrialResult(trial, points, tuple(problems))
 
 
@@ -287,21 +259,15 @@ def _cases(
     return cases
 
 
-@dataclass(frozen=True)
-class _TrialPlan:
-    """A trial's notebook, the checks to run, and the points that it must lose."""
-
-    notebook: Any
-    affected: tuple[Check, ...]
-    should_lose: dict[str, float]
-
-
-def _plan(course: Course, source: Any, trial: Trial, lab: Lab) -> _TrialPlan:
+def _plan(
+    course: Course, source: Any, trial: Trial, lab: Lab
+) -> tuple[Any, tuple[Check, ...], dict[str, float]]:
+    """Return a trial's notebook, the checks to run, and the points it must lose."""
     if trial.what == SOLUTION:
-        return _TrialPlan(source, lab.checks, {})
+        return source, lab.checks, {}
     if trial.what == STUB:
         loses = {check.id: check.points for check in lab}
-        return _TrialPlan(released(source), lab.checks, loses)
+        return released(source), lab.checks, loses
     path = course.source_path(trial.slug).parent / "wrong" / f"{trial.what}.toml"
     wrong = read_wrong(path)
     for check_id in wrong.loses:
@@ -309,7 +275,7 @@ def _plan(course: Course, source: Any, trial: Trial, lab: Lab) -> _TrialPlan:
     # Skip checks of unchanged code: they already passed with the solution.
     changed = _names_changed(source, wrong)
     affected = tuple(one for one in lab if changed & set(one.names))
-    return _TrialPlan(apply_wrong_answer(source, wrong), affected, wrong.loses)
+    return apply_wrong_answer(source, wrong), affected, wrong.loses
 
 
 def _names_changed(source: Any, wrong: WrongAnswer) -> set[str]:

@@ -24,6 +24,7 @@ import msgspec
 
 from p2pkit.classroom.sandbox import guards, wire
 from p2pkit.classroom.sandbox.guards import MODULE
+from p2pkit.classroom.sandbox.wire import truncate
 from p2pkit.core import Address, Contact, Event, LabError, RemoteProtocolError
 from p2pkit.harness.subject import (
     CALL_MONITOR,
@@ -78,7 +79,7 @@ class BoundedOutput(io.TextIOBase):
 
     def take(self) -> tuple[str, int]:
         """Return the kept text and the total length, and reset both."""
-        taken = wire.truncate(self.prefix), self.chars
+        taken = truncate(self.prefix), self.chars
         self.prefix, self.chars = "", 0
         return taken
 
@@ -290,19 +291,16 @@ class Child:
         """Describe an error for the grader, even if its own methods raise."""
         try:
             if isinstance(error, RemoteProtocolError):
-                return wire.Raised("RemoteProtocolError", _clip(error.reason, 80))
+                return wire.Raised("RemoteProtocolError", truncate(error.reason, 80))
             if not isinstance(error, LabError):
                 error = student_error(error, where)
             lines = error.own_lines if isinstance(error, StudentError) else ""
             kind = type(error).__name__
-            return wire.Raised(kind, _clip(error, 1000), _clip(lines, 3000))
+            return wire.Raised(kind, truncate(error, 1000), truncate(lines, 3000))
         except BaseException as worse:  # noqa: BLE001  # an evil __str__, for one
             kind = wire.short_type_name(type(worse))
             reason = f"{where} raised an error that itself fails with {kind}"
             return wire.Raised("StudentError", reason)
-
-
-_clip = wire.truncate
 
 
 def run_child(channel: wire.Channel, nursery: SharedState, birth: ChildArgs) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import gc
-import itertools
 import math
 import os
 import pickle
@@ -141,10 +140,8 @@ class Sandbox:
                 ours.settimeout(START_TIMEOUT_S)
                 ends.append((ours, theirs.enter_context(end)))
             (bare, stdin), (knowing, second) = ends
-            self._node_zygote, self._check_zygote = (
-                ZygoteClient(bare),
-                ZygoteClient(knowing),
-            )
+            self._node_zygote = ZygoteClient(bare)
+            self._check_zygote = ZygoteClient(knowing)
             code = _START_SCRIPT.format(
                 path=path, labs=[os.path.abspath(one) for one in labs.__path__ if one],
                 preload=self.preload, closed=self.closed, trust=self.trust,
@@ -320,16 +317,15 @@ class ChildConnection:
 
     def reports(self, count: int) -> list[wire.CellReport]:
         """Return up to `count` cell reports, fewer if the process stopped early."""
-        return list(itertools.islice(self._reports(), count))
-
-    def _reports(self) -> Iterator[wire.CellReport]:
+        reports: list[wire.CellReport] = []
         try:
-            while True:
-                yield wire.decode_report(self.channel.receive())
+            while len(reports) < count:
+                reports.append(wire.decode_report(self.channel.receive()))
         except (wire.ChannelClosed, ConnectionError):
             self.has_exited = True
         except (OSError, wire.FrameTooLong, msgspec.MsgspecError, ValueError):
             pass  # still running, but silent or sending garbage
+        return reports
 
     def close(self) -> None:
         """Release this process; it is terminated before the next one is forked."""

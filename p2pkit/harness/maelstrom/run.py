@@ -8,8 +8,6 @@ from math import inf
 from operator import attrgetter
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import follow
 from p2pkit.core import LabError
@@ -25,8 +23,8 @@ from p2pkit.harness.maelstrom.process import find_program
 from p2pkit.harness.maelstrom.report import Result
 from p2pkit.harness.maelstrom.workloads import TIMEOUT_S, WORKLOADS, Workload
 from p2pkit.harness.results import Case, Played
+from p2pkit.harness.trial import relative_to
 from p2pkit.observe.calls import Call, Operations
-from p2pkit.observe.frames import MessageTransit
 from p2pkit.observe.verdict import Verdict
 
 MAX_MESSAGES = 100_000
@@ -83,7 +81,7 @@ def run_test(
         if not (own := judging.no_crash(cluster)):  # a crash in our proxy for a node
             raise RuntimeError(own.detail)
         names, counters, ended_s = network.names, cluster.counters, clients.now()
-        flights = tuple(_shift_times(clients.began_s, one) for one in window.flights)
+        flights = relative_to(clients.began_s, window.flights)
     calls = tuple(clients.calls)
     by_hand = [ManualChange.of(x, [*names.values()], clients.began_s) for x in entries]
     workload.has_outages |= bool(by_hand)
@@ -152,15 +150,6 @@ def _run_all(
         clients.finish(workload.final)
     network.run_until(clients.is_done)
     return settled_s
-
-
-def _shift_times(began_s: float, flight: MessageTransit) -> MessageTransit:
-    """Return a message with its times on the clock of the history."""
-    sent_s, heard_s = (
-        None if one is None else one - began_s
-        for one in (flight.sent_s, flight.heard_s)
-    )
-    return replace(flight, sent_s=sent_s, heard_s=heard_s)
 
 
 def _check_history(

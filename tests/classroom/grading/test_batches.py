@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.batch import Batch, Outcome, Task, results_of
+from p2pkit.classroom.grading.batch import Batch, Outcome, Task
 from p2pkit.classroom.grading.grader import Policy
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
@@ -60,7 +60,8 @@ def test_a_broken_file_does_not_affect_other_submissions(tmp_path: Path) -> None
     (tmp_path / "bob.ipynb").write_bytes(b"{")
     (tmp_path / "eve.ipynb").symlink_to(tmp_path / "ada.ipynb")
 
-    results = results_of(run(tasks_in(tmp_path, ["ada", "bob", "eve"])))
+    outcomes = run(tasks_in(tmp_path, ["ada", "bob", "eve"]))
+    results = sorted((it.record.result for it in outcomes), key=lambda it: it.student)
 
     assert [one.student for one in results] == ["ada", "bob", "eve"]
     assert results[0].refused == ""
