@@ -156,7 +156,7 @@ class Host:
             self.outbox = []
             # Sort by peer, so that iterating a set of peers does not change the run.
             if len(outbox) > 1:
-                outbox.sort(key=_IP)
+                outbox.sort(key=itemgetter(0))
             for ip, message in outbox:
                 self._ctx.send(self.node_at(ip), message)
 
@@ -201,9 +201,6 @@ class Host:
         for sock in list(self.connections.values()):
             sock.hang_up()
         self.flush()
-
-
-_IP = itemgetter(0)
 
 
 def _reset_for(segment: Segment) -> Reset:

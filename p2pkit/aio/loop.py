@@ -393,9 +393,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def call_soon_threadsafe(self, callback: Any, *args: Any, **options: Any) -> Any:
         if running.loop is None and threading.get_ident() != self._thread:
-            self.fail(
-                escape_error(*THREAD_REFUSAL)
-            )  # a thread started outside the node
+            # A thread started outside the node
+            self.fail(escape_error(*THREAD_REFUSAL))
         return self.call_soon(callback, *args, **options)
 
     def call_later(

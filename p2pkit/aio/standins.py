@@ -388,9 +388,8 @@ def _patch_classes() -> None:
         (random.Random, "seed", seed),
         refusing(threading.Condition, "wait", *_THREAD_WAIT),
         refusing(threading.Thread, "start", *THREAD_REFUSAL),  # before it is registered
-        refusing(
-            ThreadPoolExecutor, "submit", *THREAD_REFUSAL
-        ),  # it may reuse a thread
+        # It may reuse a thread.
+        refusing(ThreadPoolExecutor, "submit", *THREAD_REFUSAL),
         refusing(vars(selectors)["_BaseSelectorImpl"], "__init__", *_SELECTOR),
         (asyncio.BaseEventLoop, "_check_closed", check_loop),
         (asyncio.StreamWriter, "__del__", finalize),

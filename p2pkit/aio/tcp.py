@@ -47,9 +47,8 @@ class TcpSocket(SimSocket):
     _retries = 0
     _is_recovering = False
     _round_trip_s: float | None = None
-    _rtt_sample: tuple[int, float] | None = (
-        None  # RTT sample: the ack that ends it, and its start time
-    )
+    # RTT sample: the ack that ends it, and its start time
+    _rtt_sample: tuple[int, float] | None = None
     _deadline_s = inf  # of the next retransmission
     # Receiving: reported in an ack <= read by the program <= received in order
     _last_ack = _read = _received = 0
@@ -265,10 +264,8 @@ class TcpSocket(SimSocket):
         """Reset the retry count and update the round-trip time (RFC 6298)."""
         self._retries, self._is_recovering = 0, False
         if self._rtt_sample is not None and self._acked >= self._rtt_sample[0]:
-            sample_s, old_s = (
-                self.host.loop.now_s - self._rtt_sample[1],
-                self._round_trip_s,
-            )
+            sample_s = self.host.loop.now_s - self._rtt_sample[1]
+            old_s = self._round_trip_s
             self._round_trip_s = (
                 sample_s if old_s is None else (7 * old_s + sample_s) / 8
             )

@@ -110,10 +110,8 @@ class WireCodec:
                 name = "Other"
             if (base, name) not in self._subclasses:
                 kind = msgspec.defstruct(name, [], bases=(base,), gc=False)
-                self._subclasses[base, name], self._numbers[kind] = (
-                    kind,
-                    _KIND_CODES[base],
-                )
+                self._subclasses[base, name] = kind
+                self._numbers[kind] = _KIND_CODES[base]
         return self._subclasses[base, name]
 
     def encode(self, message: Any) -> bytes:

@@ -157,10 +157,8 @@ class Injector:
         self.steps, self.hits = list[Step](), [0] * len(aims)
         self._began_s = run.carrier.now()
         self._armed: dict[Signal, list[int]] = {}
-        self._pending, self._active = (
-            [set[Any]() for _ in aims],
-            dict[int, _ActiveFault](),
-        )
+        self._pending = [set[Any]() for _ in aims]
+        self._active: dict[int, _ActiveFault] = {}
         for number, aim in enumerate(aims):
             if is_integer(aim.node):
                 Step(0.0, "kill", (aim.node,)).require(run)

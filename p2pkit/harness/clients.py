@@ -120,15 +120,12 @@ class ClosedLoopClient:
             return
         answer.add_done_callback(partial(self._on_end, turn, call))
         late_s = self.run.carrier.now() + self.pace.patience_s
-        self.run.carrier.call_at(late_s, partial(self._on_timeout, turn, call))
+        self.run.carrier.call_at(late_s, partial(self._on_end, turn, call))
 
-    def _on_end(self, turn: int, call: Call, answer: Future[Any]) -> None:
+    def _on_end(self, turn: int, call: Call, answer: Future[Any] | None = None) -> None:
+        """Resume the generator with the answer or the timeout, whichever is first."""
         if turn == self._call_id:
             self._call_id = next(self._call_ids)
-            now_s = self.run.carrier.now()
-            self._schedule(partial(self.script.send, call.ended(now_s, answer)))
-
-    def _on_timeout(self, turn: int, call: Call) -> None:
-        if turn == self._call_id:
-            self._call_id = next(self._call_ids)
+            if answer is not None:
+                call = call.ended(self.run.carrier.now(), answer)
             self._schedule(partial(self.script.send, call))

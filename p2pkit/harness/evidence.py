@@ -188,9 +188,8 @@ def check_determinism(trial: Trial, seed: int) -> Verdict:
         )
         raise LabError(reason)
     name, own, remark = "the same seed gives the same run", hash_seed(), ""
-    there = _log_in_subprocess(
-        trial, seed, 2 if own == 1 else 1
-    )  # a different set order
+    # Another hash seed gives a different set order.
+    there = _log_in_subprocess(trial, seed, 2 if own == 1 else 1)
     here = _event_log(unpack(pack(trial)), seed)  # a fresh copy, with its initial state
     if here != there and own is not None and is_asyncio(trial.protocol):
         there = _log_in_subprocess(trial, seed, own)
@@ -265,7 +264,7 @@ def _likely_cause(trial: Trial, seed: int) -> str:
         elif event == "call" and code.co_filename.endswith(NONDETERMINISTIC_FILES):
             if frame.f_locals.get("self", shared) is not shared:
                 return  # a seeded generator, such as the node's
-            name = code.co_qualname if hasattr(code, "co_qualname") else code.co_name
+            name = code.co_qualname
         else:
             return
         where = f"{Path(caller.f_code.co_filename).name}, line {caller.f_lineno}"

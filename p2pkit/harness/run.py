@@ -30,7 +30,7 @@ from p2pkit.faults import Partition, Plan
 from p2pkit.harness.playback import MAX_MESSAGES, Change, Playback, mark_of
 from p2pkit.harness.scenario import Act, Cut, NodeAt, Scenario
 from p2pkit.harness.subject import Examined, StudentError
-from p2pkit.harness.verdict import Finding
+from p2pkit.harness.verdict import Finding, ask
 from p2pkit.net import Network
 from p2pkit.observe.frames import MessageTransit, NodeFrame, Note, State, pair
 from p2pkit.observe.values import copied
@@ -201,13 +201,11 @@ class Run:
     def _call_act(self, number: int, act: Act, args: tuple[Any, ...]) -> None:
         value = self.ask(act.node, act.verb, *copied(args))
         if isinstance(value, Operation):
-            value.then(lambda ended: self._store_result(number, ended))
+            store = partial(self.results.__setitem__, number)
+            value.then(lambda ended: store(ended.error or copied(ended.result)))
         else:
             is_iterator = hasattr(value, "__next__")
             self.results[number] = copied(tuple(value) if is_iterator else value)
-
-    def _store_result(self, number: int, ended: Operation[Any]) -> None:
-        self.results[number] = ended.error or copied(ended.result)
 
 
 def empty_run() -> Run:
@@ -663,16 +661,17 @@ def same_again(
     because code can detect that it is being run a second time. Raises `LabError` if a
     run did not finish.
     """
+    claim = "the same seed gives the same run, wherever the nodes are"
+    runs = 1 + len(REPEAT_SUBNETS)
+    finding = partial(ask, claim, expected=f"{runs} equal runs", hint=DETERMINISM_HINT)
     first = first or play_whole(protocol, scenario)
     for subnet in REPEAT_SUBNETS:
         run = play_whole(protocol, scenario.but(subnet=subnet))
         if (differ := first_difference(first.journal, run.journal)) is not None:
-            return _determinism_finding(False, f"they differ first in: {differ}")
+            return finding(False, measured=f"they differ first in: {differ}")
     if first.journal.messages_sent < scenario.nodes // 2:
-        return _determinism_finding(False, "there was nothing to compare")
-    return _determinism_finding(
-        True, f"{1 + len(REPEAT_SUBNETS)} runs were equal, message by message"
-    )
+        return finding(False, measured="there was nothing to compare")
+    return finding(True, measured=f"{runs} runs were equal, message by message")
 
 
 def first_difference(one: Journal, other: Journal) -> str | None:
@@ -690,11 +689,3 @@ def first_difference(one: Journal, other: Journal) -> str | None:
 
 def _key(entry: Entry) -> tuple[Any, ...]:
     return entry.at_s, entry.node, entry.peer, entry.way, type(entry.message)
-
-
-def _determinism_finding(holds: bool, measured: str) -> Finding:
-    claim = "the same seed gives the same run, wherever the nodes are"
-    expected = f"{1 + len(REPEAT_SUBNETS)} equal runs"
-    return Finding(
-        claim, float(holds), expected, measured, "" if holds else DETERMINISM_HINT
-    )

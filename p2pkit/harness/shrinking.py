@@ -128,8 +128,8 @@ class Shrinker:
             usual_s = None
         changes: list[Callable[[FaultMix], FaultMix]] = [_shorten_mix, _shorten_mix]
         changes += [partial(_without_aim, aim) for aim in reversed(mix.aims)]
-        changes += [_without_bursts] if mix.burst else []
-        changes += [_shorten_mix, _fewer_calls] * 3
+        changes += [lambda x: x._replace(burst=None)] if mix.burst else []
+        changes += [_shorten_mix, lambda x: x._replace(rate_hz=x.rate_hz / 2)] * 3
         for change in changes:
             if played := self._reproduce(change(mix), usual_s, TRIES):
                 mix = change(mix)
@@ -246,14 +246,6 @@ def _without_aim(aim: Aim, mix: FaultMix) -> FaultMix:
         x for x in mix.aims if x != msgspec.structs.replace(aim, until_s=x.until_s)
     )
     return mix._replace(aims=tuple(others))
-
-
-def _without_bursts(mix: FaultMix) -> FaultMix:
-    return mix._replace(burst=None)
-
-
-def _fewer_calls(mix: FaultMix) -> FaultMix:
-    return mix._replace(rate_hz=mix.rate_hz / 2)
 
 
 def _size(played: Played) -> int:

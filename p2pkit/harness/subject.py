@@ -88,9 +88,8 @@ class LocalSubject:
         self, namespace: Mapping[str, Any], closed: Sequence[str] = ()
     ) -> None:
         self._namespace, self._forbidden = namespace, with_moved_modules(closed)
-        self._verified: dict[
-            str, Any
-        ] = {}  # objects verified as the student's, by name
+        # Objects verified as the student's, by name
+        self._verified: dict[str, Any] = {}
 
     def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:
         """Return the named class, wrapped so that drivers can run it."""
@@ -613,10 +612,8 @@ def watched(patience: int = MAX_STUCK_CHECKS) -> Iterator[None]:
     def poll() -> None:
         while not is_over.wait(WATCHDOG_INTERVAL_S):
             if CALL_MONITOR.is_stuck():
-                thread, error = (
-                    ctypes.c_ulong(CALL_MONITOR.thread),
-                    ctypes.py_object(Endless),
-                )
+                thread = ctypes.c_ulong(CALL_MONITOR.thread)
+                error = ctypes.py_object(Endless)
                 ctypes.pythonapi.PyThreadState_SetAsyncExc(thread, error)
 
     watcher = threading.Thread(target=poll, name="looks for loops", daemon=True)

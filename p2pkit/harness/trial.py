@@ -738,10 +738,8 @@ class Inconclusive(AssertionError):
 
     def __init__(self, reason: str, trial: Trial, played: Played | None = None) -> None:
         super().__init__(reason)
-        self.trial, self.played = (
-            trial,
-            None if played is None or played.holds else played,
-        )
+        self.trial = trial
+        self.played = None if played is None or played.holds else played
 
 
 def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:

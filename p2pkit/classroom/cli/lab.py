@@ -41,7 +41,11 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     root = root_of(folder)
     say(f"JupyterLab on {root}; its address follows. Ctrl-C twice ends it.")
     command = [sys.executable, "-m", "jupyterlab", f"--ServerApp.root_dir={root}"]
-    command += [*OFFLINE, *_allow_root_option()]
+    command += OFFLINE
+    # In a container root is often the only user. The server listens on loopback and
+    # requires a token, so refusing root would protect nothing.
+    if hasattr(os, "geteuid") and os.geteuid() == 0:
+        command.append("--allow-root")
     known = os.environ.get("JUPYTER_CONFIG_PATH")
     paths = [*([known] if known else []), str(CONFIG)]
     os.environ["JUPYTER_CONFIG_PATH"] = os.pathsep.join(paths)
@@ -51,14 +55,6 @@ def run_lab(folder: str | None, args: list[str]) -> None:
         # No second process in between: signals and the exit status are Jupyter's.
         os.execv(sys.executable, [*command, *args])
     raise SystemExit(subprocess.call([*command, *args]))
-
-
-def _allow_root_option() -> list[str]:
-    """Return the option that lets root start Jupyter."""
-    # In a container root is often the only user. The server listens on loopback and
-    # requires a token, so refusing root would protect nothing.
-    is_root = hasattr(os, "geteuid") and os.geteuid() == 0
-    return ["--allow-root"] if is_root else []
 
 
 def root_of(

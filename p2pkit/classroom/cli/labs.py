@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -24,10 +24,6 @@ from p2pkit.classroom.cli.course import (
     settings_of,
 )
 from p2pkit.cli.guard import fail, guarded, say, warn
-
-if TYPE_CHECKING:
-    from p2pkit.classroom.lab_files.verify import TrialResult
-
 
 labs = typer.Typer(
     name="labs",
@@ -215,22 +211,17 @@ def verify(
     found = Course(settings_of(settings_file, course=course).course)
     chosen = slugs or found.require_labs()
     for slug in chosen:
-        with as_lab_error(
-            f"cannot read the source of {slug}"
-        ):  # once, not in each trial
+        # Once, not in each trial
+        with as_lab_error(f"cannot read the source of {slug}"):
             valid_cases(found.source(slug), find(slug))
     trials = trials_of(found, chosen, students, mutants=mutants)
-    proofs = [_print_result(one) for one in proofs_of(trials, jobs)]
-    wrong = sum(bool(proof.problems) for proof in proofs)
+    wrong = 0
+    for proof in proofs_of(trials, jobs):
+        result = proof.summary or f"{sum(proof.points.values()):g} points"
+        say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")
+        for problem in proof.problems:
+            say(f"      {problem}")
+        wrong += bool(proof.problems)
     if wrong:
-        fail(f"{wrong} of {len(proofs)} trials failed")
-    say(f"all {len(proofs)} trials passed")
-
-
-def _print_result(proof: TrialResult) -> TrialResult:
-    """Print the result of a finished trial, and return it."""
-    result = proof.summary or f"{sum(proof.points.values()):g} points"
-    say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")
-    for problem in proof.problems:
-        say(f"      {problem}")
-    return proof
+        fail(f"{wrong} of {len(trials)} trials failed")
+    say(f"all {len(trials)} trials passed")

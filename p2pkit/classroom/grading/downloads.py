@@ -108,9 +108,8 @@ class Files:
             for member in members:
                 try:
                     _extract(file, member, folder)
-                except (
-                    READ_ERRORS
-                ) as error:  # one bad file must not affect other students
+                except READ_ERRORS as error:
+                    # One bad file must not affect other students.
                     why = getattr(error, "strerror", None) or error
                     path = archive / member.filename.lstrip("/")
                     self.remarks.append(Remark(path, f"it cannot be unpacked: {why}"))

@@ -330,9 +330,8 @@ def handout_zip(folder: Path, slugs: Iterable[str], sheet: Roster) -> bytes:
             reason = f"{student.id} is in the lab's gradebook but not on the roster"
             raise LabError(reason)
         prefix = moodle_folder(sheet, student)
-        if prefix and any(
-            "/" in one for one in theirs
-        ):  # Moodle lists files one by one
+        # Moodle lists files one by one.
+        if prefix and any("/" in one for one in theirs):
             theirs = {"labs.zip": zipped(theirs)}
         files |= {f"{prefix or student.id}/{name}": one for name, one in theirs.items()}
     return zipped(files)

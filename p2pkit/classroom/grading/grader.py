@@ -278,18 +278,15 @@ class Examiner:
         visible = self.lab.case(check.id, self.tickets.visible)
         cases = [self._examine(check, visible, within, at_once)]
         if cases[0].verdict.share > 0:
-            cases += [
-                self._examine(check, self._hidden_case(check, one.given), within, False)
-                for one in hidden
-            ]
+            for one in hidden:
+                case = self.lab.case(
+                    check.id, self.tickets.visible, self.tickets.hidden, one.given
+                )
+                cases.append(self._examine(check, case, within, False))
         points = earned(check.points, *(one.verdict for one in cases))
         return CheckResult(
             check.id, check.sentence, check.group, check.points, points, tuple(cases)
         )
-
-    def _hidden_case(self, check: Check, given: Mapping[str, Any]) -> Case:
-        tickets = self.tickets
-        return self.lab.case(check.id, tickets.visible, tickets.hidden, given)
 
     def _examine(
         self, check: Check, case: Case, within: Cells, at_once: bool

@@ -174,18 +174,15 @@ def _require_shape(raw: Any) -> None:
     if type(raw) is not dict or not ({"cells", "worksheets"} & set(raw)):
         reason = "it is JSON, but not a notebook: it has no cells"
         raise Unreadable(reason)
-    if _exceeds_depth(raw, MAX_DEPTH):
-        reason = "it is nested too deep to be a notebook"
-        raise Unreadable(reason)
+    _limit_depth(raw, MAX_DEPTH)
 
 
-def _exceeds_depth(value: Any, most: int) -> bool:
+def _limit_depth(value: Any, most: int) -> None:
     if most == 0:
-        return True
-    parts = value.values() if type(value) is dict else value
-    if type(value) not in (dict, list):
-        return False
-    return any(_exceeds_depth(one, most - 1) for one in parts)
+        raise RecursionError
+    if type(value) in (dict, list):
+        for one in value.values() if type(value) is dict else value:
+            _limit_depth(one, most - 1)
 
 
 def is_unicode(data: bytes) -> bool:

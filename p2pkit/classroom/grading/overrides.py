@@ -201,10 +201,8 @@ def _override(
     written: Mapping[str, float],
 ) -> Override:
     lab, check = find(slug), cells.get("check", "").replace(",", ".")
-    total, attempt = (
-        lab.points + sum(written.values()),
-        cells.get("attempt", "").lower(),
-    )
+    total = lab.points + sum(written.values())
+    attempt = cells.get("attempt", "").lower()
     if not ATTEMPT.fullmatch(attempt):
         reason = (
             f"the attempt {attempt!r} is neither {EVERY_ATTEMPT} nor an id; copy the "
@@ -217,10 +215,8 @@ def _override(
     if cells.get("points", "").startswith(("+", "-")):
         reason = f"points {cells['points']!r} has a sign; to add points, use adjust"
         raise LabError(reason)
-    points, days = (
-        _number(cells, "points", maximum),
-        _number(cells, "late_days", math.inf),
-    )
+    points = _number(cells, "points", maximum)
+    days = _number(cells, "late_days", math.inf)
     if days is not None and (days < 0 or not days.is_integer()):
         reason = f"late_days must be a whole number, 0 or more, not {days:g}"
         raise LabError(reason)

@@ -99,7 +99,9 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     _find_unmarked(places, originals, notes)
     _require_lab(places, originals, slug)
     _note_suspicious(places, notes)
-    _note_order(places, list(originals), notes)
+    order = [list(originals).index(one.name) for one in places if one.name]
+    if order != sorted(order):
+        notes.append("the lab's cells were reordered; they ran in the new order")
     _restore_locked(places, originals, notes)
     notebook = deepcopy(released)
     notebook.cells = [one.cell for one in places]
@@ -169,12 +171,6 @@ def _require_lab(
     if len(found) < enough or (labs and slug not in labs):
         reason = f"not a notebook of {slug}: the lab's exercise cells are missing"
         raise Unreadable(reason)
-
-
-def _note_order(places: list[_Cell], names: list[str], notes: list[str]) -> None:
-    order = [names.index(one.name) for one in places if one.name]
-    if order != sorted(order):
-        notes.append("the lab's cells were reordered; they ran in the new order")
 
 
 def _restore_locked(

@@ -259,9 +259,7 @@ def _modified(node: ast.AST, modules: set[str]) -> set[str]:
     match node:
         case ast.Attribute() | ast.Subscript() if not isinstance(node.ctx, ast.Load):
             return _root(node)
-        case ast.ImportFrom(names=[ast.alias(name="*")]):
-            return {ANY}
-        case ast.Call(func=ast.Name(id="exec")):
+        case ast.ImportFrom(names=[ast.alias("*")]) | ast.Call(func=ast.Name("exec")):
             return {ANY}
         case ast.Call(
             func=ast.Name(id=name) | ast.Attribute(attr=name), args=[first, *_]

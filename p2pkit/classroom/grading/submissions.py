@@ -225,9 +225,8 @@ class Collection:
             if is_certain or self.register.knows(label):
                 self._add_candidates(path, label, parent)
                 return
-        if (
-            is_container and has_siblings and self._is_student_folder(path)
-        ):  # as in "in/*"
+        # As in "in/*"
+        if is_container and has_siblings and self._is_student_folder(path):
             self._add_candidates(path, _plain_label(path), parent)
         elif is_container:
             self._scan(path, self._files.entries(path), 0)
@@ -300,9 +299,8 @@ class Collection:
             return
         label = Label("", self._name_stem(path.name), entry=path.name, own=path.name)
         if not self.register.knows(label):
-            if FILLER_WORDS.fullmatch(
-                label.text
-            ):  # no id in the name: use the folder's
+            if FILLER_WORDS.fullmatch(label.text):
+                # No id in the name: use the folder's.
                 above = (folder.absolute(), *folder.absolute().parents)
                 label = _plain_label(
                     next(one for one in above if one.name not in self.slugs)

@@ -68,19 +68,14 @@ def _without_magics(source: str, tree: ast.Module) -> str:
     """Replace the calls of ``get_ipython()`` methods that magics were turned into."""
     lines = [line.encode() for line in source.split("\n")]
     alone = {one.value for one in ast.walk(tree) if isinstance(one, ast.Expr)}
-    found = [(one, code) for one in ast.walk(tree) if (code := _code_of(one))]
-    for call, code in sorted(found, key=lambda it: _start(it[0]), reverse=True):
-        assert isinstance(call, ast.Call)
-        if call.end_lineno == call.lineno:
+    calls = [one for one in ast.walk(tree) if isinstance(one, ast.Call)]
+    for call in sorted(calls, key=lambda it: (it.lineno, it.col_offset), reverse=True):
+        if call.end_lineno == call.lineno and (code := _code_of(call)):
             line = lines[call.lineno - 1]
             before, after = line[: call.col_offset], line[call.end_col_offset :]
             text = code if call in alone or code == "None" else f"({code})"
             lines[call.lineno - 1] = before + text.encode() + after
     return b"\n".join(lines).decode()
-
-
-def _start(node: ast.AST) -> tuple[int, int]:
-    return getattr(node, "lineno", 0), getattr(node, "col_offset", 0)
 
 
 def _code_of(node: ast.AST) -> str:

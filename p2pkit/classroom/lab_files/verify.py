@@ -273,15 +273,11 @@ def _plan(
     for check_id in wrong.loses:
         lab[check_id]  # raises if there is no such check
     # Skip checks of unchanged code: they already passed with the solution.
-    changed = _names_changed(source, wrong)
-    affected = tuple(one for one in lab if changed & set(one.names))
-    return apply_wrong_answer(source, wrong), affected, wrong.loses
-
-
-def _names_changed(source: Any, wrong: WrongAnswer) -> set[str]:
     edited = {edit.cell for edit in wrong.edits}
     cells = [cell for cell, mark in marked(source) if mark.grade_id in edited]
-    return set().union(*(names_in(cell.source) for cell in cells))
+    changed = {name for cell in cells for name in names_in(cell.source)}
+    affected = tuple(one for one in lab if changed & set(one.names))
+    return apply_wrong_answer(source, wrong), affected, wrong.loses
 
 
 def _compare_points(

@@ -15,6 +15,7 @@ import random
 import sys
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from importlib.machinery import ModuleSpec
 from types import FrameType, FunctionType, ModuleType
@@ -22,7 +23,7 @@ from typing import Any
 
 from p2pkit._aliases import with_moved_modules
 from p2pkit.core import LabError
-from p2pkit.harness.subject import CALL_MONITOR, Endless
+from p2pkit.harness.subject import CALL_MONITOR, Endless, is_within
 from p2pkit.protocols.registry import protocol_packages
 
 MODULE = "solution"
@@ -118,9 +119,7 @@ def is_allowed(name: str) -> bool:
     >>> is_allowed("math"), is_allowed("p2pkit.core.addresses"), is_allowed("socket")
     (True, True, False)
     """
-    if name == "p2pkit" or any(
-        f"{name}.".startswith(f"{package}.") for package in ALLOWED_PACKAGES
-    ):
+    if name == "p2pkit" or is_within(name, ALLOWED_PACKAGES):
         return True
     return name.partition(".")[0] in ALLOWED_STDLIB | LIBRARIES
 
@@ -128,12 +127,9 @@ def is_allowed(name: str) -> bool:
 def load_allowed(names: Sequence[str]) -> None:
     """Import those of `names` that are allowed, while files can still be read."""
     more = ["numpy.random"] if "numpy" in names else []  # numpy loads it lazily
-    for name in [*names, *more]:
-        if is_allowed(name):
-            try:
-                importlib.import_module(name)
-            except ImportError:
-                continue  # reported later, at the student's import statement
+    for name in filter(is_allowed, [*names, *more]):
+        with suppress(ImportError):  # reported later, at the student's import statement
+            importlib.import_module(name)
 
 
 def hide_checks() -> dict[str, Any]:
@@ -338,9 +334,7 @@ def _datetime_class(now_s: Callable[[], float]) -> type[datetime.datetime]:
         def utcnow(cls) -> Moment:
             return cls.now()
 
-        @classmethod
-        def today(cls) -> Moment:
-            return cls.now()
+        today = utcnow
 
     Moment.__name__ = Moment.__qualname__ = "datetime"
     return Moment

@@ -32,9 +32,7 @@ import msgspec
 
 from p2pkit.harness.subject import StudentError
 
-with contextlib.suppress(
-    ModuleNotFoundError
-):  # Windows, for which see `why_no_seccomp`
+with contextlib.suppress(ModuleNotFoundError):  # Windows: see `why_no_seccomp`
     import resource
 
 PR_SET_NO_NEW_PRIVS, PR_SET_SECCOMP, PR_GET_SECCOMP = 38, 22, 21  # <sys/prctl.h>

@@ -204,10 +204,11 @@ class Sandbox:
         if len(self._zygote_of) >= self._collect_at:
             gc.collect()
             self._collect_at = max(COLLECT_THRESHOLD, 2 * len(self._zygote_of))
-        own = limits or msgspec.structs.replace(
-            self.limits, memory_bytes=self._memory_share()
-        )
-        return self._fork(client, own, self._numbers if only is None else only)
+        if limits is None:
+            left = TOTAL_MEMORY_BYTES - sum(self._memory_of.values())
+            share = max(MIN_MEMORY_BYTES, min(self.limits.memory_bytes, left // 8))
+            limits = msgspec.structs.replace(self.limits, memory_bytes=share)
+        return self._fork(client, limits, self._numbers if only is None else only)
 
     def trial(self, cells: Sequence[Cell], limits: Limits) -> ChildConnection:
         """Fork a process that test-runs notebook cells and reports on each."""
@@ -242,10 +243,6 @@ class Sandbox:
     def register(self, thing: object) -> int:
         """Share an object with children forked from now on; return its index."""
         return self._node_zygote.register(thing)
-
-    def _memory_share(self) -> int:
-        left = TOTAL_MEMORY_BYTES - sum(self._memory_of.values())
-        return max(MIN_MEMORY_BYTES, min(self.limits.memory_bytes, left // 8))
 
     def _fork(
         self,
@@ -713,12 +710,6 @@ class Host:
         is_free = self.nodes < MAX_NODES and run is not self.run
         return is_free and is_fresh and not remote.dead
 
-    def allocate(self, run: object) -> NodeSlot:
-        """Reserve a slot in this process for one node of a simulation run."""
-        self.run = run
-        self.nodes += 1
-        return NodeSlot(self, self.nodes)
-
     def on_release(self) -> None:
         """Record that one of the nodes is no longer needed."""
         self._released += 1
@@ -735,10 +726,12 @@ class Host:
 
 
 class NodeSlot:
-    """The location of one node: its process and its number there."""
+    """A slot in a process, reserved for one node of a simulation run."""
 
-    def __init__(self, host: Host, number: int) -> None:
-        self.host, self.number = host, number
+    def __init__(self, host: Host, run: object) -> None:
+        host.run = run
+        host.nodes += 1
+        self.host, self.number = host, host.nodes
 
     def release(self) -> None:
         """Free the node's slot in its sandboxed process."""
@@ -758,7 +751,7 @@ class HostPool:
         """Allocate a slot for a node; one outside any run gets a dedicated process."""
         if run is None:
             host = Host(self._make(cells))
-            slot = host.allocate(run)
+            slot = NodeSlot(host, run)
             host.retire()
             return slot
         key = (None if cells is None else tuple(cells), address)
@@ -769,4 +762,4 @@ class HostPool:
             elif len(self._hosts) >= MAX_IDLE_HOSTS:
                 self._hosts.pop(next(iter(self._hosts))).retire()
             kept = self._hosts[key] = Host(self._make(cells))
-        return kept.allocate(run)
+        return NodeSlot(kept, run)

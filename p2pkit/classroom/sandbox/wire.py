@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import struct
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from socket import socket
 from typing import Annotated, Any
 
@@ -108,11 +109,8 @@ def _encode_int(value: int) -> Any:
     return Ext(ExtCode.INTEGER, value.to_bytes(length, "big", signed=True))
 
 
-def _collection_writer(code: int) -> Callable[[Any, int], Ext]:
-    def write(value: Any, depth: int) -> Ext:
-        return Ext(code, _encode([_to_packable(one, depth) for one in value]))
-
-    return write
+def _encode_items(code: int, value: Any, depth: int) -> Ext:
+    return Ext(code, _encode([_to_packable(one, depth) for one in value]))
 
 
 def _encode_dict(value: Any, depth: int) -> Ext:
@@ -138,9 +136,9 @@ _WRITERS: dict[type, Callable[[Any, int], Any]] = {
     bytes: lambda value, _: bytes(value),
     bytearray: lambda value, _: bytes(value),
     list: lambda value, depth: [_to_packable(one, depth) for one in value],
-    tuple: _collection_writer(ExtCode.TUPLE),
-    frozenset: _collection_writer(ExtCode.FROZENSET),
-    set: _collection_writer(ExtCode.SET),
+    tuple: partial(_encode_items, ExtCode.TUPLE),
+    frozenset: partial(_encode_items, ExtCode.FROZENSET),
+    set: partial(_encode_items, ExtCode.SET),
     dict: _encode_dict,
     msgspec.Struct: _encode_struct,
 }

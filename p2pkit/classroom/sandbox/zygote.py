@@ -96,10 +96,8 @@ class Zygote:
         self.control = control
         line = wire.Descriptor(CONTROL_FD)
         self.channel = wire.Channel(line, wire.MAX_REQUEST_BYTES)  # for children
-        self.shared, self.isolation = (
-            SharedState(knows_checks, closed),
-            Isolation(trust),
-        )
+        self.shared = SharedState(knows_checks, closed)
+        self.isolation = Isolation(trust)
         self.cells: list[tuple[Cell, Sequence[CodeType]]] = []
         self.pids: dict[int, int] = {}  # by the child's number
 
@@ -177,9 +175,8 @@ class Zygote:
             # It keeps descriptors 0 to 2 (/dev/null); its socket replaces ours.
             os.dup2(handed, CONTROL_FD)
             os.close(handed)
-            signal.setitimer(
-                signal.ITIMER_PROF, WATCHDOG_PERIOD_S, WATCHDOG_PERIOD_S
-            )  # for `guards.look`
+            # For `guards.interrupt_if_stuck`
+            signal.setitimer(signal.ITIMER_PROF, WATCHDOG_PERIOD_S, WATCHDOG_PERIOD_S)
             self.isolation.confine_child(order.cpu_s, order.memory_bytes)
             cells: list[tuple[Cell, Sequence[CodeType]]]
             cells = [(one, ()) for one in order.cells]

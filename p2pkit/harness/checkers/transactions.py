@@ -101,9 +101,8 @@ class _Transactions:
     def __init__(self, calls: list[Call], level: int) -> None:
         self.calls, self.level = calls, level
         self.writer: dict[Any, dict[Hashable, int]] = defaultdict(dict)  # by key, value
-        self.final_writes: dict[Any, dict[int, Hashable]] = defaultdict(
-            dict
-        )  # by key, writer
+        # By key, writer
+        self.final_writes: dict[Any, dict[int, Hashable]] = defaultdict(dict)
         # Transaction, key, whether it is its first access to the key, and the value
         self.reads: list[tuple[int, Any, bool, Any]] = []
         self.edges: list[tuple[int, int, str, Any]] = []

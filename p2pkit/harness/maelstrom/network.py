@@ -122,9 +122,8 @@ class Network:
         self.messages, self.max_lag_s = Counter[str](), 0.0
         self.stalls_s: list[float] = []
         self.backlog_s = -inf
-        self._full_since_s: dict[
-            str, float
-        ] = {}  # by node: since when its stdout is full
+        # By node: since when its stdout is full
+        self._full_since_s: dict[str, float] = {}
         self.processes: dict[str, Process] = {}
         self.client_ids: set[str] = set()
         self.codec = wire.LineCodec()
