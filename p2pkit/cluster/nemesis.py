@@ -6,6 +6,7 @@ plan of `Step`s, in the same way on both backends.
 
 from __future__ import annotations
 
+import logging
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -51,6 +52,9 @@ class InstalledRules:
         self._run.frame_builder.end_note(self)
 
     def __enter__(self) -> Self:
+        if not {*map(id, self.rules)} <= {*map(id, self._run.rules)}:
+            reason = f"{self} was removed: repeat the call that made it, after `with`"
+            raise ClusterError(reason)
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -538,7 +542,8 @@ def _require_open_membership(run: Run) -> None:
         if is_fixed:
             reason = (
                 f"Turnover adds nodes at new addresses, but this cluster has {what} "
-                "and so fixed addresses: use Churn, which restarts the same nodes"
+                "and so fixed addresses: use Churn, which restarts the same nodes, or "
+                "a protocol that joins by itself and has `topology = None`"
             )
             raise ClusterError(reason)
 
@@ -563,9 +568,17 @@ class ChurnRunner:
             seed += (run.churns,)  # or each block would remove the same nodes
         self._run, self._rng, self._nodes = run, seeded(*seed, "via"), nodes
         self._changes = model.changes(seeded(*seed), nodes, inf)
+        advice = "no churn yet: it runs inside `with cluster.churn(model):`"
+        warn = partial(logging.getLogger("p2pkit").warning, advice)
+        self._runner, self._is_used = ScheduleRunner(run, [(1.0, warn)]), False
 
     @record_calls
     def __enter__(self) -> Self:
+        if self._is_used:
+            reason = "this churn has run: write `with cluster.churn(model):` each time"
+            raise ClusterError(reason)
+        self._is_used = True
+        self._runner.stop()
         self._run.frame_builder.begin_note(self, f"churn of {len(self._nodes)} nodes")
         calls = ((one.at_s, partial(self._apply, one)) for one in self._changes)
         self._runner = ScheduleRunner(self._run, calls)

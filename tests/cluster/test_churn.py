@@ -151,3 +151,25 @@ def test_invalid_steps_are_rejected_when_scheduled(step: Any, said: str) -> None
         pytest.raises(ClusterError, match=said),
     ):
         cluster.at(*step)
+
+
+def test_churn_outside_a_block_warns_and_inside_does_not(caplog) -> None:
+    model = Churn(session=Memoryless(mean_s=1), downtime=Memoryless(mean_s=1))
+    with Cluster(Pinger, 4, carrier="virtual", seed=1) as cluster:
+        with cluster.churn(model):
+            cluster.advance(5)
+        assert "no churn" not in caplog.text
+        cluster.churn(model)
+        cluster.advance(5)
+        assert "no churn yet" in caplog.text
+
+
+@pytest.mark.parametrize("kind", ["churn", "partition"])
+def test_a_fault_that_has_ended_cannot_be_entered_again(kind: str) -> None:
+    model = Churn(session=Memoryless(mean_s=1), downtime=Memoryless(mean_s=1))
+    with Cluster(Pinger, 4, carrier="virtual", seed=1) as cluster:
+        fault = getattr(cluster, kind)(model if kind == "churn" else [[0], [1]])
+        with fault:
+            cluster.advance(1)
+        with pytest.raises(ClusterError, match="`with"), fault:
+            cluster.advance(1)
