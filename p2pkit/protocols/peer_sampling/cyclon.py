@@ -91,7 +91,7 @@ class Cyclon(Protocol):
         return operation
 
     def sample(self, count: int = 1) -> Operation[list[Address]]:
-        """Find `count` random nodes, each at the end of a random walk."""
+        """Find random nodes by `count` random walks; a walk that is lost gives none."""
         return self.walks.sample(count)
 
     def shuffle(self, on_end: Callable[[], None] = lambda: None) -> None:
