@@ -132,19 +132,13 @@ class Batch:
     """Grades tasks, `jobs` at a time.
 
     `tasks`: what to grade. `jobs`: number of parallel processes. `fresh`: whether to
-    ignore cached results. `limit_s`: time limit for one submission.
+    ignore cached results.
     """
 
     def __init__(
-        self,
-        tasks: Sequence[Task],
-        jobs: int,
-        *,
-        fresh: bool = False,
-        limit_s: float = TIMEOUT_S,
+        self, tasks: Sequence[Task], jobs: int, *, fresh: bool = False
     ) -> None:
         self.todo, self.jobs, self.fresh = deque(tasks), jobs, fresh
-        self.limit_s = limit_s
         self._running: dict[int, _Job] = {}
         # By key, for the other members of a team
         self._team_records: dict[str, Record] = {}
@@ -206,11 +200,11 @@ class Batch:
     def _collect_finished(self) -> Iterator[Outcome]:
         if not self._running:
             return
-        latest_s = min(job.began_s for job in self._running.values()) + self.limit_s
+        latest_s = min(job.began_s for job in self._running.values()) + TIMEOUT_S
         ready = self._wait(max(0.0, latest_s - time.monotonic()))
         for sentinel, job in list(self._running.items()):
             took_s = time.monotonic() - job.began_s
-            if sentinel not in ready and took_s < self.limit_s:
+            if sentinel not in ready and took_s < TIMEOUT_S:
                 continue
             del self._running[sentinel]
             job.process.kill()
@@ -231,8 +225,8 @@ class Batch:
 
     def _outcome(self, process: BaseProcess, task: Task, took_s: float) -> Outcome:
         submission, code = task.submission, process.exitcode
-        why = f"grading it took more than {self.limit_s:g} s"
-        if took_s < self.limit_s:
+        why = f"grading it took more than {TIMEOUT_S:g} s"
+        if took_s < TIMEOUT_S:
             why = f"the grader failed with exit status {code}: grade it again"
             if code == 0:
                 why = "the lab or the file changed during grading: grade it again"

@@ -70,8 +70,10 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
     die_with_parent(grader)
     if layers:
         _fork_as_init()
-        _mount_proc()
-        has_memory = _mount_shm()
+        _mount(b"proc", Path("/proc"))  # it shows only this namespace
+        # The host's /dev/shm would be readable by the next submission that is graded.
+        options = f"size={FILE_BYTES},mode=1777".encode()
+        has_memory = _mount(b"tmpfs", SHARED_MEMORY, options)
     if _set_limits():
         layers.add(LIMITS)
     if sys.platform == "linux":
@@ -149,24 +151,12 @@ def _fork_as_init() -> None:
     call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
-def _mount_proc() -> None:
-    """Mount a /proc that shows only this namespace, if permitted."""
+def _mount(kind: bytes, place: Path, options: bytes | None = None) -> bool:
+    """Mount a file system in this namespace alone; return whether that is permitted."""
     flags = MS_NOSUID | MS_NODEV | MS_NOEXEC
-    with contextlib.suppress(OSError):
-        call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
-        call_libc("mount", b"proc", b"/proc", b"proc", flags, None)
-
-
-def _mount_shm() -> bool:
-    """Mount a private, temporary /dev/shm; return whether that succeeded.
-
-    The host's would be readable by the next submission that is graded.
-    """
-    options = f"size={FILE_BYTES},mode=1777".encode()
-    shm, flags = os.fsencode(SHARED_MEMORY), MS_NOSUID | MS_NODEV | MS_NOEXEC
     try:
         call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
-        call_libc("mount", b"shm", shm, b"tmpfs", flags, options)
+        call_libc("mount", kind, os.fsencode(place), kind, flags, options)
     except OSError:
         return False
     return True

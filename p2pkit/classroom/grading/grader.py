@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from hashlib import sha256
 from importlib import import_module
@@ -80,16 +80,10 @@ class Grader:
         self.source = course.source(slug)
         self.hidden: dict[str, list[HiddenCase]] = valid_cases(self.source, self.lab)
 
-    def grade(
-        self,
-        submission: Submission,
-        data: bytes,
-        progress: Callable[[str], None] = lambda _: None,
-    ) -> Result:
+    def grade(self, submission: Submission, data: bytes) -> Result:
         """Return the result of a submission whose file holds `data`.
 
         `submission`: identifies the student. `data`: the content of its file.
-        `progress`: called with the id of each check before it runs.
         """
         try:
             holder = self.ticket_holder(submission, data)
@@ -109,12 +103,8 @@ class Grader:
                 structs.replace(left.code, cells=cells), policy.together,
                 policy.allowance,
             )  # fmt: skip
-            checks = []
-            for check in self.lab:
-                if self.only and check.id not in self.only:
-                    continue
-                progress(check.id)
-                checks.append(examiner.check(check))
+            wanted = [it for it in self.lab if not self.only or it.id in self.only]
+            checks = [examiner.check(one) for one in wanted]
         notes = [*left.notes, *_sandbox_notes(sandbox)]
         return Result(
             student=submission.student,

@@ -134,12 +134,11 @@ def _run(command: list[str], place: Path, limit_s: float) -> bool:
         process.wait(limit_s)
     except subprocess.TimeoutExpired:
         return False
-    else:
-        return True
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)  # kills everything that it started
         process.wait()
+    return True
 
 
 def _pytest() -> list[str]:
@@ -194,12 +193,12 @@ def _read_report(path: Path, walls: tuple[str, ...]) -> VisibleRun:
         cells = list(ElementTree.fromstring(text).iter("testcase"))
     except (Unreadable, ElementTree.ParseError, ValueError):
         return VisibleRun(stopped="its kernel ended without a report", walls=walls)
-    failures = []
-    for number, cell in enumerate(cells, start=1):
-        for kind in ("failure", "error"):
-            found = cell.find(kind)
-            if found is not None:
-                failures.append(CellRun(number, _last_line(found)))
+    failures = [
+        CellRun(number, _last_line(found))
+        for number, cell in enumerate(cells, start=1)
+        for kind in ("failure", "error")
+        if (found := cell.find(kind)) is not None
+    ]
     return VisibleRun(
         len(cells) - len(failures), len(failures), tuple(failures), walls=walls
     )

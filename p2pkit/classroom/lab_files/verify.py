@@ -231,17 +231,12 @@ def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
 
 
 def points_of(
-    lab: Lab,
-    check: Check,
-    subject: Subject,
-    student: str,
-    hidden: list[HiddenCase],
-    secret: str = "",
+    lab: Lab, check: Check, subject: Subject, student: str, hidden: list[HiddenCase]
 ) -> float:
     """Return the points that tested code earns in a check, with hidden cases too."""
     verdicts: list[Verdict] = []
     with watched():
-        for case in _cases(lab, check, student, hidden, secret):
+        for case in _cases(lab, check, student, hidden):
             verdicts.append(lab.examine(check.id, subject, case))
             if verdicts[-1].share == 0:
                 break  # the weakest case counts
@@ -249,11 +244,11 @@ def points_of(
 
 
 def _cases(
-    lab: Lab, check: Check, student: str, hidden: list[HiddenCase], secret: str = ""
+    lab: Lab, check: Check, student: str, hidden: list[HiddenCase]
 ) -> list[Case]:
     """Return the visible case of a check, and its hidden ones."""
-    ticket = ticket_of(student, secret)
-    hidden_ticket = hidden_ticket_of(student, secret)
+    ticket = ticket_of(student, "")
+    hidden_ticket = hidden_ticket_of(student, "")
     cases = [lab.case(check.id, ticket)]
     cases += [lab.case(check.id, ticket, hidden_ticket, one.given) for one in hidden]
     return cases

@@ -223,10 +223,10 @@ class Sandbox:
         finally:
             self.run = None
 
-    def add_notice(self, message: str, count: int = 1) -> None:
-        """Record a remark for the grader, as having occurred `count` times."""
+    def add_notice(self, message: str) -> None:
+        """Record a remark for the grader, and count how often it occurred."""
         if message in self.notices or len(self.notices) < 50:
-            self.notices[message] = self.notices.get(message, 0) + count
+            self.notices[message] = self.notices.get(message, 0) + 1
 
     def end(self, number: int) -> zygote.ExitStatus:
         """Terminate a child if it is still running; return how it exited."""

@@ -131,10 +131,8 @@ class _Logs:
 
     def __init__(self, calls: Sequence[Call]) -> None:
         self.calls = calls
-        self.sends, self.polls = (
-            successful_calls(calls, "send"),
-            successful_calls(calls, "poll"),
-        )
+        self.sends = successful_calls(calls, "send")
+        self.polls = successful_calls(calls, "poll")
         # By key and offset: the message, and the first call that showed it
         self.entries: dict[tuple[str, int], tuple[Hashable, Call]] = {}
         self.offset_of: dict[tuple[str, Hashable], int] = {}  # by key and message

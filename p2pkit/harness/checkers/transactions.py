@@ -116,10 +116,8 @@ class _Transactions:
         for number, call in enumerate(calls):
             for kind, key, value in call.args[0]:
                 if kind != "r":
-                    self.writer[key][value], self.final_writes[key][number] = (
-                        number,
-                        value,
-                    )
+                    self.writer[key][value] = number
+                    self.final_writes[key][number] = value
 
     def anomalies(self) -> Anomalies:
         """Yield all anomalies, collecting edges for the final cycle check."""

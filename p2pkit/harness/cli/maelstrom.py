@@ -164,7 +164,6 @@ def _parse_availability(text: str | None) -> float | None:
         return None if text is None else 1.0 if text == "total" else float(text)
     except ValueError:
         fail(f"--availability must be total or a number from 0 to 1, not {text!r}")
-        raise
 
 
 def _replay_command(seed: int) -> str:
