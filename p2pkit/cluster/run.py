@@ -596,8 +596,7 @@ class Run:
     def _on_record(self, record: Record) -> None:
         self.trace.append(record)
         self._drop_warnings.on_record(record)
-        if self.frame_builder.feeds:
-            self.frame_builder.on_record(record)
+        self.frame_builder.on_record(record)
         if type(record.event).__name__ in blocks.EVENTS:
             self.frame_builder.on_block(record)
         if isinstance(record.event, NoSocketLeft):

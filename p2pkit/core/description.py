@@ -348,7 +348,7 @@ class Overview(NamedTuple):
 
     looks: dict[str, Look]  # of the nodes that are not dead, by name
     ids: dict[str, int]  # of the same nodes
-    records: Sequence[Record]  # the latest events since watching began, oldest first
+    records: Sequence[Record]  # the latest events of the run, oldest first
     now_s: float
     id_bits: int = 160
     dead: Mapping[str, Look] = {}  # the last looks of the other nodes

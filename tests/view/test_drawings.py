@@ -232,6 +232,39 @@ def test_a_drawing_says_when_it_had_to_drop_recent_events(name, monkeypatch):
     assert not any(one.trails for one in scene.looks.values())
 
 
+@pytest.mark.parametrize("name", ["rumor", "dandelion", "gossipsub", "gnutella"])
+def test_a_late_or_rewound_view_shows_what_an_open_view_showed(name):
+    scene = Scene()
+    with start_scene(name, 12, carrier="virtual", seed=2) as cluster:
+        with cluster.frames() as feed:
+            cluster.advance(4.9)
+            for frame in feed.take(0):
+                scene.apply(frame)
+        at_s, late = cluster.now(), watched(cluster, 0)
+        cluster.advance(3)
+        cluster.rewind(at_s)
+
+        assert watched(cluster, 0).looks == late.looks == scene.looks
+    assert any(one.trails for one in scene.looks.values())
+
+
+@pytest.mark.parametrize("limit", [2, 2000])
+def test_a_still_shows_who_knows_the_latest_rumor_or_makes_no_claim(limit, monkeypatch):
+    monkeypatch.setattr(looks, "MAX_RECORDS", limit)
+    with Cluster(PROTOCOLS["rumor"], 16, carrier="virtual", seed=2) as cluster:
+        cluster.wait_ready()[1].publish(b"old")
+        cluster.advance(60)
+        rumor = cluster[3].publish(b"fresh")
+        while sum(node.knows(rumor) for node in cluster) < 4:
+            cluster.advance(0.1)
+        knows = {node.name for node in cluster if node.knows(rumor)}
+        shown, svg = watched(cluster, 0).looks, still(cluster).svg()
+
+    informed = {name for name, one in shown.items() if one.badge in ("I", "R")}
+    assert informed == (knows if limit > 2 else set())
+    assert svg.count(">I<") + svg.count(">R<") == len(informed)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["gnutella", "hyparview", "gossipsub", "plumtree"])
 def test_a_live_layout_hides_no_node_and_follows_the_tree(name):

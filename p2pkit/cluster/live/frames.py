@@ -20,7 +20,6 @@ from p2pkit.cluster.live import telemetry
 from p2pkit.cluster.live.looks import LookTracker
 from p2pkit.cluster.live.overlay import Names, OverlayTracker
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record
-from p2pkit.core.description import Drawing
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.epidemic import receipt_of
@@ -54,7 +53,7 @@ class FrameBuilder:
         protocol_class: type = object,
         id_bits: int = 160,
     ) -> None:
-        self._protocol_class, self._id_bits = protocol_class, id_bits
+        self._protocol_class = protocol_class
         self.names, self.scene, self.meters = Names(), Scene(), AttackMeters()
         self.feeds: list[Feed] = []
         self.windows: list[Callable[[list[Any]], None]] = []
@@ -66,7 +65,7 @@ class FrameBuilder:
         self._marks: list[Mark] = []
         self._notes: list[Note] = []
         self._tree = BlockTree()
-        self._looks = LookTracker(Drawing(), id_bits, self.names)
+        self._looks = LookTracker(id_bits, self.names)
 
     def add_node(
         self, name: str, node_id: int, address: Address, is_attacker: bool = False
@@ -175,9 +174,11 @@ class FrameBuilder:
                 window(news.sightings)
 
     def on_record(self, record: Record) -> None:
-        """Queue animations for an operation's steps or for a hop of a broadcast."""
+        """Keep an event for the drawing; animate a lookup's steps or a broadcast."""
         with self._lock:
             self._looks.on_record(record)
+            if not self.feeds:
+                return
             if isinstance(record.event, Finished):
                 self._mark_steps(record.node, record.event)
             elif (heard := receipt_of(record.event)) and heard.sender is not None:
@@ -217,8 +218,7 @@ class FrameBuilder:
         """Reset the view's state to what is known locally; host updates follow."""
         with self._lock:
             self._is_watched, self.scene = True, Scene()
-            drawing = find_description(self._protocol_class)[1].drawing
-            self._looks = LookTracker(drawing, self._id_bits, self.names)
+            self._looks.reset(find_description(self._protocol_class)[1].drawing)
             self._graph.clear()
             self._marks, self._unsampled = [], 0
             self._notes = [*self._tree.notes.values(), *self._active_notes.values()]

@@ -46,11 +46,16 @@ def _finite(number: float) -> float:
 class LookTracker:
     """Turns the looks that hosts report into the parts of frames."""
 
-    def __init__(self, drawing: Drawing, id_bits: int, names: Names) -> None:
-        self._drawing, self._id_bits, self._names = drawing, id_bits, names
+    def __init__(self, id_bits: int, names: Names) -> None:
+        self._id_bits, self._names = id_bits, names
+        self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
+        self.reset(Drawing())
+
+    def reset(self, drawing: Drawing) -> None:
+        """Forget all looks, but not the events: a view may open at any time."""
+        self._drawing = drawing
         self._reported: dict[str, Look] = {}
         self._resolved: dict[str, tuple[tuple[Look, int], NodeLook]] = {}
-        self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
         self._errors: dict[str, str] = {}  # of the look function, by node
         self._low, self._high = math.inf, -math.inf
         self._has_warned = False
@@ -68,9 +73,8 @@ class LookTracker:
         self._reported[name], self.is_stale = look, True
 
     def on_record(self, record: Record) -> None:
-        if self._drawing.combine is not None:
-            self._records.append(record)
-            self.is_stale = True
+        self._records.append(record)
+        self.is_stale |= self._drawing.combine is not None
 
     def changes(
         self, members: Mapping[str, Member], scene: Scene, now_s: float

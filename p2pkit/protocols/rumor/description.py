@@ -48,11 +48,12 @@ def _combine(overview: Overview) -> dict[str, Look]:
     spread, looks = latest_spread(overview), {}
     for name, look in overview.looks.items():
         known, hot = look.data or (0, ())
-        if spread:
-            rumor = next(iter(spread.values())).what
-            known, hot = known and name in spread, rumor in hot
-        color = INFECTIVE if hot else REMOVED if known else SUSCEPTIBLE
-        trails = arrival(name, spread.get(name), "told the rumor")
+        if known and not spread:
+            continue  # the latest rumor's start is no longer among the records
+        heard = spread.get(name) if known else None
+        color = INFECTIVE if heard and heard.what in hot else REMOVED
+        color = color if heard else SUSCEPTIBLE
+        trails = arrival(name, heard, "told the rumor")
         looks[name] = Look(color, color[0].upper(), trails=trails)
     return looks
 

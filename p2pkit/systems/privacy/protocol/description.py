@@ -71,7 +71,7 @@ def _draw_rumor(overview: Overview) -> dict[str, Look]:
     """Draw how each node first received the rumor that was published last."""
     heard = [(x.node, x.event) for x in overview.records if isinstance(x.event, Heard)]
     begun = [x.what for _, x in heard if isinstance(x, Stemmed) and not x.sender]
-    if heard and not begun:  # its start is no longer among the records
+    if not begun:  # there is none, or its start is no longer among the records
         return {}
     looks: dict[str, Look] = {}
     for name, event in heard:
@@ -98,8 +98,8 @@ def _draw_circuit(overview: Overview) -> dict[str, Look]:
                 badge = f"{role}: {len(left)} layer{'s' * (len(left) != 1)}"
                 trails = [Trail((name, to), "", outer) for outer in left[:1]]
                 looks[name] = Look(role, badge, rings=left[::-1], trails=trails)
-            break
-    return {name: looks[name] for name in overview.looks}
+            return {name: looks[name] for name in overview.looks}
+    return {}
 
 
 def _route_tables(node: Dandelion) -> Iterator[PanelTable]:
