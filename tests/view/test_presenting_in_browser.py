@@ -63,6 +63,32 @@ def test_a_followed_action_hides_the_state_of_other_operations(visitor):
         assert names.count("mesh") == 1
 
 
+def test_a_badge_and_its_fill_are_painted_in_the_same_frame(visitor):
+    spy = """(view) => {
+        const { drawing, stage: { network } } = view, paint = drawing.paint;
+        let drawn = new Map(drawing.fills);
+        view.seen = { badges: 0, early: 0 };
+        network.on("beforeDrawing", () => { drawn = new Map(drawing.fills); });
+        drawing.paint = (...tools) => {
+            for (const [name, look] of drawing.living.filter(([, x]) => x.badge)) {
+                view.seen.badges += 1;
+                view.seen.early += drawn.get(name) !== drawing.color(look.color);
+            }
+            return paint.apply(drawing, tools);
+        };
+    }"""
+    with (
+        start_scene("gossipsub", 8, carrier="virtual") as cluster,
+        watch(cluster, where="browser", show=False) as view,
+    ):
+        director(cluster).pause()
+        visitor.open(view.url).evaluate(spy)
+        cluster[3].publish("news", b"fresh")
+        cluster.advance(2)
+        visitor.until("(view) => view.seen.badges >= 8")
+        assert visitor.evaluate("(view) => view.seen.early") == 0
+
+
 def test_wheel_scrolls_a_long_page_and_zooms_with_ctrl(visitor, view):
     tab = visitor.open(view.url).tab
     tab.evaluate("document.body.style.paddingBottom = '2000px'")

@@ -93,7 +93,7 @@ class Labels extends Layer {
     const pointed = [...view.pointed].filter((name) => stage.shown.nodes.has(name));
     const { axis, viewer } = view.drawing, onRing = axis && !axis.isRow ? viewer?.name : null;
     this.paintNeighbors(context, stage.hovered ?? (pointed.length ? null : view.player.hops.length ? onRing : node ?? onRing));
-    view.drawing.paint(context, this);
+    const taken = view.drawing.paint(context, this);
     if (link) this.paintLines(context, [link], `${inks.accent}88`, 7);
     for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
     if (node) this.paintLines(context, pointed.map((name) => [node, name]), inks.accent, 2.5);
@@ -103,7 +103,6 @@ class Labels extends Layer {
     const first = [node, stage.hovered, ...pointed.slice(0, 40)].filter((name) => stage.shown.nodes.has(name));
     const names = stage.shown.nodes.size <= MAX_LABELS ? stage.shown.nodes.keys() : [];
     context.textAlign = "left";
-    const taken = [];
     for (const name of new Set([...first, ...names])) this.name(context, name, taken, first.includes(name));
   }
 

@@ -273,6 +273,7 @@ class View {
     else if (this.changed.nodes.size || this.changed.pairs.size) this.drawChanged();
     this.changed = { nodes: new Set(), pairs: new Set(), all: false };
     this.stage.ease(now);
+    this.drawing.repaint();
     this.pulses.paint(now);
     this.stats.painted(performance.timeOrigin + performance.now());
     if (now - this.chromeAt > CHROME_MS) this.chrome(now);

@@ -50,8 +50,16 @@ export class Drawing {
       changed.all = true;
       view.fit();
     }
-    if (scene.looks.size && (this.chart || scene.lookedAt !== this.lookedAt || changed.all)) view.labels.paint();
+    this.isUnpainted ||= scene.looks.size > 0 && (this.chart || scene.lookedAt !== this.lookedAt || changed.all);
     this.lookedAt = scene.lookedAt;
+  }
+
+  // Call it after the nodes have their fills. vis-network draws those in a later frame, and then
+  // the labels too; a badge that is painted now would stand on the old fill.
+  repaint() {
+    const { stage, labels } = this.view;
+    if (this.isUnpainted && !stage.network.renderer.redrawRequested) labels.paint();
+    this.isUnpainted = false;
   }
 
   findComplete() {
@@ -182,9 +190,10 @@ export class Drawing {
     return layer.radius(name) + 4 * (this.looks?.get(name)?.rings?.length ?? 0);
   }
 
+  // Returns the boxes that names must keep clear of.
   paint(context, layer) {
     const { scene, looks: { inks }, player } = this.view, [wide, high] = [2 * layer.half.x, 2 * layer.half.y];
-    if (!scene.looks.size || !this.living) return;
+    if (!scene.looks.size || !this.living) return [];
     const px = Math.round(Math.min(Math.max(Math.min(wide / 75, high / 42), 11), 20));
     const point = ([x, y]) => layer.toPage({ x: x * SCALE, y: y * SCALE });
     const tools = { context, layer, inks, px, point, unit: SCALE * layer.scale, drawing: this };
@@ -205,14 +214,11 @@ export class Drawing {
       this.viewer && `as ${this.viewer.name} sees it`,
       this.isBare ? "Clear shows the latest operation" : is_truncated && "too many events: only the latest are drawn",
     ].filter(Boolean).join("; ");
-    layer.write(
-      context,
-      error ? `The drawing failed in ${error}` : note,
-      wide - 12,
-      14,
-      error ? inks.danger : inks.ink,
-    );
+    const text = error ? `The drawing failed in ${error}` : note, [right, y] = [wide - 12, 14];
+    layer.write(context, text, right, y, error ? inks.danger : inks.ink);
+    const left = right - context.measureText(text).width;
     context.restore();
+    return [{ left, right, y }];
   }
 
   // Rows of [mark, color, text].
