@@ -248,6 +248,18 @@ def test_a_late_or_rewound_view_shows_what_an_open_view_showed(name):
     assert any(one.trails for one in scene.looks.values())
 
 
+def test_a_legend_drops_a_category_that_only_a_dead_node_has():
+    scene, lamp = Scene(), drawn(Drawing(lamp_look))
+    with Cluster(lamp, 3, carrier="virtual") as cluster, cluster.frames() as feed:
+        cluster[1].turn(1)
+        cluster.advance(1)
+        cluster.kill(1)
+        for frame in feed.take(0):
+            scene.apply(frame)
+
+    assert (scene.looks["n01"].color, list(scene.legend.colors)) == ("on", ["off"])
+
+
 @pytest.mark.parametrize("limit", [2, 2000])
 def test_a_still_shows_who_knows_the_latest_rumor_or_makes_no_claim(limit, monkeypatch):
     monkeypatch.setattr(looks, "MAX_RECORDS", limit)

@@ -108,13 +108,13 @@ class LookTracker:
                 new = self._resolve(blank, node_id)
             if new is not (old := scene.looks.get(name)) and new != old:
                 changed[name] = new
-        shown = scene.looks | changed
+        shown = {k: x for k, x in (scene.looks | changed).items() if k in ids}
         legend = self._legend(scene.legend, shown, errors[0] if errors else "")
         if combine is not None and not self._drawing.is_state:
             kept = self._records
             is_cut = len(kept) == kept.maxlen and now_s - kept[0].at_s < RECENT_S
             legend = replace(legend, is_of_operation=True, is_truncated=is_cut)
-        sample = self._sample({name: shown[name] for name in ids if name in shown})
+        sample = self._sample(shown)
         is_new = sample != (scene.samples[-1][1] if scene.samples else {})
         return {
             "looks": changed,
