@@ -84,7 +84,7 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
     cost = {
         "messages": len(hops),
         "bytes": sum(one.size_bytes for one in hops),
-        "hops": max((one.depth for one in hops if one.ok), default=0),
+        "hops": max((x.depth for x in hops if x.role in ("", "edge")), default=0),
         "last_s": max((x.at_s + x.took_s for x in hops), default=began_s) - began_s,
         "result_s": None if follower.ended_s is None else follower.ended_s - began_s,
     }

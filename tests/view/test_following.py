@@ -73,6 +73,7 @@ def test_paths_losses_captions_and_cost_of_every_scene_agree_with_the_trace(name
 
     cost = played["cost"]
     assert cost["messages"] == len(hops)
+    assert cost["hops"] <= len({one["target"] for one in hops if one["ok"]})
     assert cost["bytes"] == sum(key[3] * n for key, n in drawn.items())
     assert cost["result_s"] == pytest.approx(outcome.ended_s - outcome.began_s)
     assert bool(played["notes"]) or len(hops) == len(sent)
@@ -103,15 +104,18 @@ def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
     assert played["cost"]["hops"] == 2
 
 
-def test_each_step_of_a_walker_is_one_hop_and_its_checks_are_none():
+def test_each_node_that_a_walker_visits_is_one_hop_and_its_checks_are_none():
     with start_scene("gnutella", 12, carrier="virtual") as cluster:
         cluster[11].share("rare", b"data")
         played = follow(CommandRunner(cluster), "search", words="rare", strategy="walk")
 
     steps = [one for one in played["hops"] if one["label"] == "Query"]
-    assert [one["depth"] for one in steps] == list(range(1, len(steps) + 1))
+    visited = {"n03"}
+    for one in steps:
+        visited.add(one["target"])
+        assert one["depth"] == len(visited) - 1
     assert [x["source"] for x in steps[1:]] == [x["target"] for x in steps[:-1]]
-    assert played["cost"]["hops"] == len(steps) > 4
+    assert played["cost"]["hops"] == len(visited) - 1 > 3
     assert count(played, role="edge") <= 1
 
 
@@ -126,6 +130,12 @@ def test_a_rumor_in_periodic_rounds_is_called_incomplete_and_has_no_edge():
     assert played["notes"][0].startswith("Incomplete")
     ends = {one["target"] for one in played["hops"] if one["role"] == "edge"}
     assert not ends & {one.source for one in tells}
+
+
+def test_a_known_rumor_is_not_reported_as_spreading_again():
+    with Cluster(PROTOCOLS["rumor"], 6, carrier="virtual", seed=1) as cluster:
+        assert "it reached" in director(cluster.wait_ready()).act("publish", 3)
+        assert "already knows" in director(cluster).act("publish", 3)
 
 
 @pytest.mark.parametrize("name", ["dandelion", "onion"])
@@ -250,6 +260,53 @@ def test_only_the_messages_that_an_action_caused_are_counted(backend):
     }
     assert all(one["size_bytes"] > 100 and one["ok"] for one in hops)
     assert "Sent by its timers, which may also serve other work: 3." in played["notes"]
+
+
+class Echo(Protocol):
+    """Plays ping-pong with one class of message, whose tag shrinks at each turn."""
+
+    codec = MsgpackCodec(Pass)
+
+    def ping(self, tag: bytes):
+        self.ctx.send(self.peer, Pass(tag))
+
+    def link(self, peer):
+        self.peer = peer
+
+    def receive(self, sender, message):
+        if message.tag:
+            self.ctx.send(sender, Pass(message.tag[1:]))
+
+
+@pytest.mark.parametrize("duplicate", [0, 0.5])
+def test_replies_and_duplicated_packets_count_as_messages_but_not_as_hops(duplicate):
+    with Cluster(Echo, 2, carrier="virtual", seed=1) as cluster:
+        cluster[0].link(cluster[1].address)
+        cluster.link(latency=Constant(0.04), duplication=duplicate)
+        with cluster.messages() as window:
+            played = follow(CommandRunner(cluster), "ping", "n00", tag="xxxxx")
+
+    sent = [one.source for one in window.flights if one.sent_s is not None]
+    assert (len(sent) > 6) == bool(duplicate)
+    assert played["cost"]["messages"] == count(played, depth=1, ok=True) == len(sent)
+    assert count(played, role="back") == sent.count("n01")
+    assert played["cost"]["hops"] == 1
+
+
+def test_a_retransmitted_request_has_the_hop_number_of_the_first():
+    with start_scene("kademlia", 32, carrier="virtual", seed=7) as cluster:
+        do, repeated = CommandRunner(cluster), 0
+        director(cluster).pause()
+        do("loss", value=0.1)
+        for node in cluster[:8]:
+            hops = follow(do, "lookup", node.name, word=node.name)["hops"]
+            asked = [
+                (x["target"], x["depth"]) for x in hops if x["source"] == node.name
+            ]
+            assert len(set(asked)) == len(dict(asked))
+            repeated += len(asked) - len(set(asked))
+
+    assert repeated
 
 
 def test_a_count_that_exceeds_the_log_is_called_incomplete(monkeypatch):

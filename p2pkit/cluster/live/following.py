@@ -65,20 +65,16 @@ class _Message:
     lost: str = ""
     is_ambiguous: bool = False  # an equal message was in flight on the same link
     is_continued: bool = False  # it led to a message that is not a reply
-    # The nodes on the chain of its causes, with the type that each passed on, if any
-    chain: dict[str, str] = field(default_factory=dict)
+    receipts: list[int] = field(default_factory=list)  # several if it was duplicated
+    chain: tuple[str, ...] = ()  # the distinct nodes from the first cause to its target
     parent: _Message | None = None
-    depth: int = 1
     is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
 
     def descend_from(self, parent: _Message | None, is_copy: bool) -> None:
-        self.parent, kind = parent, self.sent.kind
-        self.chain = dict(parent.chain if parent else {})
-        # A walker or a flood that meets an earlier node again is not a reply.
-        self.is_return = not is_copy and self.chain.get(self.target, kind) != kind
-        self.chain.setdefault(self.sent.node, "")
-        if not self.is_return:
-            self.chain[self.sent.node] = kind
+        self.parent, before = parent, parent.chain if parent else ()
+        self.chain = tuple(dict.fromkeys((*before, self.sent.node, self.target)))
+        # A broadcast that meets an earlier node again is not a reply.
+        self.is_return = not is_copy and self.target in before
         while parent and not parent.is_continued and not self.is_return:
             parent.is_continued, parent = True, parent.parent
 
@@ -121,6 +117,7 @@ class _JoinedLog:
         self._listening = {one.address for one in run.records}
         self._skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
         self._in_flight: dict[Any, list[_Message]] = defaultdict(list)  # by payload
+        self._receipts: dict[Any, list[int]] = {}  # by payload and link, of the latest
         self._later: list[LogEntry] = []
 
     def extend(self, entries: list[LogEntry], until_s: float) -> None:
@@ -152,17 +149,22 @@ class _JoinedLog:
                 return
 
     def _on_heard(self, heard: LogEntry, equal: list[_Message]) -> None:
-        """Match a receipt with the oldest equal message whose two ends fit best."""
-        fit = self._fit
+        """Match a receipt with the oldest equal message whose two ends fit best.
+
+        If none is in flight, the network has duplicated the last one that arrived.
+        """
+        fit, key = self._fit, (heard.what, heard.peer, heard.node)
         fits = [
             fit(x.sent.peer, heard.node) + fit(heard.peer, x.sent.node) for x in equal
         ]
         if (most := max(fits, default=-1)) >= 0:
             best = [one for one, it in zip(equal, fits, strict=True) if it == most]
             best[0].heard, best[0].target = heard, heard.node
+            self._receipts[key] = best[0].receipts
             equal.remove(best[0])
             for one in best if len({x.sent.cause for x in best}) > 1 else ():
                 one.is_ambiguous = True
+        self._receipts.get(key, []).append(heard.cause)
 
     def _fit(self, address: Address, name: str) -> int:
         # The address of a stream, a NAT or a relay may belong to any node.
@@ -245,8 +247,8 @@ class _Operation:
             self._counts["ambiguous"] += one.is_ambiguous
             one.descend_from(parent, sent.kind in self._carriers)
             # The answer to a periodic round may concern anything that it carried.
-            if one.heard is not None and (is_caused or one in self._firsts):
-                self._by_receipt[one.target, one.heard.cause] = one
+            if is_caused or one in self._firsts:
+                self._by_receipt |= {(one.target, x): one for x in one.receipts}
             if one in self._firsts:
                 reached[one.target] = one
             self._ours.append(one)
@@ -266,28 +268,26 @@ class _Operation:
         is_complete = now_s >= self._end_s
         hops: list[Hop] = []
         for one in self._ours:
-            if one.parent is not None:
-                one.depth = one.parent.depth + (not one.is_return)
             hop = self._hop(one, len(hops) + 1, is_complete)
             # A lookup's own record says more about its requests.
             due = steps[hop.source, hop.target]
             if due and hop.ok and hop.at_s >= due[0].at_s - MAX_SKEW_S:
                 step = due.pop(0)
-                one.depth = step.depth
-                hop = replace(hop, depth=step.depth, role=step.role)
                 hop = replace(hop, caption=step.caption, returned=step.returned)
+                hop = replace(hop, role=step.role)
             hops.append(hop)
         notes = [x.format(self._counts[k]) for k, x in NOTES.items() if self._counts[k]]
         return Report(hops, notes, lookups[-1] if lookups else None, is_complete)
 
     def _hop(self, one: _Message, number: int, is_complete: bool) -> Hop:
         sent, target, role, text = one.sent, one.target, "", ""
+        depth = len(one.chain) - 1
         if one.lost:
             role, text = "lost", f"; it is lost ({one.lost})"
         elif one.heard is None and is_complete:
             role, text = "lost", "; it was not seen to arrive"
         elif one in self._firsts:
-            text = f" at hop {one.depth}"
+            text = f" at hop {depth}"
             # A node that forwards from a timer may do so later, or unrecognized.
             is_exact = not any(self._counts[x] for x in NOTES if x != "other")
             if is_complete and is_exact and not one.is_continued:
@@ -295,12 +295,12 @@ class _Operation:
         elif one.heard is not None and sent.kind in self._carriers:
             if self._since_s.get(target, inf) <= one.heard.at_s:
                 role, text = "duplicate", f"; {target} has seen it before"
-        elif one.is_return and sent.node != next(iter(one.chain)):
+        elif one.is_return and sent.node != one.chain[0]:
             role = "back"
         way = "back to" if role == "back" else "to"
         took_s = max(0.0, (one.heard or sent).at_s - sent.at_s)
         return Hop(
             sent.at_s, took_s, sent.node, target, sent.kind, role != "lost", number,
-            one.depth, f"{sent.node} sends {sent.kind} {way} {target}{text}",
+            depth, f"{sent.node} sends {sent.kind} {way} {target}{text}",
             role=role, size_bytes=sent.what[1],
         )  # fmt: skip

@@ -16,6 +16,7 @@ from p2pkit.core.description import (
     Script,
     expect,
 )
+from p2pkit.protocols.rumor.messages import rumor_id
 from p2pkit.protocols.rumor.mongering import Rumor
 from p2pkit.protocols.scripts import random_workload
 from p2pkit.protocols.spread_drawing import arrival, latest_spread
@@ -27,6 +28,8 @@ REMOVED = "removed: lost interest"
 def publish(node: Actor, text: str = "hello") -> Script:
     """Start a rumor and wait until no node spreads it any more."""
     stage = node.stage
+    if (yield node.knows(rumor_id(text.encode()))):
+        return f"{node} already knows {text!r}, so it starts no rumor."
     rumor = yield node.publish(text.encode())
 
     def is_over() -> Script:
