@@ -36,6 +36,7 @@ class InstalledRules:
     def __init__(self, run: Run, rules: Iterable[Rule]) -> None:
         self._run, self.rules = run, require_rules(rules)
         run.rules += self.rules
+        self._is_removed = False
         run.apply_fault_plan()
         run.frame_builder.begin_note(
             self, ", ".join(type(one).__name__ for one in self.rules)
@@ -44,15 +45,19 @@ class InstalledRules:
     @record_calls
     def remove(self) -> None:
         """Remove these rules from all nodes; does nothing if already removed."""
-        ours = {id(rule) for rule in self.rules}
-        left = tuple(rule for rule in self._run.rules if id(rule) not in ours)
+        left = list(self._run.rules)
+        for rule in () if self._is_removed else self.rules:
+            # Only its last copy: an outer block may have installed the same object.
+            for index in [i for i, one in enumerate(left) if one is rule][-1:]:
+                del left[index]
+        self._is_removed = True
         if len(left) != len(self._run.rules):
-            self._run.rules = left
+            self._run.rules = tuple(left)
             self._run.apply_fault_plan()
         self._run.frame_builder.end_note(self)
 
     def __enter__(self) -> Self:
-        if not {*map(id, self.rules)} <= {*map(id, self._run.rules)}:
+        if self._is_removed or {*map(id, self.rules)} - {*map(id, self._run.rules)}:
             reason = f"{self} was removed: repeat the call that made it, after `with`"
             raise ClusterError(reason)
         return self

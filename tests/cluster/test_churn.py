@@ -10,6 +10,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import ClusterError, Joined, PeerUnreachable
+from p2pkit.faults import Loss
 from p2pkit.faults.churn import Always, Churn, Memoryless
 from p2pkit.protocols import Kademlia
 from tests.cluster.test_feed import Viewer
@@ -173,3 +174,13 @@ def test_a_fault_that_has_ended_cannot_be_entered_again(kind: str) -> None:
             cluster.advance(1)
         with pytest.raises(ClusterError, match="`with"), fault:
             cluster.advance(1)
+
+
+def test_an_inner_block_leaves_the_same_rule_of_an_outer_one() -> None:
+    rule = Loss(1.0)
+    with Cluster(Pinger, 2, carrier="virtual", seed=1) as cluster:
+        with cluster.faults(rule):
+            with cluster.faults(rule) as inner:
+                inner.remove()
+            assert cluster.run.rules == (rule,)
+        assert cluster.run.rules == ()

@@ -408,3 +408,9 @@ def run(seed):
         Path("large/nodes.txt").write_text(str(nodes))
 
         assert list(sweep(run, {}, 1, cache="cache").result) == [nodes]
+
+
+def test_a_class_without_annotations_keeps_its_fingerprint():
+    plain = notebook("class Plain: size = 1", "Plain")
+
+    assert fingerprint(plain) == fingerprint(plain)

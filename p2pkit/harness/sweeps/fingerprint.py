@@ -71,8 +71,9 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if _is_library(home) and (home == "builtins" or pickling._is_global(value)):
             return [home, name, self._patches(home)]
         if isinstance(value, type):
-            found = [name, type(value), value.__bases__, _attributes(value)]
-            found.append(classes._type_hints(value, {**value.__annotations__}))
+            # First, since reading the annotations creates that attribute.
+            hints = classes._type_hints(value, {**value.__annotations__})
+            found = [name, type(value), value.__bases__, _attributes(value), hints]
             if issubclass(value, msgspec.Struct):
                 found.append(classes._struct_shape(value))
             return found
