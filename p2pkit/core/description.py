@@ -351,7 +351,7 @@ class Overview(NamedTuple):
     records: Sequence[Record]  # the latest events of the run, oldest first
     now_s: float
     id_bits: int = 160
-    dead: Mapping[str, Look] = {}  # the last looks of the other nodes
+    dead: Mapping[str, Look] = {}  # the last looks of those that died while watched
 
 
 class Chart(NamedTuple):

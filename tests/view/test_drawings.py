@@ -248,6 +248,17 @@ def test_a_late_or_rewound_view_shows_what_an_open_view_showed(name):
     assert any(one.trails for one in scene.looks.values())
 
 
+def test_a_late_view_marks_the_entries_of_a_node_that_died_before_it_opened():
+    with start_scene("cyclon", 9, carrier="virtual", seed=3) as cluster:
+        cluster.advance(3)
+        cluster.kill(5)
+        shown = watched(cluster, 0).living_looks().values()
+
+    marked = [sum("dead" in cell for cell in one.cells) for one in shown]
+    assert marked == [int("n05" in one.sees) for one in shown]
+    assert any(marked)
+
+
 def test_a_legend_drops_a_category_that_only_a_dead_node_has():
     scene, lamp = Scene(), drawn(Drawing(lamp_look))
     with Cluster(lamp, 3, carrier="virtual") as cluster, cluster.frames() as feed:

@@ -22,7 +22,7 @@ from p2pkit.protocols.peer_sampling.cyclon import Cyclon
 from p2pkit.protocols.peer_sampling.messages import Exchange
 from p2pkit.protocols.scripts import require_between
 
-IN_VIEW, DEAD = "in the partial view", "entry of a dead node"
+IN_VIEW, DEAD = "in the partial view", "entry of a dead or outside node"
 SHUFFLE, OFFERED = "shuffle with the oldest peer", "entry offered to it"
 
 
@@ -49,11 +49,11 @@ def _look(node: Cyclon) -> Look:
 def _combine(overview: Overview) -> dict[str, Look]:
     """Count the views that list each node, and mark the entries of dead nodes."""
     listed = Counter(peer for x in overview.looks.values() for peer in x.sees or ())
-    dead = {one.data for one in overview.dead.values()}
+    alive = {one.data for one in overview.looks.values()}
     looks = {
         name: look._replace(
             badge=str(listed[look.data]),
-            cells=[DEAD if one in dead else IN_VIEW for one in look.sees or ()],
+            cells=[IN_VIEW if one in alive else DEAD for one in look.sees or ()],
         )
         for name, look in overview.looks.items()
     }
