@@ -374,7 +374,8 @@ def _(user):
 @hints("cyclon", "Select a node", "Kill a node")
 def _(user):
     def is_listed():
-        return any("entry of a dead node" in one.cells for one in user.looks.values())
+        cells = (cell for one in user.looks.values() for cell in one.cells)
+        return "entry of a dead or outside node" in cells
 
     before = user.looks["n03"].sees
     user.until(lambda: user.looks["n03"].sees != before, 4)
