@@ -42,6 +42,10 @@ KEPT = (
     'id from the roster in --names, or mark it "ignore" under [attempts]'
 )
 
+UNBOUND = "its team is from a row of --names without a lab; begin the row with {}/"
+
+STRAY = "it came with another assignment, so it is unknown whether it was late"
+
 DISPUTED = (
     "exports of the same date disagree on the members of the submission; grade a new "
     "export, or list the members in --names"
@@ -124,6 +128,7 @@ class History(NamedTuple):
     earliest: datetime | None = None  # an earlier time that may be the right one
     original: Attempt | None = None  # an earlier upload of the file, whose time holds
     is_late: bool = False  # whether Canvas marked the upload whose time holds
+    is_stray: bool = False  # whether what counts came with another lab's assignment
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
@@ -155,7 +160,9 @@ def assigned(
     be those of a later lab. It also holds for the group's other attempts at that lab.
     """
     labels, teams = defaultdict(list), dict[tuple[str, str], tuple[str, ...]]()
+    labs_of_row = defaultdict(set)
     for one in sorted(attempts, key=lambda it: it.sightings, reverse=True):
+        labs_of_row[register.unbound_row(one.label, one.lab)].add(one.lab)
         labels[one.lab].append(one.label)
         is_stray = all(it.fit == Fit.NO for it in one.sightings)
         if one.is_group and not is_stray and not register.has_groups(one.lab):
@@ -175,8 +182,14 @@ def assigned(
 
     def assign(one: Attempt) -> Attempt:
         label = one.label
-        if listed := register.listed(label):
-            return Attempt(one.lab, one.content, one.sightings, listed, is_listed=True)
+        if listed := register.listed(label, one.lab):
+            one = Attempt(one.lab, one.content, one.sightings, listed, is_listed=True)
+            if row := register.unbound_row(label, one.lab):
+                # Teams change, so a row that fits several labs is certain for none.
+                listed = listed if len(labs_of_row[row]) == 1 else ()
+                why = UNBOUND.format(one.lab)
+                return structs.replace(one, students=listed, problem=why)
+            return one
         if label.people:
             return exported(one)
         if not (register.roster and label.text):
@@ -232,7 +245,7 @@ class Chooser:
         groups: dict[tuple[str, str], list[Attempt]] = {}
         by_submitter = defaultdict(list)
         for one in map(self._fitting, self._attempts):
-            by_submitter[one.lab, one.label.text].append(one)
+            by_submitter[one.lab, one.label.text, self._fit(one) == Fit.NO].append(one)
         timed = [
             it for one in by_submitter.values() for it in self.timeline.own_times(one)
         ]
@@ -364,6 +377,12 @@ class Chooser:
                 for one in rivals
                 if one.sightings[-1].file_time > self.timeline.date(counts)
             )
+        yield from (
+            f"{one.id} has an earlier upload number, but is in a newer download"
+            for one in rivals
+            if 0 < _upload(one) < _upload(counts)
+            and one.sightings[-1].file_time > counts.sightings[-1].file_time
+        )
         if any({*one.students} != {*counts.students} for one in rivals):
             yield "the student is in several teams, and the latest attempt counts"
         exported = self._export_date(counts)
@@ -407,7 +426,9 @@ class Chooser:
             history._replace(counts=counts, team=team, is_own=counts.is_own),
             self.ignored.get((student, counts.lab), []),
         )
-        doubts = [counts.problem]
+        doubts = [counts.problem, STRAY if history.is_stray else ""]
+        if history.is_stray and not counts.is_own:
+            doubts.append(f"check that its team is {', '.join(counts.students)}")
         if any(one.content != counts.content for one in marked):
             doubts.append("of the marked attempts, the student's own counts")
         if not marked:
@@ -442,6 +463,12 @@ class Chooser:
         fitting = self._best_fitting(
             sorted([*history.attempts, *ignored], key=self._age)
         )
+        # A student's number on Moodle is of one assignment, whatever else they sent.
+        is_numbered = counts.is_own and counts.label.platform == "moodle"
+        if counts not in fitting and not (
+            is_numbered and any(it.label.text == counts.label.text for it in fitting)
+        ):
+            return history._replace(is_stray=True), []
         compared, everything = self._comparable(fitting), fitting
         latest = self._latest(compared)[0] if compared else ()
         is_latest = {one.content for one in latest} == {counts.content}
@@ -533,7 +560,7 @@ class Chooser:
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.unassigned.add(attempt.lab)
-        text = attempt.label.text
+        text = f"{attempt.lab}/{attempt.label.text}"
         if {*text} & {*',"'}:
             text = '"' + text.replace('"', '""') + '"'
         self.unsettled[attempt.id] = f"unassigned: {why}; add to --names: {text},ID"

@@ -267,11 +267,17 @@ def feedback_zip(
         one.id: moodle_folder(sheet, one) for one in sheet.students
     } if sheet else {}  # fmt: skip
     files: dict[str, str | bytes] = {}
+    numbers = {participant_in(sheet, one) for one in sheet.students} if sheet else set()
+    is_labs_sheet = any(
+        one.entry.is_own and one.entry.label.number in numbers - {""} for one in grades
+    )
     left_out, scores = [], dict[str, float]()
     for grade in grades:
         student, label = grade.result.student, grade.entry.label
         page, name = pages[student], f"{slug}_feedback.html"
         is_labeled = label.platform == platform and grade.entry.is_own
+        if is_labs_sheet and numbered.get(student) and label.number not in numbers:
+            is_labeled &= platform != "moodle"  # the number is another assignment's
         if platform == "gradescope" and label.platform == platform:
             files.setdefault(f"results/{label.number}.json", _results(grade))
             if (

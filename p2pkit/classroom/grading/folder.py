@@ -121,6 +121,16 @@ class GradesFolder:
                 "read, which may be another lab's; to confirm or change them, set each "
                 "lab's gradebook to a table with its groups"
             )
+        books = {it: one.gradebook for it, one in self.settings.labs.items()}
+        paths = [
+            one.resolve() for one in (self.settings.roster, *books.values()) if one
+        ]
+        self.notes += [
+            f"{slug}: its teams are from {path}, which is also the roster or another "
+            "lab's gradebook, so an edit changes them; give this lab its own copy"
+            for slug in in_order(labs - {*by_roster})
+            if (path := books.get(slug)) and paths.count(path.resolve()) > 1
+        ]
         for slug, stored in sorted(pairs.items()):
             now = self.settings.lab(slug).pairs or ()
             changed = {*map(frozenset, stored)} ^ {*map(frozenset, now)}
@@ -185,10 +195,11 @@ class GradesFolder:
         entry = Entry(
             record or Record("", blank),
             submitted=history.submitted, team=history.team, is_own=history.is_own,
-            earliest=history.earliest,
+            earliest=history.earliest, is_stray=history.is_stray,
         )  # fmt: skip
         if counts:
             label = counts.label._replace(is_late=history.is_late)
+            label = entry.label if history.is_stray else label
             entry = structs.replace(entry, label=label, attempt=counts.id)
         found = [self._lapse(at, rows, entry, history) for at in range(len(rows))]
         valid = [row for row, lapse in zip(rows, found, strict=True) if not lapse]

@@ -31,6 +31,7 @@ class Entry(msgspec.Struct, frozen=True):
     is_own: bool = True  # false if the work came through a partner or a group
     attempt: str = ""  # its id
     earliest: datetime | None = None  # an earlier time that may be the right one
+    is_stray: bool = False  # it came with another assignment, so has no label or time
 
     @property
     def key(self) -> tuple[str, str]:
@@ -96,6 +97,11 @@ def grade_of(
     policy, late = settings.lab(result.lab).late or settings.late, ""
     if days is None:
         days = _days_late(entry, settings, policy.grace_minutes, steps)
+        if entry.is_stray and policy.costs:
+            refused = refused or (
+                "the points are withheld: the work came with another assignment, so it "
+                "may be late; enter late_days in the overrides"
+            )
         if days and entry.earliest and policy.costs:
             earlier = structs.replace(entry, submitted=entry.earliest)
             if days != _days_late(earlier, settings, policy.grace_minutes, []):

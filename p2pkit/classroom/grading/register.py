@@ -55,7 +55,10 @@ ANONYMOUS = re.compile(r"Participant|Teilnehmer(/in|:?in)?|Deelnemer")
 UMLAUTS = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue"})
 
 Names = Mapping[str, tuple[str, ...]]
-"""The teacher's manual assignments: students by normalized label (`key_of`)."""
+"""The teacher's manual assignments: students by normalized label (`key_of`).
+
+A key of the form ``lab/label`` holds for that lab only.
+"""
 
 
 class Unassigned(LabError):
@@ -98,6 +101,7 @@ class Register:
                 when = "-" if is_absent else table.cell(one, SUBMITTED)
                 self._times[slug, one.id] = when
         self._kinds = {kind for kind, _ in self._index}
+        self._listed = {key.rpartition("/")[2] for key in self.names} | {*self.names}
 
     def students(
         self, label: Label, slug: str, others: Sequence[Label] = ()
@@ -147,15 +151,24 @@ class Register:
 
     def knows(self, label: Label) -> bool:
         """Return whether a label matches anyone in the roster or the names table."""
-        is_listed = self.listed(label._replace(name=""))
+        is_listed = self._listed.intersection(_row_keys(label._replace(name="")))
         return bool(is_listed or self._matches(label, "", ()))
 
-    def listed(self, label: Label) -> tuple[str, ...]:
-        """Return the students that the table of names has for a label."""
-        entry = label.entry
-        texts = (entry, entry.removesuffix(".ipynb"), label.text, label.name)
-        found = (self.names.get(key_of(text)) for text in texts)
-        return next(filter(None, found), ())
+    def listed(self, label: Label, slug: str) -> tuple[str, ...]:
+        """Return the students that the table of names has for a label in a lab."""
+        return self.names.get(self._row(label, slug), ())
+
+    def unbound_row(self, label: Label, slug: str) -> str:
+        """Return the key of the row that gives a label a team but names no lab."""
+        key = self._row(label, slug)
+        if key not in self.names or key not in _row_keys(label):
+            return ""
+        return key if len(self.names[key]) > 1 or self.is_group(label, slug) else ""
+
+    def _row(self, label: Label, slug: str) -> str:
+        keys = _row_keys(label)
+        keys = [*(f"{key_of(slug)}/{one}" for one in keys), *keys]
+        return next((one for one in keys if one in self.names), "")
 
     def time_of(self, label: Label, students: Sequence[str], slug: str) -> str | None:
         """Return the time of a Moodle submission in this lab's worksheet.
@@ -335,6 +348,12 @@ def names_in(path: Path, roster: Roster | None = None) -> Names:
             reason = f"{where}: {row[0]!r} has another id in an earlier row; remove one"
             raise LabError(reason)
     return found
+
+
+def _row_keys(label: Label) -> list[str]:
+    """Return a label's possible keys in a table of names, the most specific first."""
+    texts = (label.entry, label.entry.removesuffix(".ipynb"), label.text, label.name)
+    return [key_of(one) for one in texts if one]
 
 
 def _words(name: str) -> list[str]:

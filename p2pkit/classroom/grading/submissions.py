@@ -183,8 +183,8 @@ class Collection:
             for one in (it for it in files if it.file != best.file):
                 how = "submitted twice" if one.rank == best.rank else "superseded"
                 how = how if one.rank[-1] else "a copy"
-                who = " and ".join(self.register.listed(label) or attempt.students)
-                who = who or label.text
+                owners = self.register.listed(label, best.slug) or attempt.students
+                who = " and ".join(owners) or label.text
                 self._remark(one.file, f"{how}; {best.file} counts for {who}")
                 self.remarks_of[one.download].append(self.remarks[-1])
 
@@ -194,7 +194,7 @@ class Collection:
             students = [] if problem else self.register.students(label, one.slug)
         except Unassigned as error:
             problem = str(error)
-        owners = self.register.listed(label) or students
+        owners = self.register.listed(label, one.slug) or students
         when = label.when or self.register.time_of(label, owners, one.slug) or ""
         try:
             hashed = digest(content(one.file))

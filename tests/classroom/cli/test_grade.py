@@ -148,7 +148,7 @@ def test_report_lists_missing_submissions_and_unknown_students(
     assert report == [
         "lab0_wire: no submission from ada, bob",
         f"{place} ({attempt.stem}): unassigned: 'eve' is not on the roster; "
-        "add to --names: eve,ID",
+        "add to --names: lab0_wire/eve,ID",
     ]
     assert all(f"p2pkit: {line}\n" in run.stderr for line in report)
     assert "0 graded (0 unchanged), 1 not graded" in run.stdout

@@ -1,0 +1,129 @@
+"""Teams, times and numbers of one lab never reach another without a report."""
+
+from __future__ import annotations
+
+import re
+import zipfile
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from tests.classroom.grading.platforms import Person, download_path, metadata
+from tests.classroom.grading.terms import LABS, Term, notebook
+
+SLUG, NEXT = LABS[:2]
+SETTINGS = 'roster = "r.csv"\nnames = "names.csv"\noverrides = "o.csv"\n'
+DUE = f"late.percent_per_day = 10\nlabs.{SLUG}.due = 2026-11-05\n"
+PEOPLE = "ada", "ben", "cy", "di"
+
+
+@pytest.fixture
+def term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Term:
+    term = Term(tmp_path, monkeypatch)
+    term.write("course.toml", SETTINGS)
+    term.table("r.csv", [["ID number", "name"], *([it, f"{it} Li"] for it in PEOPLE)])
+    term.write("names.csv", "name,id\n")
+    term.write("o.csv", "student,lab,late_days\n")
+    return term
+
+
+def teams(term: Term, slug: str, form: str) -> str:
+    files = {form.format("red", 11) + f"{slug}.ipynb": notebook(90)}
+    files[form.format("blue", 12) + f"{slug}.ipynb"] = notebook(10)
+    return term.download(f"{slug}.zip", files)
+
+
+def feedback_names(slug: str) -> list[str]:
+    with zipfile.ZipFile(f"grades/import/{slug}-feedback.zip") as archive:
+        return archive.namelist()
+
+
+@pytest.mark.parametrize("form", ["{}_{}_500_", "{}_{}_assignsubmission_file/"])
+def test_a_listed_team_is_bound_to_its_lab(term: Term, form: str) -> None:
+    first = {"ada": 90, "ben": 90, "cy": 10, "di": 10}
+    term.write("names.csv", "red_11,ada,ben\nblue_12,cy,di\n")
+    assert f"begin the row with {SLUG}/" in term.grade(teams(term, SLUG, form))
+    assert term.points() == first
+
+    term.write("names.csv", "red_11,ada,cy\nblue_12,ben,di\n")
+    said = term.grade(teams(term, NEXT, form), status=1)
+    assert f"add to --names: {SLUG}/red_11,ID" in said
+    assert term.points() == term.points(NEXT) == {}
+
+    rows = f"{SLUG}/red_11,ada,ben\n{SLUG}/blue_12,cy,di\n"
+    term.write("names.csv", f"{rows}{NEXT}/red_11,ada,cy\n{NEXT}/blue,ben,di\n")
+    assert "--names" not in term.grade()
+    assert term.points() == first
+    assert term.points(NEXT) == {"ada": 90, "cy": 90, "ben": 10, "di": 10}
+
+
+def test_a_gradebook_that_gives_two_labs_their_teams_is_reported(term: Term) -> None:
+    for name in "a.csv", "b.csv":
+        term.write(name, "ID number,Group\nada,Red\nben,Red\ncy,Blue\ndi,Blue\n")
+    books = f'{SETTINGS}labs.{SLUG}.gradebook = "a.csv"\nlabs.{NEXT}.gradebook = '
+    term.write("course.toml", f'{books}"a.csv"')
+    assert f"{SLUG}: its teams are from" in term.grade(teams(term, SLUG, "{}_{}_500_"))
+    term.write("course.toml", f'{books}"b.csv"')
+    assert "its teams" not in term.grade()
+
+
+@pytest.mark.parametrize(
+    "platform", ["moodle", "canvas", "blackboard", "brightspace", "gradescope", "ilias"]
+)
+def test_a_stray_attempt_carries_nothing_of_its_assignment(term, platform) -> None:
+    def download(first: int, title: str, labs: dict[str, str]) -> str:
+        people = [Person(it, it, "Li", first + PEOPLE.index(it)) for it in labs]
+        files = metadata([[it] for it in people]) if platform == "gradescope" else {}
+        for one in people:
+            path = download_path(platform, one, f"{labs[one.login]}.ipynb")
+            path = path.replace("Lab 1", title).replace("-55 ", f"-{first} ")
+            files[path] = notebook(80, path)
+        return term.download(f"{first}.zip", files)
+
+    settings = SETTINGS + DUE
+    if platform == "moodle":
+        on_time = "", datetime(2026, 11, 5)
+        term.worksheet("a.csv", 100, dict.fromkeys(PEOPLE, on_time))
+        settings += f'labs.{SLUG}.gradebook = "a.csv"\n'
+        term.worksheet("b.csv", 200, dict.fromkeys(PEOPLE, on_time))
+        settings += f'labs.{NEXT}.gradebook = "b.csv"\n'
+    term.write("course.toml", settings)
+    own = download(100, "Lab 1", dict.fromkeys(PEOPLE[1:], SLUG))
+    other = download(200, "Lab 2", dict.fromkeys(PEOPLE, NEXT) | {"ada": SLUG})
+    (choice,) = re.findall(r'set (\w+ = "counts")', term.grade(own, other))
+    term.write("course.toml", f"{settings}attempts.{choice}")
+    said = term.grade()
+    assert "so it may be late; enter late_days" in said
+    assert "worksheet again" not in said
+    assert term.points() == {"ada": None, "ben": 80, "cy": 80, "di": 80}
+
+    term.write("o.csv", f"student,lab,late_days\nada,{SLUG},2\n")
+    said = term.grade()
+    assert term.points()["ada"] == 60
+    names = feedback_names(SLUG)
+    assert not [one for one in names if "200" in one]
+    if platform == "moodle":
+        assert names[0].startswith("Ada Li_100_")
+    elif platform != "blackboard":
+        assert re.search(
+            r"feedback.zip (has nothing for|lacks the grades of) ada", said
+        )
+
+
+def test_feedback_has_the_number_of_the_labs_worksheet(term: Term) -> None:
+    term.worksheet("a.csv", 100, dict.fromkeys(PEOPLE, ("", None)))
+    term.write("course.toml", f'{SETTINGS}labs.{SLUG}.gradebook = "a.csv"')
+    term.write("names.csv", "Ada Li_200,ada\n")
+    labels = "Ada Li_200", "Ben Li_101"
+    files = {f"{it}_assignsubmission_file/{SLUG}.ipynb": notebook(1) for it in labels}
+    term.grade(term.download("a.zip", files))
+    assert [it[:10] for it in feedback_names(SLUG)] == ["Ada Li_100", "Ben Li_101"]
+
+
+def test_an_earlier_upload_in_a_newer_download_is_reported(term: Term) -> None:
+    for day, number in enumerate((50, 60, 50), start=1):
+        files = {f"liada_11_{number}_{SLUG}.ipynb": notebook(number)}
+        said = term.grade(term.download(f"{day}.zip", files, day))
+        assert ("is in a newer download" in said) == (day == 3)
+    assert term.points() == {"ada": 60}
