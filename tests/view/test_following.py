@@ -293,6 +293,20 @@ def test_replies_and_duplicated_packets_count_as_messages_but_not_as_hops(duplic
     assert played["cost"]["hops"] == 1
 
 
+@pytest.mark.parametrize("earlier", [1, 4])
+def test_equal_messages_that_were_already_in_flight_are_not_counted(earlier):
+    with Cluster(Echo, 2, carrier="virtual", seed=1) as cluster:
+        cluster[0].link(cluster[1].address)
+        cluster.link(latency=Constant(0.2))
+        for _ in range(earlier):
+            cluster[0].ping(b"x")
+            cluster.advance(0.03)
+        played = follow(CommandRunner(cluster), "ping", "n00", tag="x")
+
+    assert [one["took_s"] for one in played["hops"]] == pytest.approx([0.2, 0.2])
+    assert played["cost"]["messages"] == 2
+
+
 def test_a_retransmitted_request_has_the_hop_number_of_the_first():
     with start_scene("kademlia", 32, carrier="virtual", seed=7) as cluster:
         do, repeated = CommandRunner(cluster), 0

@@ -42,7 +42,7 @@ NOTES = {
     "duplicates are not counted.",
     "carried": "Sent in periodic rounds, possibly with other data: {:,}.",
     "timed": "Sent by its timers, which may also serve other work: {:,}.",
-    "ambiguous": "Matched by order, since equal messages were in flight: {:,}.",
+    "ambiguous": "Matched by order, perhaps wrongly, among equal messages: {:,}.",
     "other": "Not counted: {:,} with other causes, which may carry its effects.",
 }
 """What a view says about the ways in which a count of messages may be inexact."""
@@ -117,7 +117,8 @@ class _JoinedLog:
         self._listening = {one.address for one in run.records}
         self._skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
         self._in_flight: dict[Any, list[_Message]] = defaultdict(list)  # by payload
-        self._receipts: dict[Any, list[int]] = {}  # by payload and link, of the latest
+        self._arrived: dict[Any, list[_Message]] = {}  # by payload and link
+        self._run = run
         self._later: list[LogEntry] = []
 
     def extend(self, entries: list[LogEntry], until_s: float) -> None:
@@ -151,7 +152,8 @@ class _JoinedLog:
     def _on_heard(self, heard: LogEntry, equal: list[_Message]) -> None:
         """Match a receipt with the oldest equal message whose two ends fit best.
 
-        If none is in flight, the network has duplicated the last one that arrived.
+        If none is in flight, either the network has duplicated the last one, or the
+        first receipt was that of an equal message sent before the log began.
         """
         fit, key = self._fit, (heard.what, heard.peer, heard.node)
         fits = [
@@ -160,17 +162,33 @@ class _JoinedLog:
         if (most := max(fits, default=-1)) >= 0:
             best = [one for one, it in zip(equal, fits, strict=True) if it == most]
             best[0].heard, best[0].target = heard, heard.node
-            self._receipts[key] = best[0].receipts
+            best[0].receipts.append(heard.cause)
+            self._arrived.setdefault(key, []).append(best[0])
             equal.remove(best[0])
             for one in best if len({x.sent.cause for x in best}) > 1 else ():
                 one.is_ambiguous = True
-        self._receipts.get(key, []).append(heard.cause)
+        elif arrived := self._arrived.get(key):
+            if any(map(_duplicates, (self._run.link, *self._run.rules))):
+                arrived[-1].receipts.append(heard.cause)
+                arrived[-1].is_ambiguous = True
+                return
+            later = [one.heard or heard for one in arrived[1:]] + [heard]
+            for one, it in zip(arrived, later, strict=True):
+                one.heard, one.receipts, one.is_ambiguous = it, [it.cause], True
 
     def _fit(self, address: Address, name: str) -> int:
         # The address of a stream, a NAT or a relay may belong to any node.
         return (
             1 if self._name_of(address) == name else -2 * (address in self._listening)
         )
+
+
+def _duplicates(rule: Any) -> bool:
+    """Return whether a link or a fault rule may deliver a packet twice."""
+    if hasattr(rule, "rule"):
+        return _duplicates(rule.rule)
+    is_impaired = getattr(rule, "field", "") == "duplication"
+    return is_impaired or bool(getattr(rule, "duplication", 0))
 
 
 class _Operation:
@@ -291,7 +309,8 @@ class _Operation:
             # A node that forwards from a timer may do so later, or unrecognized.
             is_exact = not any(self._counts[x] for x in NOTES if x != "other")
             if is_complete and is_exact and not one.is_continued:
-                role, text = "edge", f"{text}; {target} does not forward it"
+                role = "edge"
+                text += f"; {target} does not forward it within {QUIET_S:g} s"
         elif one.heard is not None and sent.kind in self._carriers:
             if self._since_s.get(target, inf) <= one.heard.at_s:
                 role, text = "duplicate", f"; {target} has seen it before"

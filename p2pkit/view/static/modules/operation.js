@@ -6,7 +6,7 @@ const DIMMING = 0.72; // opacity of the background color over what is not involv
 const ROLES = {
   back: { dashes: [6, 3], width: 0.7, legend: ["dash", "going back"] },
   duplicate: { width: 0.4, isMuted: true, legend: ["line", "duplicate"] },
-  edge: { legend: ["ghost", "not forwarded"] },
+  edge: { legend: ["ghost", "not forwarded at once"] },
   unneeded: { dashes: [2, 4], width: 0.7, isMuted: true, legend: ["dash", "no longer needed"] },
   lost: { dashes: [5, 4], isFailed: true, legend: ["dash", "lost"] },
   failed: { dashes: [5, 4], isFailed: true, legend: ["dash", "timed out"] },
@@ -23,7 +23,10 @@ const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count =
 export function costText({ messages, bytes, hops, last_s, result_s }, isComplete) {
   const amounts = [counted(messages, "message"), counted(bytes, "byte"), counted(hops, "hop"), duration(last_s)];
   const result = result_s === null ? "" : `; result after ${duration(result_s)}`;
-  return `${isComplete ? "Cost" : "So far"}: ${messages ? amounts.join(", ") : "no messages of its own"}${result}`;
+  const limit = isComplete ? "; followed until a pause of 1.5 s" : ""; // `QUIET_S` in following.py
+  return `${isComplete ? "Cost" : "So far"}: ${
+    messages ? amounts.join(", ") : "no messages of its own"
+  }${result}${limit}`;
 }
 
 // Covers the drawing, except for the nodes with these names.

@@ -7,7 +7,7 @@ const { document, ResizeObserver } = globalThis;
 
 const MARGIN = { left: 44, right: 14, top: 24, bottom: 24 };
 const MAX_LANE_PX = 44, MIN_NAMED_LANE_PX = 9;
-const LOST_SHARE = 0.6; // of the way, after which a lost message ends in a cross
+const LOST_GAP_PX = 6; // a lost message ends in a cross this far before its receiver's lane
 
 function shape(tag, attributes, ...children) {
   const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
@@ -72,7 +72,8 @@ export class SpaceTime {
 
   arrow(hop, [x1, y1], [x2, y2]) {
     const { player } = this, { dashes, width, isFailed } = styleOf(hop);
-    const share = isFailed ? LOST_SHARE : 1, [x, y] = [x1 + (x2 - x1) * share, y1 + (y2 - y1) * share];
+    const share = isFailed ? Math.max(0.6, 1 - LOST_GAP_PX / Math.abs(y2 - y1)) : 1;
+    const [x, y] = [x1 + (x2 - x1) * share, y1 + (y2 - y1) * share];
     const angle = Math.atan2(y - y1, x - x1), d = `M${x1} ${y1}L${x} ${y}`;
     const barb = (turn) => `${x - 7 * Math.cos(angle + turn)} ${y - 7 * Math.sin(angle + turn)}`;
     const head = isFailed ? `M${x - 4} ${y - 4}l8 8m0 -8l-8 8` : `M${barb(-0.35)}L${x} ${y}L${barb(0.35)}`;
