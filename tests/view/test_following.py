@@ -307,6 +307,26 @@ def test_equal_messages_that_were_already_in_flight_are_not_counted(earlier):
     assert played["cost"]["messages"] == 2
 
 
+@pytest.mark.parametrize("dead_at_first", [False, True])
+def test_a_loss_is_not_confused_with_an_equal_earlier_message(dead_at_first):
+    with Cluster(Echo, 2, carrier="virtual", seed=1) as cluster:
+        cluster[0].link(cluster[1].address)
+        cluster.link(latency=Constant(0.2))
+        do = CommandRunner(cluster)
+        if dead_at_first:
+            cluster.kill(1)
+        cluster[0].ping(b"x")
+        cluster.advance(0.1)
+        do("act", action="ping", node="n00", values={"tag": "x"})
+        cluster.advance(0.15)  # the earlier one has reached n01, and ours has not
+        (cluster.restart if dead_at_first else cluster.kill)(1)
+        played = await_cost(do)
+
+    assert [one["ok"] for one in played["hops"]] == (
+        [True, True] if dead_at_first else [False]
+    )
+
+
 def test_a_retransmitted_request_has_the_hop_number_of_the_first():
     with start_scene("kademlia", 32, carrier="virtual", seed=7) as cluster:
         do, repeated = CommandRunner(cluster), 0

@@ -40,7 +40,7 @@ NOTES = {
     "late": f"Incomplete: it still sent messages {MAX_TAIL_S:g} s after its result.",
     "unmarked": "Incomplete: periodic rounds carry it without its id, so their "
     "duplicates are not counted.",
-    "carried": "Sent in periodic rounds, possibly with other data: {:,}.",
+    "carried": "Sent later, as in periodic rounds, possibly with other data: {:,}.",
     "timed": "Sent by its timers, which may also serve other work: {:,}.",
     "ambiguous": "Matched by order, perhaps wrongly, among equal messages: {:,}.",
     "other": "Not counted: {:,} with other causes, which may carry its effects.",
@@ -61,6 +61,7 @@ class Report(NamedTuple):
 class _Message:
     sent: LogEntry
     target: str
+    end: LogEntry | None = None  # its receipt or its loss
     heard: LogEntry | None = None
     lost: str = ""
     is_ambiguous: bool = False  # an equal message was in flight on the same link
@@ -69,6 +70,11 @@ class _Message:
     chain: tuple[str, ...] = ()  # the distinct nodes from the first cause to its target
     parent: _Message | None = None
     is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
+
+    def end_with(self, end: LogEntry) -> None:
+        self.end, self.heard, self.lost, self.receipts = end, None, end.kind, []
+        if end.way == "heard":
+            self.heard, self.target, self.receipts = end, end.node, [end.cause]
 
     def descend_from(self, parent: _Message | None, is_copy: bool) -> None:
         self.parent, before = parent, parent.chain if parent else ()
@@ -117,7 +123,7 @@ class _JoinedLog:
         self._listening = {one.address for one in run.records}
         self._skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
         self._in_flight: dict[Any, list[_Message]] = defaultdict(list)  # by payload
-        self._arrived: dict[Any, list[_Message]] = {}  # by payload and link
+        self._ended: dict[Any, list[_Message]] = defaultdict(list)  # and by link
         self._run = run
         self._later: list[LogEntry] = []
 
@@ -143,38 +149,46 @@ class _JoinedLog:
                 self.events.append(one)
 
     def _on_lost(self, loss: LogEntry, equal: list[_Message]) -> None:
+        key = loss.what, loss.node, self._name_of(loss.peer)
         for one in reversed(equal):
             if (one.sent.node, one.sent.peer) == (loss.node, loss.peer):
-                one.lost = loss.kind
+                one.end_with(loss)
                 equal.remove(one)
+                if loss.at_s > one.sent.at_s + self._skew_s:  # else lost as it was sent
+                    self._ended[key].append(one)
                 return
+        self._on_surplus(loss, self._ended[key])
 
     def _on_heard(self, heard: LogEntry, equal: list[_Message]) -> None:
-        """Match a receipt with the oldest equal message whose two ends fit best.
-
-        If none is in flight, either the network has duplicated the last one, or the
-        first receipt was that of an equal message sent before the log began.
-        """
-        fit, key = self._fit, (heard.what, heard.peer, heard.node)
+        """Match a receipt with the oldest equal message whose two ends fit best."""
+        fit, key = self._fit, (heard.what, self._name_of(heard.peer), heard.node)
         fits = [
             fit(x.sent.peer, heard.node) + fit(heard.peer, x.sent.node) for x in equal
         ]
-        if (most := max(fits, default=-1)) >= 0:
-            best = [one for one, it in zip(equal, fits, strict=True) if it == most]
-            best[0].heard, best[0].target = heard, heard.node
-            best[0].receipts.append(heard.cause)
-            self._arrived.setdefault(key, []).append(best[0])
-            equal.remove(best[0])
-            for one in best if len({x.sent.cause for x in best}) > 1 else ():
+        if (most := max(fits, default=-1)) < 0:
+            self._on_surplus(heard, self._ended[key])
+            return
+        best = [one for one, it in zip(equal, fits, strict=True) if it == most]
+        best[0].end_with(heard)
+        self._ended[key].append(best[0])
+        equal.remove(best[0])
+        for one in best if len({x.sent.cause for x in best}) > 1 else ():
+            one.is_ambiguous = True
+
+    def _on_surplus(self, end: LogEntry, ended: list[_Message]) -> None:
+        """Take a receipt or a loss when all equal messages on its link have `ended`.
+
+        Either the network has duplicated the last one, or the first outcome was that of
+        a message sent before the log began, and each belongs to the message before.
+        """
+        if ended and any(map(_duplicates, (self._run.link, *self._run.rules))):
+            ended[-1].is_ambiguous = True
+            ended[-1].receipts += [end.cause] * (end.way == "heard")
+        elif ended:
+            ends = [one.end or end for one in ended[1:]] + [end]
+            for one, it in zip(ended, ends, strict=True):
+                one.end_with(it)
                 one.is_ambiguous = True
-        elif arrived := self._arrived.get(key):
-            if any(map(_duplicates, (self._run.link, *self._run.rules))):
-                arrived[-1].receipts.append(heard.cause)
-                arrived[-1].is_ambiguous = True
-                return
-            later = [one.heard or heard for one in arrived[1:]] + [heard]
-            for one, it in zip(arrived, later, strict=True):
-                one.heard, one.receipts, one.is_ambiguous = it, [it.cause], True
 
     def _fit(self, address: Address, name: str) -> int:
         # The address of a stream, a NAT or a relay may belong to any node.
