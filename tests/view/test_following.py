@@ -327,6 +327,26 @@ def test_a_loss_is_not_confused_with_an_equal_earlier_message(dead_at_first):
     )
 
 
+@pytest.mark.parametrize("is_ours_first", [False, True])
+def test_dropping_the_older_of_two_equal_messages_loses_that_one(is_ours_first):
+    with Cluster(Echo, 2, carrier="virtual", seed=1) as cluster:
+        cluster[0].link(cluster[1].address)
+        cluster.link(latency=Constant(0.2))
+        do = CommandRunner(cluster)
+        for is_ours in is_ours_first, not is_ours_first:
+            cluster.advance(0.05)
+            if is_ours:
+                do("act", action="ping", node="n00", values={"tag": "x"})
+            else:
+                cluster[0].ping(b"x")
+        cluster.drop(0, 1)
+        played = await_cost(do)
+
+    expected = [(False, 0.05)] if is_ours_first else [(True, 0.2), (True, 0.2)]
+    assert [(x["ok"], round(x["took_s"], 6)) for x in played["hops"]] == expected
+    assert any("Matched by order" in one for one in played["notes"])
+
+
 def test_a_retransmitted_request_has_the_hop_number_of_the_first():
     with start_scene("kademlia", 32, carrier="virtual", seed=7) as cluster:
         do, repeated = CommandRunner(cluster), 0

@@ -35,6 +35,9 @@ MAX_TAIL_S = 15.0
 MIN_ID_BYTES = 8
 """A shorter id of a broadcast could occur in an unrelated payload by chance."""
 
+LOSSES_IN_FLIGHT = ("dropped by hand", "nobody listens")
+"""Reasons for a loss that may concern any message on a link, not only the newest."""
+
 NOTES = {
     "full": "Incomplete: there was too much traffic to record.",
     "late": f"Incomplete: it still sent messages {MAX_TAIL_S:g} s after its result.",
@@ -124,7 +127,7 @@ class _JoinedLog:
         self._skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
         self._in_flight: dict[Any, list[_Message]] = defaultdict(list)  # by payload
         self._ended: dict[Any, list[_Message]] = defaultdict(list)  # and by link
-        self._run = run
+        self._run, self._may_duplicate = run, _duplicates(run.link, *run.rules)
         self._later: list[LogEntry] = []
 
     def extend(self, entries: list[LogEntry], until_s: float) -> None:
@@ -134,6 +137,7 @@ class _JoinedLog:
             # Clocks differ slightly, and a receipt must come after its send.
             return one.at_s + self._skew_s * (one.way == "heard")
 
+        self._may_duplicate |= _duplicates(self._run.link, *self._run.rules)
         entries, self._later = sorted(self._later + entries, key=due_s), []
         for one in entries:
             if due_s(one) > until_s and self._skew_s:
@@ -149,15 +153,23 @@ class _JoinedLog:
                 self.events.append(one)
 
     def _on_lost(self, loss: LogEntry, equal: list[_Message]) -> None:
-        key = loss.what, loss.node, self._name_of(loss.peer)
-        for one in reversed(equal):
-            if (one.sent.node, one.sent.peer) == (loss.node, loss.peer):
-                one.end_with(loss)
-                equal.remove(one)
-                if loss.at_s > one.sent.at_s + self._skew_s:  # else lost as it was sent
-                    self._ended[key].append(one)
-                return
-        self._on_surplus(loss, self._ended[key])
+        """Match a loss with a message that was just sent, or else with the oldest."""
+        ended = self._ended[loss.what, loss.node, self._name_of(loss.peer)]
+        link = [
+            x for x in equal if (x.sent.node, x.sent.peer) == (loss.node, loss.peer)
+        ]
+        if not link:
+            self._on_surplus(loss, ended)
+            return
+        is_new = loss.at_s <= link[-1].sent.at_s + self._skew_s
+        is_exact = is_new and loss.kind not in LOSSES_IN_FLIGHT
+        lost = link[-1 if is_exact else 0]
+        lost.end_with(loss)
+        equal.remove(lost)
+        if not is_exact:
+            ended.append(lost)
+            for one in link if len(link) > 1 else ():
+                one.is_ambiguous = True
 
     def _on_heard(self, heard: LogEntry, equal: list[_Message]) -> None:
         """Match a receipt with the oldest equal message whose two ends fit best."""
@@ -181,7 +193,7 @@ class _JoinedLog:
         Either the network has duplicated the last one, or the first outcome was that of
         a message sent before the log began, and each belongs to the message before.
         """
-        if ended and any(map(_duplicates, (self._run.link, *self._run.rules))):
+        if ended and self._may_duplicate:
             ended[-1].is_ambiguous = True
             ended[-1].receipts += [end.cause] * (end.way == "heard")
         elif ended:
@@ -197,12 +209,14 @@ class _JoinedLog:
         )
 
 
-def _duplicates(rule: Any) -> bool:
-    """Return whether a link or a fault rule may deliver a packet twice."""
-    if hasattr(rule, "rule"):
-        return _duplicates(rule.rule)
-    is_impaired = getattr(rule, "field", "") == "duplication"
-    return is_impaired or bool(getattr(rule, "duplication", 0))
+def _duplicates(*rules: Any) -> bool:
+    """Return whether any of these links or fault rules may deliver a packet twice."""
+    return any(
+        getattr(one, "duplication", 0)
+        or getattr(one, "field", "") == "duplication"
+        or (hasattr(one, "rule") and _duplicates(one.rule))
+        for one in rules
+    )
 
 
 class _Operation:
@@ -331,7 +345,7 @@ class _Operation:
         elif one.is_return and sent.node != one.chain[0]:
             role = "back"
         way = "back to" if role == "back" else "to"
-        took_s = max(0.0, (one.heard or sent).at_s - sent.at_s)
+        took_s = max(0.0, (one.end or sent).at_s - sent.at_s)
         return Hop(
             sent.at_s, took_s, sent.node, target, sent.kind, role != "lost", number,
             depth, f"{sent.node} sends {sent.kind} {way} {target}{text}",
