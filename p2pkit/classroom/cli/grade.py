@@ -343,7 +343,8 @@ def _findings(
             "LATE: {}": [
                 f"{student} ({one.late})" for student, one in of_lab.items() if one.late
             ],
-            "no submission time, so counted as on time: {}": [
+            "no submission time, so counted as on time: {}; enter late_days for late "
+            "work, or on Moodle set the lab's gradebook to its worksheet": [
                 student for student, one in entries.items()
                 if due and one.label.text and not one.submitted
                 and one.label.platform != "canvas" and not of_lab[student].late

@@ -9,6 +9,7 @@ import re
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from enum import IntEnum
 from pathlib import Path
@@ -19,7 +20,7 @@ from msgspec import structs
 
 from p2pkit.classroom.grading.notebooks import Submission, digest
 from p2pkit.classroom.grading.platforms import COLUMNS, Label
-from p2pkit.classroom.grading.register import Register, Unassigned
+from p2pkit.classroom.grading.register import Register, Unassigned, key_of
 from p2pkit.classroom.grading.settings import Pairs, Settings
 from p2pkit.classroom.grading.times import AFTER_FILE, Timeline, unix_time
 from p2pkit.classroom.lab_files.tables import plain_word
@@ -158,15 +159,18 @@ def assigned(
 
     A stored team changes only with the lab's own table, since the roster's groups may
     be those of a later lab. It also holds for the group's other attempts at that lab.
+    Likewise a stored student changes only by name and number in the lab's own table.
     """
     labels, teams = defaultdict(list), dict[tuple[str, str], tuple[str, ...]]()
-    labs_of_row = defaultdict(set)
+    labs_of_row, owners = defaultdict(set), dict[tuple[str, str], tuple[str, ...]]()
     for one in sorted(attempts, key=lambda it: it.sightings, reverse=True):
         labs_of_row[register.unbound_row(one.label, one.lab)].add(one.lab)
         labels[one.lab].append(one.label)
         is_stray = all(it.fit == Fit.NO for it in one.sightings)
         if one.is_group and not is_stray and not register.has_groups(one.lab):
             teams[_group(one)] = one.students
+        if one.is_own and not _is_inferred(one):
+            owners[one.lab, one.label.text] = one.students
 
     def exported(one: Attempt) -> Attempt:
         """Gradescope's members can change, so those of the newest export hold."""
@@ -197,6 +201,9 @@ def assigned(
         team = teams.get(_group(one))
         if team and not one.students and not register.knows(label):
             one = Attempt(one.lab, one.content, one.sightings, team, is_group=True)
+        owner = owners.get((one.lab, label.text), ())
+        if owner and not one.students:
+            one = Attempt(one.lab, one.content, one.sightings, owner)
         try:
             students = tuple(register.students(label, one.lab, labels[one.lab]))
         except Unassigned as error:
@@ -206,6 +213,10 @@ def assigned(
         if one.is_group and not register.has_groups(one.lab):
             is_same = {*students} == {*one.students}
             return structs.replace(one, problem="" if is_same else OTHER_TEAM)
+        is_moved = [*map(key_of, students)] != [*map(key_of, one.students)]
+        if owner and is_moved and one.lab not in register.assignments(label):
+            why = KEPT.format(f"it matches {' and '.join(students)}")
+            return structs.replace(one, problem=why)
         is_group = register.is_group(label, one.lab)
         return Attempt(one.lab, one.content, one.sightings, students, is_group=is_group)
 
@@ -347,7 +358,14 @@ class Chooser:
                 name != _assignment(one.label) for one in others
             )
         newest = _highest([*counts.sightings], lambda it: int(it.label.attempt or 0))
-        return bool(others) and all(one.submitters == 1 for one in newest)
+        number, size = _upload(counts), max(one.submitters for one in newest)
+        # A later download of one assignment has no fewer submitters.
+        return (bool(others) and size == 1) or any(
+            0 < int(it.label.attempt or 0) < number and it.submitters > size
+            for one in self._attempts
+            if one.lab == counts.lab
+            for it in one.sightings
+        )
 
     def _assumptions(
         self, counts: Attempt, left: list[Attempt], fitting: list[Attempt]
@@ -594,6 +612,13 @@ def _late_marks(attempt: Attempt, others: Iterable[Attempt]) -> set[bool]:
     labels = [one.label for one in attempt.sightings]
     labels = [one for one in labels if int(one.attempt or 0) > since] or labels
     return {one.is_late for one in _highest(labels, lambda it: -int(it.attempt or 0))}
+
+
+def _is_inferred(attempt: Attempt) -> bool:
+    """Return whether an attempt's id is the one that its label gives with no roster."""
+    with suppress(Unassigned):
+        return (*Register().students(attempt.label, attempt.lab),) == attempt.students
+    return False
 
 
 def _group(attempt: Attempt) -> tuple[str, str]:

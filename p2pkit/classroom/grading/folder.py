@@ -115,7 +115,8 @@ class GradesFolder:
         in_use = {one.counts.id for one in self.histories.values() if one.counts}
         labs = {one.lab for one in attempts if one.is_group and one.id in in_use}
         by_roster = [it for it in in_order(labs) if not self.register.has_groups(it)]
-        if by_roster and len({slug for _, slug in self.histories}) > 1:
+        is_borrowed = any(map(self.register.borrows_worksheet, by_roster))
+        if is_borrowed or (by_roster and len({it for _, it in self.histories}) > 1):
             self.notes.append(
                 f"{', '.join(by_roster)}: the teams are the roster's groups as first "
                 "read, which may be another lab's; to confirm or change them, set each "

@@ -139,6 +139,10 @@ class Register:
         """Return whether a lab's own table lists groups."""
         return bool(self._groups.get(slug))
 
+    def borrows_worksheet(self, slug: str) -> bool:
+        """Return whether a lab has only the roster's worksheet, maybe another lab's."""
+        return slug not in self.sheets and "moodle " in self._kinds
+
     def group_of(self, student: str, slug: str) -> set[str]:
         """Return the members of a student's group in a lab's table, or the roster."""
         groups = self._groups.get(slug) or self._groups[""]
@@ -175,10 +179,11 @@ class Register:
 
         It is empty if the worksheet lists no submission, and None if it cannot tell.
         """
-        is_theirs = len(students) > 1 or self._numbered(label, slug) & {*students}
-        if label.platform != "moodle" or not (
-            is_theirs or self._groups_named(label, label.name, slug)
-        ):
+        is_group = len(students) > 1 or self._groups_named(label, label.name, slug)
+        is_theirs = bool(self._numbered(label, slug) & {*students})
+        if is_group:  # only a participant's number ties the roster to an assignment
+            is_theirs = slug in self.sheets
+        if label.platform != "moodle" or not is_theirs:
             return None
         table = slug if slug in self.sheets else ""
         times = [self._times.get((table, one), "") for one in students]

@@ -31,7 +31,10 @@ REMOVED = (
     "the download; renew the worksheet, or decide under [attempts]"
 )
 
-OUTDATED = "the worksheet has a later submission; grade a new download"
+OUTDATED = (
+    "the worksheet has a later submission; grade a new download, or if that upload is "
+    'no notebook, mark an attempt "counts" under [attempts]'
+)
 
 AFTER_FILE = (
     "the worksheet's time is later than the file's date, so it may be that of another "

@@ -127,3 +127,53 @@ def test_an_earlier_upload_in_a_newer_download_is_reported(term: Term) -> None:
         said = term.grade(term.download(f"{day}.zip", files, day))
         assert ("is in a newer download" in said) == (day == 3)
     assert term.points() == {"ada": 60}
+
+
+@pytest.mark.parametrize(("day", "other_day", "points"), [(5, 14, 90), (8, 1, 60)])
+def test_a_group_gets_no_time_from_the_roster(term, day, other_day, points) -> None:
+    def worksheet(name: str, first: int, day: int) -> None:
+        row = "red", datetime(2026, 11, day, 12)
+        term.worksheet(name, first, {"ada": row, "ben": row})
+
+    worksheet("r.csv", 11, other_day)  # the group's id is also Ada's number
+    term.write("course.toml", SETTINGS + DUE)
+    files = {f"red_11_assignsubmission_file/{SLUG}.ipynb": notebook(90)}
+    said = term.grade(term.download("a.zip", files))
+    assert "counted as on time: ada, ben; enter late_days" in said
+    assert "the teams are the roster's groups" in said
+    assert term.points() == {"ada": 90, "ben": 90}
+
+    worksheet("a.csv", 100, day)
+    term.write("course.toml", f'{SETTINGS}{DUE}labs.{SLUG}.gradebook = "a.csv"')
+    term.grade()
+    assert term.points() == {"ada": points, "ben": points}
+
+
+def test_a_stored_attempt_does_not_move_to_a_namesake(term: Term) -> None:
+    def download(day: int) -> str:
+        files = {f"Wei Li_100_assignsubmission_file/{SLUG}.ipynb": notebook(day)}
+        return term.download(f"{day}.zip", files, day)
+
+    head = "Identifier,Full name,ID number\n"
+    term.write("r.csv", f"{head}Participant 100,Wei Li,ada\nParticipant 101,Li Wei,ben")
+    term.grade(download(1))
+    term.write("r.csv", f"{head}Participant 201,Li Wei,ben")
+    assert "but now it matches ben" in term.grade()
+    assert term.points() == {"ada": 1}
+    term.grade(download(2))
+    assert term.points() == {"ada": 2}
+
+    term.write("names.csv", "Wei Li_100,ben\n")
+    assert "it matches" not in term.grade()
+    assert term.points() == {"ben": 2}
+
+
+def test_a_later_download_with_fewer_submitters_is_reported(term: Term) -> None:
+    for name, people in ("a.zip", {"ada": 11, "ben": 12}), ("b.zip", {"di": 14}):
+        files = {
+            f"li{it}_{number}_{number}0_{SLUG}.ipynb": notebook(number)
+            for it, number in people.items()
+        }
+        said = term.grade(term.download(name, files))
+        assert ("this lab's assignment" in said) == ("di" in people)
+    assert term.points() == {"ada": 11, "ben": 12, "di": 14}
