@@ -347,6 +347,29 @@ def test_dropping_the_older_of_two_equal_messages_loses_that_one(is_ours_first):
     assert any("Matched by order" in one for one in played["notes"])
 
 
+@pytest.mark.parametrize("healed_after_s", [2.5, 3.5, 5.0])
+def test_a_request_that_was_lost_gives_its_caption_to_no_later_one(healed_after_s):
+    with start_scene("chord", 8, carrier="virtual", seed=101) as cluster:
+        do = CommandRunner(cluster)
+        director(cluster).pause()
+        cluster.partition([range(4), range(4, 8)])
+        do("act", action="put", node="n03", values={})
+        cluster.advance(healed_after_s)
+        cluster.heal()
+        hops = await_cost(do)["hops"]
+
+    assert any(not one["ok"] for one in hops)
+    for one in hops:
+        is_answered = any(
+            (x["source"], x["target"]) == (one["target"], one["source"])
+            and x["ok"]
+            and x["at_s"] == pytest.approx(one["at_s"] + one["took_s"])
+            for x in hops
+        )
+        assert not (one["ok"] and is_answered and "times out" in one["caption"])
+        assert one["label"] != "Store" or "asks" not in one["caption"]
+
+
 def test_a_retransmitted_request_has_the_hop_number_of_the_first():
     with start_scene("kademlia", 32, carrier="virtual", seed=7) as cluster:
         do, repeated = CommandRunner(cluster), 0

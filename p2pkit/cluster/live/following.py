@@ -312,15 +312,21 @@ class _Operation:
             for step in hops_of(lookup, named=self._names):
                 steps[step.source, step.target].append(step)
         is_complete = now_s >= self._end_s
-        hops: list[Hop] = []
+        hops, requests = list[Hop](), dict[Any, Hop]()
         for one in self._ours:
             hop = self._hop(one, len(hops) + 1, is_complete)
             # A lookup's own record says more about its requests.
+            # A step is the message sent at its time, or a retransmission of that.
             due = steps[hop.source, hop.target]
-            if due and hop.ok and hop.at_s >= due[0].at_s - MAX_SKEW_S:
-                step = due.pop(0)
-                hop = replace(hop, caption=step.caption, returned=step.returned)
-                hop = replace(hop, role=step.role)
+            key = hop.source, hop.target, one.sent.what
+            now = [x for x in due if abs(hop.at_s - x.at_s) <= MAX_SKEW_S]
+            if now and key not in requests:
+                requests[key] = now[0]
+                due.remove(now[0])
+            asked = requests.pop(key, None) if hop.ok else None
+            if asked and hop.at_s <= asked.at_s + asked.took_s + MAX_SKEW_S:
+                hop = replace(hop, caption=asked.caption, returned=asked.returned)
+                hop = replace(hop, role=asked.role)
             hops.append(hop)
         notes = [x.format(self._counts[k]) for k, x in NOTES.items() if self._counts[k]]
         return Report(hops, notes, lookups[-1] if lookups else None, is_complete)
