@@ -433,6 +433,12 @@ def _stop_dialing(node: Any) -> None:
     node.connector.rejoiner.is_on = False
 
 
+def _remember_one_message(node: Any) -> None:
+    seen = node.spreading.seen
+    seen.limit = 1
+    disable("is_duplicate", lambda number, _: number in seen)(seen)
+
+
 BUGS: dict[str, dict[str, Removal]] = {
     "anti-entropy": {
         "compares versions": disable("store.merge.merge", lambda _, new: (new,)),
@@ -491,7 +497,7 @@ BUGS: dict[str, dict[str, Removal]] = {
     },
     "plumtree": {
         "keeps messages for who asks": disable("spreading.cache.get"),
-        "knows what it has seen": {"memory": 1},
+        "knows what it has seen": _remember_one_message,
     },
     "push-sum": {
         "divides by the weight": lambda node: setattr(

@@ -26,6 +26,7 @@ import msgspec
 
 from p2pkit._aliases import resolve
 from p2pkit.core import Event, Id, Record, brief
+from p2pkit.core.aliases import OddsAliases
 from p2pkit.observe.calls import Call
 from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.observe.values import restore_struct
@@ -364,7 +365,10 @@ def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
     if issubclass(kind, msgspec.Struct):
         if not hasattr(kind, "__post_init__"):
             return kind(**values)
-        return restore_struct(kind, values)
+        # An alias reads as its setting, and so is stored too; its own field is None.
+        aliases = kind._aliases if issubclass(kind, OddsAliases) else {}
+        unset = {alias: None for alias, name in aliases.items() if name in values}
+        return restore_struct(kind, values | unset)
     if hasattr(kind, "__del__"):
         return None
     if kind in TEXT_TYPES:

@@ -324,7 +324,8 @@ class _Operation:
                 requests[key] = now[0]
                 due.remove(now[0])
             asked = requests.pop(key, None) if hop.ok else None
-            if asked and hop.at_s <= asked.at_s + asked.took_s + MAX_SKEW_S:
+            is_over = asked and hop.at_s > asked.at_s + asked.took_s + MAX_SKEW_S
+            if asked and (asked.role == "unneeded" or not is_over):
                 hop = replace(hop, caption=asked.caption, returned=asked.returned)
                 hop = replace(hop, role=asked.role)
             hops.append(hop)

@@ -186,7 +186,7 @@ class Values:
                 # Both values of a fork are renewed, or both would expire.
                 if held.seq > item.seq or (is_fork and operation.verb != "republish"):
                     held = msgspec.structs.replace(held, salt=item.salt)
-                    if not self.node.config.check_values or held.is_valid():
+                    if held.is_valid():  # or a forged one could block the publisher
                         conflicts.append(held.seq)
             return False
 
