@@ -370,6 +370,21 @@ def test_a_request_that_was_lost_gives_its_caption_to_no_later_one(healed_after_
         assert one["label"] != "Store" or "asks" not in one["caption"]
 
 
+def test_a_request_to_a_virtual_node_takes_no_caption_of_the_next_one():
+    options = {"carrier": "virtual", "seed": 3, "virtual_nodes": 4}
+    with Cluster(PROTOCOLS["chord"], 4, **options) as cluster:
+        cluster.wait_ready().link(latency=Constant(0.0005))
+        do = CommandRunner(cluster)
+        for number in range(40):
+            hops = follow(do, "lookup", "n02", word=f"w{number}")["hops"]
+            done = [x for x in cluster.trace.of(Finished) if x.node == "n02"][-1]
+            steps = hops_of(done, named=labels(cluster.snapshot()))
+            asked = {(round(one.at_s, 9), one.caption) for one in steps}
+            drawn = {(round(x["at_s"], 9), x["caption"]) for x in hops}
+
+            assert {one for one in drawn if " asks " in one[1]} <= asked
+
+
 def test_a_retransmitted_request_has_the_hop_number_of_the_first():
     with start_scene("kademlia", 32, carrier="virtual", seed=7) as cluster:
         do, repeated = CommandRunner(cluster), 0

@@ -319,7 +319,7 @@ class _Operation:
             # A step is the message sent at its time, or a retransmission of that.
             due = steps[hop.source, hop.target]
             key = hop.source, hop.target, one.sent.what
-            now = [x for x in due if abs(hop.at_s - x.at_s) <= MAX_SKEW_S]
+            now = [x for x in due if -1e-9 <= hop.at_s - x.at_s <= MAX_SKEW_S]
             if now and key not in requests:
                 requests[key] = now[0]
                 due.remove(now[0])
