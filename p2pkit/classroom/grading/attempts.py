@@ -127,6 +127,7 @@ class History(NamedTuple):
     is_own: bool = True  # false if it counts through a partner or a group
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
     earliest: datetime | None = None  # an earlier time that may be the right one
+    is_file_date: bool = False  # whether that is only a bound: it may be earlier still
     original: Attempt | None = None  # an earlier upload of the file, whose time holds
     is_late: bool = False  # whether Canvas marked the upload whose time holds
     is_stray: bool = False  # whether what counts came with another lab's assignment
@@ -501,6 +502,7 @@ class Chooser:
         history = history._replace(
             submitted=submitted,
             earliest=file_date,
+            is_file_date=file_date is not None,
             is_late=all(_late_marks(counts, compared)),
         )
         history = line.widened(history, everything)

@@ -197,6 +197,7 @@ class GradesFolder:
             record or Record("", blank),
             submitted=history.submitted, team=history.team, is_own=history.is_own,
             earliest=history.earliest, is_stray=history.is_stray,
+            is_file_date=history.is_file_date,
         )  # fmt: skip
         if counts:
             label = counts.label._replace(is_late=history.is_late)

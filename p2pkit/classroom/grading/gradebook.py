@@ -31,6 +31,7 @@ class Entry(msgspec.Struct, frozen=True):
     is_own: bool = True  # false if the work came through a partner or a group
     attempt: str = ""  # its id
     earliest: datetime | None = None  # an earlier time that may be the right one
+    is_file_date: bool = False  # whether that is only a bound: it may be earlier still
     is_stray: bool = False  # it came with another assignment, so has no label or time
 
     @property
@@ -110,6 +111,11 @@ def grade_of(
                     f"{settings.local(entry.earliest):%Y-%m-%d %H:%M} or "
                     f"{entry.submitted:%Y-%m-%d %H:%M}, which give different "
                     "penalties; enter late_days in the overrides"
+                )  # fmt: skip
+            elif entry.is_file_date:
+                days, refused = 0, refused or (
+                    "the points are withheld: the file is older than the worksheet's "
+                    "time, so it may be on time; enter late_days in the overrides"
                 )  # fmt: skip
     else:
         steps.append(f"days late set by the teacher: {days}")
