@@ -177,3 +177,15 @@ def test_a_later_download_with_fewer_submitters_is_reported(term: Term) -> None:
         said = term.grade(term.download(name, files))
         assert ("this lab's assignment" in said) == ("di" in people)
     assert term.points() == {"ada": 11, "ben": 12, "di": 14}
+
+
+def test_a_late_time_after_the_files_date_is_withheld(term: Term) -> None:
+    late = "late.percent_per_day = 10\nlabs.{0}.due = 2026-11-30T23:59:00\n"
+    sheet = 'labs.{0}.gradebook = "a.csv"\n'
+    term.write("course.toml", SETTINGS + (late + sheet).format(SLUG))
+    term.worksheet("a.csv", 100, {"ada": ("", datetime(2026, 12, 1, 23))})
+    name = term.rows("a.csv", ".")[0]["Full name"]
+    files = {f"{name}_100_assignsubmission_file/{SLUG}.ipynb": notebook(90)}
+
+    assert "it may be on time" in term.grade(term.download("a.zip", files))
+    assert term.points() == {"ada": None}
