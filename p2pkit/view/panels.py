@@ -24,6 +24,9 @@ MAX_RECENT_MESSAGES = 12
 MAX_IN_FLIGHT = 300
 """Maximum in-flight messages drawn; those that arrive first are chosen."""
 
+BUFFER_FULL = "receive buffer full"
+"""The one reason for dropping, rather than rejecting, a message at its receiver."""
+
 MIN_ID = 1 << 48
 """The smallest integer in a message that is displayed as a node id."""
 
@@ -34,21 +37,24 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
     if desk.director is None:
         return []
     names, rows = desk.run.frame_builder.names, []
+    counters = desk.cluster.counters_of(index)
     for one in desk.cluster.recent(index)[: -MAX_RECENT_MESSAGES - 1 : -1]:
         peer = names.of_address(one.peer)
         way = {"sent": "to", "heard": "from", "lost": "lost:"}[one.way]
-        ends = (peer, name) if one.way == "heard" else (name, peer)
+        if one.way == "lost" and one.reason in (*counters.rejected, BUFFER_FULL):
+            way = f"discarded ({one.reason}), from"
+        ends = (peer, name) if way.endswith("from") else (name, peer)
         decoded = message_content(desk, one.data, len(one.data))
         kind = one.kind or decoded["label"]
         message = {"source": ends[0], "target": ends[1], "at_s": one.at_s}
-        message |= {**decoded, "label": kind, "ok": one.way != "lost"}
+        message |= {**decoded, "label": kind, "ok": way != "lost:"}
         cells = [f"{one.at_s:.3f} s", kind, f"{way} {peer}", f"{len(one.data):,}"]
         rows.append({"cells": cells, "nodes": [peer], "message": message})
     recent = {"title": "Latest messages", "columns": ["time", "type", "peer", "bytes"]}
     return [
         *desk.director.tables(index),
         recent | {"rows": rows},
-        _counters(desk.cluster.counters_of(index)),
+        _counters(counters),
     ]
 
 

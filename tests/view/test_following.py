@@ -14,6 +14,7 @@ from p2pkit.faults import Constant
 from p2pkit.observe.paths import hops_of, labels
 from p2pkit.protocols import PROTOCOLS
 from p2pkit.protocols.registry import describe
+from p2pkit.view.panels import node_sections
 from tests.view.test_commands import CommandRunner
 
 
@@ -383,6 +384,23 @@ def test_a_request_to_a_virtual_node_takes_no_caption_of_the_next_one():
             drawn = {(round(x["at_s"], 9), x["caption"]) for x in hops}
 
             assert {one for one in drawn if " asks " in one[1]} <= asked
+
+
+def test_slow_requests_keep_their_hops_and_surplus_replies_are_not_lost():
+    with start_scene("kademlia", carrier="virtual") as cluster:
+        do = CommandRunner(cluster)
+        director(cluster).pause()
+        cluster.advance(3)
+        cluster.link(latency=Constant(0.2))  # beyond the measured round trips
+        played = follow(do, "lookup", "n06", word="pear6")
+        done = [x for x in cluster.trace.of(Finished) if x.node == "n06"][-1].event
+        sections = node_sections(do.session.controller, "n06")
+
+    rows = next(x["rows"] for x in sections if x["title"] == "Latest messages")
+    discarded = [x["message"] for x in rows if "discarded" in x["cells"][2]]
+    assert played["cost"]["hops"] >= max(one.hop for one in done.steps) > 1
+    assert {(one["label"], one["target"]) for one in discarded} == {("Reply", "n06")}
+    assert all(one["message"]["ok"] for one in rows)
 
 
 def test_a_retransmitted_request_has_the_hop_number_of_the_first():

@@ -595,9 +595,15 @@ def _first_upload(history: History, others: Iterable[History]) -> History:
         if history.submitted and other.submitted:
             submitted = min(history.submitted, other.submitted)
             doubtful = filter(None, (history.earliest, other.earliest))
+            # A file's date is only a bound, so it casts doubt on an earlier time too.
+            is_bound = history.is_file_date or other.is_file_date
             history = history._replace(
                 submitted=submitted,
-                earliest=min((it for it in doubtful if it < submitted), default=None),
+                earliest=min(
+                    (it for it in doubtful if is_bound or it < submitted),
+                    default=None,
+                ),
+                is_file_date=is_bound,
                 original=theirs if submitted < history.submitted else history.original,
             )
         elif history.is_late and not other.is_late:

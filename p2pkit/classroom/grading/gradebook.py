@@ -105,17 +105,17 @@ def grade_of(
             )
         if days and entry.earliest and policy.costs:
             earlier = structs.replace(entry, submitted=entry.earliest)
-            if days != _days_late(earlier, settings, policy.grace_minutes, []):
+            if entry.is_file_date:
+                days, refused = 0, refused or (
+                    "the points are withheld: the file is older than the worksheet's "
+                    "time, so it may be on time; enter late_days in the overrides"
+                )  # fmt: skip
+            elif days != _days_late(earlier, settings, policy.grace_minutes, []):
                 days, refused = 0, refused or (
                     "the points are withheld: it may have been submitted at "
                     f"{settings.local(entry.earliest):%Y-%m-%d %H:%M} or "
                     f"{entry.submitted:%Y-%m-%d %H:%M}, which give different "
                     "penalties; enter late_days in the overrides"
-                )  # fmt: skip
-            elif entry.is_file_date:
-                days, refused = 0, refused or (
-                    "the points are withheld: the file is older than the worksheet's "
-                    "time, so it may be on time; enter late_days in the overrides"
                 )  # fmt: skip
     else:
         steps.append(f"days late set by the teacher: {days}")

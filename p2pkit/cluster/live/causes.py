@@ -67,7 +67,8 @@ class CauseLog:
             self.behind.heard(node, sender, message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        self._log(node.name, "lost", reason, _identify(data), peer)
+        if reason not in node.counters.rejected:  # else it came from `peer`
+            self._log(node.name, "lost", reason, _identify(data), peer)
         self.behind.lost(node, peer, data, reason)
 
     def on_record(self, record: Record) -> None:

@@ -312,7 +312,7 @@ class _Operation:
             for step in hops_of(lookup, named=self._names):
                 steps[step.source, step.target].append(step)
         is_complete = now_s >= self._end_s
-        hops, requests = list[Hop](), dict[Any, Hop]()
+        hops, requests, depths = list[Hop](), dict[Any, Hop](), dict[Any, int]()
         for one in self._ours:
             hop = self._hop(one, len(hops) + 1, is_complete)
             # A lookup's own record says more about its requests.
@@ -321,8 +321,10 @@ class _Operation:
             key = hop.source, hop.target, one.sent.what
             now = [x for x in due if -1e-9 <= hop.at_s - x.at_s <= MAX_SKEW_S]
             if now and key not in requests:
-                requests[key] = now[0]
+                requests[key], depths[key] = now[0], now[0].depth
                 due.remove(now[0])
+            # A timer that replaces a slow request knows nothing of the referrals.
+            hop = replace(hop, depth=max(hop.depth, depths.get(key, 0)))
             asked = requests.pop(key, None) if hop.ok else None
             is_over = asked and hop.at_s > asked.at_s + asked.took_s + MAX_SKEW_S
             if asked and (asked.role == "unneeded" or not is_over):

@@ -603,7 +603,7 @@ class ArrivalSampler(Sampler):
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         """Sample a lost message, and report it as not delivered."""
         super().lost(node, peer, data, reason)
-        if data in self._in_flight:
+        if data in self._in_flight and reason not in node.counters.rejected:
             self._end_flight(node, peer, data, ok=False)
 
     def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
@@ -674,7 +674,7 @@ class LossSampler(Sampler):
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         """Record a lost message; if it was the latest sample, flag that as lost."""
         super().lost(node, peer, data, reason)
-        if self._last is data:
+        if self._last is data and reason not in node.counters.rejected:
             self._marks[-1].ok = False
 
     def _store_mark(self, mark: SampledMessage, data: bytes) -> None:

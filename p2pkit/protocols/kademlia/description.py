@@ -115,7 +115,7 @@ DESCRIPTIONS = {
             "Put a value, kill the nodes closest to it one by one, and get it again.",
         ),
         actions=(lookup, put, get),
-        scene=Scene(_workload, period_s=2, latency_s=0.05, options=_options),
+        scene=Scene(_workload, period_s=2, latency_s=0.04, options=_options),
         layout="id-tree",
         drawing=Drawing(
             _look,
