@@ -10,16 +10,23 @@ import pytest
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 LIMIT_MS = 30_000
 
-# Opaque pixels in a square around where a node is, or was, drawn.
+# Pixels in a square around a node that have the color it has, or had while it lived.
 PIXELS_AT = """(view, name) => {
     const { x, y } = view.stage.network.canvasToDOM(view.stage.places.get(name));
     const canvas = view.root.querySelector("canvas");
     const data = canvas.getContext("2d").getImageData(x - 3, y - 3, 7, 7).data;
-    let blue = 0;
-    for (let i = 0; i < data.length; i += 4) {
-        blue += data[i + 3] > 200 && data[i + 2] > data[i] + 40;
+    const probe = document.createElement("canvas").getContext("2d");
+    if (view.scene.nodes.get(name).state !== "dead") {
+        window.liveFill = view.stage.network.body.nodes[name].options.color.background;
     }
-    return blue;
+    probe.fillStyle = window.liveFill;
+    probe.fillRect(0, 0, 1, 1);
+    const fill = [...probe.getImageData(0, 0, 1, 1).data];
+    let same = 0;
+    for (let i = 0; i < data.length; i += 4) {
+        same += fill[3] > 200 && fill.every((x, k) => Math.abs(data[i + k] - x) < 8);
+    }
+    return same;
 }"""
 
 
