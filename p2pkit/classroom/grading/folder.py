@@ -332,8 +332,13 @@ class GradesFolder:
 
     def _first(self, history: History) -> list[str]:
         """Return the hash of the first attempt that is not left out, if any."""
-        unsettled = self.chooser.unsettled
-        return [one.content for one in history.attempts if one.id not in unsettled][:1]
+
+        def age(one: Attempt) -> tuple[object, ...]:  # a file may be uploaded again
+            first_upload = min(int(it.label.attempt or 0) for it in one.sightings)
+            return self.chooser.timeline.times(one)[:1], first_upload
+
+        attempts, unsettled = sorted(history.attempts, key=age), self.chooser.unsettled
+        return [one.content for one in attempts if one.id not in unsettled][:1]
 
     def _require_known_attempts(self) -> None:
         """Refuse an override whose id is unknown, once its lab has attempts."""

@@ -189,3 +189,13 @@ def test_a_late_time_after_the_files_date_is_withheld(term: Term) -> None:
 
     assert "it may be on time" in term.grade(term.download("a.zip", files))
     assert term.points() == {"ada": None}
+
+
+def test_an_override_for_the_first_attempt_stays_with_it(term: Term) -> None:
+    term.write("course.toml", SETTINGS + DUE)
+    term.write("o.csv", f"student,lab,late_days\nada,{SLUG},1\n")
+    for day, points in enumerate((50, 100, 50), start=1):
+        files = {f"liada_LATE_11_{10 * day}_{SLUG}.ipynb": notebook(points)}
+        term.grade(term.download(f"{day}.zip", files, day))
+
+        assert term.points() == {"ada": {50: 40, 100: None}[points]}
