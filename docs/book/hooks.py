@@ -15,15 +15,31 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from docs.book import BUILT, ROOT, reference
 from docs.book.notebooks import Page
-from p2pkit.classroom.lectures.course import PARTS, numbered_paths, rewrite_links
+from p2pkit.classroom.lectures.course import (
+    PARTS,
+    numbered_paths,
+    rewrite_links,
+    subject_of,
+)
 
-LECTURES = list(numbered_paths(ROOT / "notebooks"))
+LECTURES = {
+    name: f"course/{subject_of(name)}.md" for name in numbered_paths(ROOT / "notebooks")
+}
+"""Each lecture's page. Addresses have no number, so they survive a new order."""
+
+REDIRECTS = {
+    "00_start_here": "start_here",
+    "01_reading_the_overlay": "reading_the_overlay",
+    "supernodes": "discovery",
+}
+"""Former pages of the course, and where their content is now."""
+
 LABS = sorted(
     (path.stem for path in ROOT.glob("labs/lab*.ipynb")),
     key=lambda name: int(name[3:].partition("_")[0]),
 )
 MOVED = {
-    **{f"notebooks/{name}.ipynb": f"docs/course/{name}.md" for name in LECTURES},
+    **{f"notebooks/{name}.ipynb": f"docs/{page}" for name, page in LECTURES.items()},
     **{f"labs/{name}.ipynb": f"docs/labs/{name}.md" for name in LABS},
     "labs/README.md": "docs/students.md",
     "docker/README.md": "docs/containers.md",
@@ -45,7 +61,7 @@ def on_config(config: Any) -> None:
     """Put the lectures and the labs into the navigation, after their overviews."""
     sections = {key: value for entry in config.nav for key, value in entry.items()}
     for number, (part, names) in enumerate(PARTS.items(), start=1):
-        pages = [{_label(name): f"course/{name}.md"} for name in names]
+        pages = [{_label(name): LECTURES[name]} for name in names]
         sections["Course"].append({f"{number}. {part}": pages})
     sections["Labs"] += [f"labs/{name}.md" for name in LABS]
 
@@ -82,6 +98,9 @@ def on_files(files: Files, config: Any) -> None:
     for path, text in reference.filled(texts).items():
         boost = SEARCH_BOOSTS.get(path.partition("/")[0], 1)
         add(path, f"---\nsearch:\n  boost: {boost}\n---\n\n{text}")
+    for old, new in REDIRECTS.items():
+        if f"course/{old}.md" not in texts:
+            add(f"course/{old}.html", _redirect(f"{new}.html"))
     for recording in BUILT.rglob("*.html"):
         add(recording.relative_to(BUILT).as_posix(), recording.read_bytes())
 
@@ -90,6 +109,14 @@ def on_page_content(html: str, page: Any, **_: Any) -> str:
     """Put a notebook's outputs into its rendered page."""
     notebook = _notebooks.get(page.file.src_uri)
     return notebook.with_outputs(html) if notebook else html
+
+
+def _redirect(address: str) -> str:
+    return (
+        '<!doctype html><html lang="en"><title>Moved</title>'
+        f'<meta http-equiv="refresh" content="0; url={address}">'
+        f'<a href="{address}">This lecture has moved.</a></html>'
+    )
 
 
 def _read(name: str) -> dict[str, Any]:
@@ -105,4 +132,5 @@ def _label(name: str) -> str:
     """Return a lecture's number and subject: its title up to the question."""
     title = "".join(_read(f"notebooks/{name}.ipynb")["cells"][0]["source"])
     subject = title.removeprefix("# ").partition("\n")[0].partition(":")[0]
-    return f"{LECTURES.index(name) + 1}. {subject}"
+    number = name.partition("_")[0]
+    return f"{number}. {subject}" if number.isdigit() else subject

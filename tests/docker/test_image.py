@@ -15,7 +15,7 @@ from tests.support.solutions import SOURCE, files_in, leaks
 
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(600)]
 PROBES = ("private network", "routers", "grading")
-WITH_NAMESPACES = ("00_start_here", "inside_a_packet", "behind_routers")
+WITH_NAMESPACES = ("00_start_here", "03_inside_a_packet", "18_behind_routers")
 WAIT_MS = 120_000
 
 
@@ -77,7 +77,7 @@ def test_the_tour_runs_in_a_browser_and_edits_survive_a_restart(project, visitor
         tab.keyboard.press("Control+s")
     tab.goto("about:blank")
     project.down()
-    (tour,) = project.work.glob("lectures/*/01_start_here.ipynb")
+    (tour,) = project.work.glob("lectures/*/00_start_here.ipynb")
     saved = tour.read_text("utf-8")
     as_owner = {"user": 1234} if os.geteuid() == 0 else {}
     with tour.open("rb") as file:  # by descriptor: pytest's folders are private

@@ -5,6 +5,7 @@ import json
 import posixpath
 import re
 from itertools import pairwise
+from pathlib import Path
 
 from IPython.core.inputtransformer2 import TransformerManager
 
@@ -12,6 +13,8 @@ from p2pkit.classroom.lectures.course import LINK, PARTS, student_files
 from tests.notebooks.lectures import LECTURES, ROOT, cells
 
 ORDER = [name for names in PARTS.values() for name in names]
+CORE = [name for name in ORDER if name not in PARTS["Optional case studies"]]
+MAX_CORE_LECTURES = 22
 PROSE = {
     one.stem: "\n".join(cell.source for cell in cells(one, "markdown"))
     for one in LECTURES
@@ -22,13 +25,23 @@ def test_every_lecture_appears_once_in_the_reading_order():
     assert sorted(ORDER) == sorted(PROSE)
 
 
+def number(name):
+    return name.partition("_")[0]
+
+
+def test_file_names_show_the_order_and_the_core_path():
+    assert sorted(ORDER, key=number) == ORDER
+    assert [name for name in ORDER if number(name).isdigit()] == CORE
+    assert len({*map(number, CORE)}) <= MAX_CORE_LECTURES
+
+
 def test_the_overview_lists_the_titles_in_order():
     page = (ROOT / "docs/lectures.md").read_text("utf-8")
-    rows = re.findall(r"(?m)^\| (\d+) \| \[(.*)\]\(\.\./notebooks/(\w+)\.ipynb\)", page)
+    rows = re.findall(r"(?m)^\| (\w+) \| \[(.*)\]\(\.\./notebooks/(\w+)\.ipynb\)", page)
 
     assert rows == [
-        (str(number), PROSE[name].partition("\n")[0].removeprefix("# "), name)
-        for number, name in enumerate(ORDER, start=1)
+        (number(name), PROSE[name].partition("\n")[0].removeprefix("# "), name)
+        for name in ORDER
     ]
 
 
@@ -39,10 +52,10 @@ def test_the_syllabus_has_every_lecture_and_lab():
     assert [name for name in names if f"/{name})" not in page] == []
 
 
-def test_each_lecture_leads_to_the_next():
+def test_each_core_lecture_leads_to_the_next():
     ends = {name: PROSE[name].partition("## Where to go next")[2] for name in ORDER}
 
-    assert [a for a, b in pairwise(ORDER) if f"]({b}.ipynb)" not in ends[a]] == []
+    assert [a for a, b in pairwise(CORE) if f"]({b}.ipynb)" not in ends[a]] == []
 
 
 def test_prerequisites_come_earlier():
@@ -56,8 +69,8 @@ def test_the_students_copy_has_no_outputs_checks_or_dead_links():
     files = student_files(ROOT, with_labs=True)
     lectures = [name for name in files if name.startswith("lectures/")]
 
-    assert lectures == sorted(lectures)
-    assert len(lectures) == len(ORDER)
+    assert [Path(name).stem for name in lectures] == ORDER
+    assert sorted(lectures, key=posixpath.dirname) == lectures
     for name in lectures:
         for cell in json.loads(files[name])["cells"]:
             source = "".join(cell["source"])

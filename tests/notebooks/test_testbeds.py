@@ -10,7 +10,7 @@ from tests.notebooks.lectures import ROOT, STORED_SEED, under_test
 from tests.notebooks.run_lectures import NBVAL
 from tests.support.sizes import thorough
 
-LECTURE = ROOT / "notebooks" / "attacks_on_the_wire.ipynb"
+LECTURE = ROOT / "notebooks" / "case7_attacks_on_the_wire.ipynb"
 
 LOCKED = [
     "unshare", "--map-root-user", "sh", "-ec",

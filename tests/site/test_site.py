@@ -10,6 +10,7 @@ from urllib.parse import unquote
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 
+from p2pkit.classroom.lectures.course import subject_of
 from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols import PROTOCOLS
 from tests.docs.surface import COMMAND, find, public_names
@@ -25,6 +26,7 @@ PAGES = [
     "index", "course/kademlia", "course/gossip", "labs/lab1_gossip", "testing",
     "reference/cluster",
 ]  # fmt: skip
+FORMER_PAGES = ["00_start_here", "01_reading_the_overlay", "supernodes"]
 TERMS = {
     "routing table": "course/kademlia",
     "finger table": "course/chord",
@@ -70,7 +72,8 @@ def pages():
 def test_site_has_every_lecture_and_scene_but_no_solutions():
     texts = (one for one in files_in(SITE) if one[0].endswith((".html", ".ipynb")))
 
-    assert all((SITE / f"course/{one.stem}.html").is_file() for one in LECTURES)
+    for name in (*(subject_of(one.name) for one in LECTURES), *FORMER_PAGES):
+        assert (SITE / f"course/{name}.html").is_file()
     for name in (*PROTOCOLS, *SCENES):
         assert (SITE / f"gallery/{name}.html").is_file()
     assert leaks(texts) == []

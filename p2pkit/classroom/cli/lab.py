@@ -100,7 +100,7 @@ def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
 def find_first_lecture(root: Path) -> str:
     """Return the first lecture's POSIX path relative to `root`, or "" if missing."""
     for pattern in (
-        f"{LECTURES}/*/01_start_here.ipynb",
+        f"{LECTURES}/*/{FIRST_LECTURE}",
         f"notebooks/{FIRST_LECTURE}",
         FIRST_LECTURE,
     ):

@@ -1,6 +1,7 @@
 """The course as students get it: lectures in reading order, no outputs, no checks."""
 
 import json
+import os
 import posixpath
 import re
 from collections.abc import Mapping
@@ -8,24 +9,28 @@ from pathlib import Path
 from typing import Any
 
 PARTS = {
-    "Introduction": ("00_start_here", "what_is_p2p", "01_reading_the_overlay"),
+    "Introduction": ("00_start_here", "01_what_is_p2p", "02_reading_the_overlay"),
+    "Packets and faults": ("03_inside_a_packet", "04_partitions_and_recovery"),
     "Distributed hash tables": (
-        "kademlia", "consistent_hashing", "chord", "dht_compared",
+        "05_kademlia", "06_consistent_hashing", "07_chord", "08_dht_compared",
     ),
-    "Gossip": ("gossip", "membership", "broadcast"),
-    "Unstructured search": ("flooding", "random_walks", "supernodes", "discovery"),
-    "Content and computing": (
-        "swarm", "edonkey", "live_streaming", "updates", "content_addressing",
-        "volunteer_computing",
+    "Gossip": ("09_gossip", "10_membership", "11_broadcast"),
+    "Unstructured search": (
+        "12_flooding", "13_random_walks", "14_supernodes", "14_discovery",
     ),
-    "On the wire": ("inside_a_packet", "bandwidth", "behind_routers"),
-    "Security": ("first_attacks", "attacks_on_the_wire", "privacy", "blockchain"),
-    "Fault tolerance": (
-        "partitions_and_recovery", "keeping_data", "agreeing", "testing_a_protocol",
+    "Sharing and storing data": ("15_swarm", "16_keeping_data", "17_agreeing"),
+    "The open Internet": ("18_behind_routers", "19_first_attacks"),
+    "Testing and design": ("20_testing_a_protocol", "21_choosing_a_design"),
+    "Optional case studies": (
+        "case1_bandwidth", "case2_edonkey", "case3_live_streaming", "case4_updates",
+        "case5_content_addressing", "case6_volunteer_computing",
+        "case7_attacks_on_the_wire", "case8_privacy", "case9_blockchain",
     ),
-    "Conclusion": ("choosing_a_design",),
 }  # fmt: skip
-"""The reading order: each part with the names of its notebooks in ``notebooks/``."""
+"""The reading order: each part with the names of its notebooks in ``notebooks/``.
+
+All parts but the last are the core path.
+"""
 
 LECTURES = "lectures"
 """The folder of the student's copies."""
@@ -41,7 +46,7 @@ _NBVAL_MARK = re.compile(r"^# NBVAL_\w+\n+", re.MULTILINE)
 def numbered_paths(notebooks: Path) -> dict[str, str]:
     """Map each lecture's name to its path in the student's copy, in reading order.
 
-    ``chord`` becomes ``2_distributed_hash_tables/06_chord.ipynb``. A notebook that
+    ``07_chord`` becomes ``3_distributed_hash_tables/07_chord.ipynb``. A notebook that
     `PARTS` does not list, such as a teacher's own, goes to ``more/``.
     """
     names = {path.stem for path in notebooks.glob("*.ipynb")}
@@ -49,8 +54,13 @@ def numbered_paths(notebooks: Path) -> dict[str, str]:
     for number, (part, lectures) in enumerate(PARTS.items(), start=1):
         folder = f"{number}_{part.lower().replace(' ', '_')}"
         for name in filter(names.__contains__, lectures):
-            paths[name] = f"{folder}/{len(paths) + 1:02}_{name.lstrip('01_')}.ipynb"
+            paths[name] = f"{folder}/{name}.ipynb"
     return paths | {name: f"more/{name}.ipynb" for name in sorted(names - set(paths))}
+
+
+def subject_of(path: str) -> str:
+    """Return a lecture's name without folder, number and suffix, such as ``chord``."""
+    return re.sub(r"^(case)?\d+_", "", Path(path).stem)
 
 
 def without_checks(notebook: dict[str, Any]) -> dict[str, Any]:
@@ -112,10 +122,11 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
 
 
 def update(folder: Path, files: Mapping[str, bytes]) -> list[str]:
-    """Write `files` into `folder`, and never touch a file that the student has edited.
+    """Write `files` into `folder`, never over a file that the student has edited.
 
     An unedited copy is replaced by its newer version, or removed if the course dropped
-    or moved it. Returns the edited files that a newer version would have replaced.
+    or moved it. An edited copy of a renumbered lecture moves to the new name. Returns
+    the edited files that a newer version would have replaced.
     """
     record = folder / ORIGINALS
     written = {
@@ -123,6 +134,14 @@ def update(folder: Path, files: Mapping[str, bytes]) -> list[str]:
         for path in record.rglob("*")
         if path.is_file()
     }
+    added = {subject_of(one): one for one in files.keys() - written.keys()}
+    for name in sorted(written.keys() - files.keys()):
+        moved = added.get(subject_of(name), name)
+        is_notebook = Path(name).suffix == Path(moved).suffix == ".ipynb"
+        if is_notebook and (folder / name).exists() and not (folder / moved).exists():
+            for root in (folder, record):
+                os.renames(root / name, root / moved)  # also removes emptied folders
+            written[moved] = written.pop(name)
     outdated = []
     for name in sorted({*written, *files}):
         path, old, new = folder / name, written.get(name), files.get(name)

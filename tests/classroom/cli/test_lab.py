@@ -7,8 +7,8 @@ from nbformat import v4
 
 from p2pkit.classroom.cli.lab import FIRST_LECTURE, find_first_lecture, root_of
 
-FIRST = "lectures/1_introduction/01_start_here.ipynb"
-CHORD = "lectures/2_distributed_hash_tables/02_chord.ipynb"
+FIRST = "lectures/1_introduction/00_start_here.ipynb"
+CHORD = "lectures/3_distributed_hash_tables/07_chord.ipynb"
 
 
 def write(path, text):
@@ -31,9 +31,9 @@ def here(tmp_path, monkeypatch):
 @pytest.fixture
 def checkout(tmp_path):
     clone = tmp_path / "clone"
-    write(clone / "notebooks" / FIRST_LECTURE, "[Chord](chord.ipynb)")
-    write(clone / "notebooks/chord.ipynb", "[lab](../labs/lab3.ipynb#part)")
-    write(clone / "labs/lab3.ipynb", "[lecture](../notebooks/chord.ipynb)")
+    write(clone / "notebooks" / FIRST_LECTURE, "[Chord](07_chord.ipynb)")
+    write(clone / "notebooks/07_chord.ipynb", "[lab](../labs/lab3.ipynb#part)")
+    write(clone / "labs/lab3.ipynb", "[lecture](../notebooks/07_chord.ipynb)")
     write(clone / "labs/source/lab3/lab3.ipynb", "a solution")
     return clone
 
@@ -59,25 +59,53 @@ def test_notebook_copies_are_updated_unless_edited(here, checkout, capsys):
     assert "kept your edited" in capsys.readouterr().err
 
 
-def test_copies_from_an_old_layout_are_removed_unless_edited(here, checkout):
-    for name in ("chord.ipynb", FIRST_LECTURE):
-        (checkout / "lectures/.copied").mkdir(parents=True, exist_ok=True)
-        (checkout / "lectures/.copied" / name).write_text("as copied")
-        (checkout / "lectures" / name).write_text("as copied")
-    (checkout / "lectures/chord.ipynb").write_text("mine")
+def copied_earlier(checkout, name, text):
+    for folder, content in (("lectures/.copied", "as copied"), ("lectures", text)):
+        (checkout / folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (checkout / folder / name).write_text(content)
+
+
+def test_copies_of_dropped_lectures_are_removed_unless_edited(here, checkout):
+    copied_earlier(checkout, "pastry.ipynb", "mine")
+    copied_earlier(checkout, "tapestry.ipynb", "as copied")
 
     root_of(None, checkout)
 
     assert [one.read_text() for one in checkout.glob("lectures/*.ipynb")] == ["mine"]
 
 
+@pytest.mark.parametrize("old", ["chord.ipynb", "2_tables/06_chord.ipynb"])
+def test_an_edited_copy_moves_with_its_renumbered_lecture(here, checkout, old, capsys):
+    copied_earlier(checkout, old, "mine")
+    copied_earlier(checkout, "1_introduction/01_start_here.ipynb", "as copied")
+
+    for _ in range(2):
+        root_of(None, checkout)
+
+    found = {*checkout.glob("lectures/[!.]*/*"), *checkout.glob("lectures/*.ipynb")}
+    assert found == {checkout / FIRST, checkout / CHORD}
+    assert (checkout / CHORD).read_text() == "mine"
+    assert text_of(checkout / FIRST).startswith("[Chord]")
+    assert "kept your edited" in capsys.readouterr().err
+
+
+def test_a_renumbered_lecture_does_not_replace_a_file_at_its_new_name(here, checkout):
+    copied_earlier(checkout, "chord.ipynb", "mine")
+    write(checkout / CHORD, "also mine")
+
+    root_of(None, checkout)
+
+    assert (checkout / "lectures/chord.ipynb").read_text() == "mine"
+    assert text_of(checkout / CHORD) == "also mine"
+
+
 def test_corrupt_lecture_is_named_in_the_error(here, checkout, capsys):
-    (checkout / "notebooks/chord.ipynb").write_text("<<<<<<< HEAD")
+    (checkout / "notebooks/07_chord.ipynb").write_text("<<<<<<< HEAD")
 
     with pytest.raises(SystemExit):
         root_of(None, checkout)
 
-    assert "chord.ipynb is not a notebook" in capsys.readouterr().err
+    assert "07_chord.ipynb is not a notebook" in capsys.readouterr().err
 
 
 def test_local_notebooks_folder_takes_precedence(here, checkout):
