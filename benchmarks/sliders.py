@@ -3,7 +3,7 @@
 Each lecture runs to its end in a kernel of its own. Then the sliders of each widget go
 to every position that is one move from the start, and to every corner of their ranges,
 with an empty cache. The time is taken in the kernel, from setting the sliders until the
-plot is replaced. ``python -m benchmarks.sliders chord gossip`` measures those lectures.
+plot is replaced. ``python -m benchmarks.sliders 07_chord`` measures that lecture.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from benchmarks.report import figure, line
 from p2pkit.classroom import Explore
 
 ROOT = Path(__file__).parents[1]
-MEDIAN_S, WORST_S = 1.0, 5.0
+MEDIAN_S, WORST_S = 1.0, 3.0
 TIMEOUT_S = 600
 
 shown: list[Explore] = []
@@ -49,7 +49,7 @@ def _moves(explore: Explore) -> list[dict[str, Any]]:
         if position == explore.start:
             continue
         fresh = Explore(explore.draw, **explore.sliders)
-        fresh._cache[explore.start] = explore.plot(explore.start)
+        fresh._cache[explore.start] = explore._cache[explore.start]
         *sliders, bar, plot = fresh.widget().children
         done = threading.Event()
         bar.layout.observe(partial(_on_hidden, done), "visibility")

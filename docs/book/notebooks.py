@@ -9,34 +9,54 @@ from hashlib import sha1
 from html import escape
 from typing import Any
 
+from latex2mathml.converter import convert
+
 DATA_URI = re.compile(r'src="data:image/png;base64,([^"]+)"')
 ANSI = re.compile(r"\x1b\[[\d;]*m")
 EMPTY_HEADER = re.compile(r"<th([^>]*)></th>")
+CODE_OR_MATH = re.compile(
+    r"(?P<code>`+).*?(?P=code)|<!--.*?-->|\\\$"
+    r"|\$\$(?P<block>.+?)\$\$|\$(?P<inline>[^$\n]+)\$",
+    re.DOTALL,
+)
+"""Formulas as Jupyter finds them, and the places where a dollar sign starts none."""
+
+FOLDED = ("# Diagram:", "# Plot:")
+"""First lines of the collapsed cells that a reader may open; others hold answers."""
 
 
 @dataclass
 class Page:
     """A notebook as Markdown.
 
-    Outputs are placeholder comments, which `with_outputs` replaces after the Markdown
-    is rendered: HTML with handlers and blank lines would not survive that.
+    Outputs and formulas are placeholders, which `with_outputs` replaces after the
+    Markdown is rendered: HTML with handlers and blank lines would not survive that.
     """
 
     markdown: str = ""
     outputs: list[str] = field(default_factory=list)
+    formulas: list[str] = field(default_factory=list)
     pictures: dict[str, bytes] = field(default_factory=dict)
 
     @classmethod
     def of(cls, notebook: dict[str, Any]) -> Page:
-        """Convert a notebook. Collapsed cells show only their outputs."""
+        """Convert a notebook, without the cells that wait for the reader's code."""
         page, parts = cls(), []
         for cell in notebook["cells"]:
             source = "".join(cell["source"])
             if cell["cell_type"] == "markdown":
+                source = CODE_OR_MATH.sub(page._formula, source)
                 parts.append(source.replace("<details>", '<details markdown="1">'))
                 continue
-            if not cell["metadata"].get("jupyter", {}).get("source_hidden"):
-                parts.append(f"````python\n{source}\n````")
+            if re.match(r"# (Exercise \d+: your work|Check:)", source):
+                continue
+            code = f"````python\n{source}\n````"
+            if source.startswith(FOLDED):
+                start = '<details class="drawing" markdown="1">'
+                summary = "<summary>Code of this picture</summary>"
+                parts.append(f"{start}{summary}\n\n{code}\n\n</details>")
+            elif not cell["metadata"].get("jupyter", {}).get("source_hidden"):
+                parts += [] if source == "Score()" else [code]
             if html := "".join(map(page._html, cell.get("outputs", ()))):
                 parts.append(f"<!-- output {len(page.outputs)} -->")
                 page.outputs.append(html)
@@ -44,13 +64,24 @@ class Page:
         return page
 
     def with_outputs(self, html: str) -> str:
-        """Return the rendered page with the outputs in their places."""
+        """Return the rendered page with the outputs and formulas in their places."""
         box = '<div class="output" tabindex="0" data-search-exclude>{}</div>'
+        html = re.sub(r"⟦(\d+)⟧", lambda found: self.formulas[int(found[1])], html)
         return re.sub(
             r"<!-- output (\d+) -->",
             lambda found: box.format(self.outputs[int(found[1])]),
             html,
         )
+
+    def _formula(self, found: re.Match[str]) -> str:
+        if not (latex := found["block"] or found["inline"]):
+            return "$" if found[0] == r"\$" else found[0]
+        mathml = convert(latex, display="block" if found["block"] else "inline")
+        if unknown := re.search(r">(\\[A-Za-z]+)<", mathml):
+            reason = f"the site cannot typeset {unknown[1]} in {latex}; use plain LaTeX"
+            raise ValueError(reason)
+        self.formulas.append(mathml)
+        return f"⟦{len(self.formulas) - 1}⟧"
 
     def _html(self, output: dict[str, Any]) -> str:
         data = {

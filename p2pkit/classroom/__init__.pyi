@@ -1,9 +1,9 @@
 from .experiments import each, one_run, sweep
 from .lectures.torrent_client import TorrentClient
 from .listing import Listing, listing
-from .widgets import Explore, Predict
+from .widgets import Explore, Predict, Score, check_answer
 
 __all__ = [
-    "Explore", "Listing", "Predict", "TorrentClient", "each", "listing", "one_run",
-    "sweep",
+    "Explore", "Listing", "Predict", "Score", "TorrentClient", "check_answer", "each",
+    "listing", "one_run", "sweep",
 ]  # fmt: skip

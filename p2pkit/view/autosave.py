@@ -31,7 +31,12 @@ class StillSaver:
         """Count a message, and save a still periodically and when the view ends."""
         self._count += text.startswith('{"type":"frames"')
         is_due = self._count >= MESSAGES_PER_SAVE or text.startswith('{"type":"ended"')
-        if is_due and self._file is not None and self._file.parent.is_dir():
+        if is_due:
+            self.save()
+
+    def save(self) -> None:
+        """Save a still now, if a Jupyter server is there to read it."""
+        if self._file is not None and self._file.parent.is_dir():
             self._count = 0
             # Replace the file atomically, so that a reader never sees a partial one.
             partial = self._file.with_suffix(".part")

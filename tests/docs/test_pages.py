@@ -19,6 +19,8 @@ PAGES = [
     path
     for path in FILES
     if path.suffix in (".md", ".ipynb")
+    # A stored submission stays as the student handed it in.
+    and "submissions" not in path.relative_to(tree.ROOT).parts
     and (
         path.parent == tree.ROOT or any(path.is_relative_to(one) for one in DOC_FOLDERS)
     )

@@ -16,6 +16,14 @@ OTHER_SEEDS = (1, 2, 3, 4)
 SOLUTION = re.compile(r"<details>\s*<summary>Solution</summary>(.*?)</details>", re.S)
 CODE = re.compile(r"^ *```python\n(.*?)^ *```|<!-- check\n(.*?)-->", re.S | re.M)
 
+RUN_CHECK = """
+import contextlib as _contextlib, io as _io
+with _contextlib.redirect_stdout(_io.StringIO()) as _said:
+    exec({!r})
+assert _said.getvalue().endswith(" is right.\\n"), _said.getvalue()
+"""
+"""Code that runs an exercise's check cell, and fails unless the answer is right."""
+
 
 def read(lecture: Path) -> nbformat.NotebookNode:
     return nbformat.read(lecture, as_version=4)
@@ -38,6 +46,15 @@ def solutions(lecture: Path) -> list[str]:
     ]
 
 
+def answer_checks(lecture: Path) -> dict[int, str]:
+    """Return the code of the cells that check the reader's answer, by exercise."""
+    return {
+        int(found[1]): one.source
+        for one in cells(lecture, "code")
+        if (found := re.search(r"check_answer\(\s*answer_(\d)", one.source))
+    }
+
+
 def under_test(lecture: Path, seed: int) -> nbformat.NotebookNode:
     """Return a lecture with this seed, followed by the code of its solutions."""
     book = read(lecture)
@@ -49,5 +66,9 @@ def under_test(lecture: Path, seed: int) -> nbformat.NotebookNode:
     if seed != STORED_SEED:
         for cell in code:
             cell.source = cell.source.replace("# NBVAL_CHECK_OUTPUT\n", "")
-    book.cells += [nbformat.v4.new_code_cell(one) for one in solutions(lecture) if one]
+    checks = answer_checks(lecture)
+    for number, solution in enumerate(solutions(lecture), start=1):
+        if number in checks:
+            solution += RUN_CHECK.format(checks[number])
+        book.cells += [nbformat.v4.new_code_cell(solution)] if solution else []
     return book

@@ -5,16 +5,26 @@ from __future__ import annotations
 import ast
 import json
 import re
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 from IPython.core.inputtransformer2 import TransformerManager
 
 from p2pkit.classroom import listing
-from tests.notebooks.lectures import LECTURES, ROOT, cells, is_check, read, solutions
+from tests.notebooks.lectures import (
+    LECTURES,
+    ROOT,
+    answer_checks,
+    cells,
+    is_check,
+    read,
+    solutions,
+)
 
 ENDING = ["Summary", "What this leaves out", "Exercises", "Where to go next", "Sources"]
 PREDICT_LINE = "# Predict: run this cell, then enter your guess."
+COLLAPSED = re.compile(r"# (Predict|Diagram|Plot|Check): ")
 MAX_BYTES = 1_000_000
 MAX_CELL_LINES = 45
 
@@ -100,7 +110,35 @@ def test_exercises_have_folded_solutions_with_checked_code(lecture):
 
     assert 3 <= len(exercises) <= 4
     assert len(found) == len(exercises)
-    assert sum("assert " in one for one in found) >= 2
+    asserted = {at for at, one in enumerate(found, start=1) if "assert " in one}
+    assert len(asserted | set(answer_checks(lecture))) >= 2
+
+
+def test_a_collapsed_cell_says_what_it_holds(lecture):
+    for cell in cells(lecture, "code"):
+        is_collapsed = cell.metadata.get("jupyter", {}).get("source_hidden", False)
+        if not is_check(cell):
+            assert is_collapsed == bool(COLLAPSED.match(cell.source)), cell.source
+
+
+def test_the_reader_has_work_cells_answers_and_a_score(lecture):
+    if not calling(lecture, "Score"):
+        pytest.skip("the lecture has no score cell yet")
+    book = [one for one in read(lecture).cells if not is_check(one)]
+    checks = answer_checks(lecture)
+
+    assert cells(lecture, "code")[-1].source == "Score()"
+    for cell, following in pairwise(book):
+        if found := re.search(r"(?m)^\*\*Exercise (\d)\.", cell.source):
+            number = int(found[1])
+            assert following.source.startswith(f"# Exercise {number}: your work.")
+            assert (f"answer_{number} = ..." in following.source) == (number in checks)
+        if cell.cell_type == "code" and "Explore(" in cell.source:
+            assert re.match(r"<details>\s*<summary>Answer<", following.source)
+        if cell.cell_type == "code" and "check_answer(" in cell.source:
+            assert cell.source.startswith("# Check:")
+        if cell.source.startswith("diagrams."):
+            pytest.fail(f"collapse this cell, under '# Diagram: ...':\n{cell.source}")
 
 
 def test_lecture_cells_do_not_depend_on_names_defined_in_check_cells(lecture):
@@ -128,9 +166,9 @@ def test_lecture_cells_do_not_depend_on_names_defined_in_check_cells(lecture):
 
 def test_no_lecture_cell_outputs_a_bare_tuple(lecture):
     for cell in cells(lecture, "code"):
-        last = syntax(cell).body[-1]
-        is_tuple = isinstance(last, ast.Expr) and isinstance(last.value, ast.Tuple)
-        assert not is_tuple, cell.source
+        for last in syntax(cell).body[-1:]:
+            is_tuple = isinstance(last, ast.Expr) and isinstance(last.value, ast.Tuple)
+            assert not is_tuple, cell.source
 
 
 def test_outputs_come_from_a_single_top_to_bottom_run(lecture):

@@ -2,8 +2,10 @@
 
 import inspect
 import math
+import re
 import threading
 from collections.abc import Callable, Iterable
+from copy import deepcopy
 from html import escape
 from itertools import product
 from typing import Any
@@ -15,8 +17,8 @@ from p2pkit.core.libraries import load
 Position = tuple[int, ...]
 """For each slider, the index of its value."""
 
-MAX_CACHED = 256
-"""Maximum plots kept per widget, at about 50 KB each."""
+MAX_CACHED = 64
+"""Maximum figures kept per widget, at under 1 MB each."""
 MAX_SITE_FRAMES = 16
 """Maximum combinations precomputed for a site; beyond it one slider moves at a time."""
 
@@ -35,6 +37,7 @@ class Explore:
 
     A slider's move runs `draw` in a background thread. Plots are cached. Runs made
     with `each` or `sweep` move a progress bar, and stop when a slider moves again.
+    The previous plot stays in gray behind the new one, if both have the same axes.
 
     Parameters
     ----------
@@ -56,13 +59,17 @@ class Explore:
         self.draw = draw
         self.sliders = {name: list(values) for name, values in sliders.items()}
         self.start = _start(draw, self.sliders)
-        self._cache: dict[Position, str] = {}
+        self._cache: dict[Position, Any] = {}
 
     def __repr__(self) -> str:
         return f"Explore: {', '.join(self.sliders)}"
 
     def _ipython_display_(self) -> None:
-        output.display(repr(self), self.static_html, self.site_html, self.widget)
+        name = getattr(self.draw, "__name__", "")
+        output.display(
+            f"Explore {name}: {self._ranges(self.start)}", self.static_html,
+            self.site_html, lambda saved, keep: _LiveWidget(self, saved, keep).box,
+        )  # fmt: skip
 
     def values(self, position: Position) -> dict[str, Any]:
         """Return the parameters at a position of the sliders."""
@@ -80,27 +87,43 @@ class Explore:
 
     def plot(self, position: Position) -> str:
         """Return the plot at a position as HTML, using the cache."""
+        return self._plot(position, position)
+
+    def _plot(self, position: Position, previous: Position) -> str:
+        old = self._cache.get(previous) if previous != position else None
         if position not in self._cache:
             figure = load("matplotlib.figure", "view").Figure((7.0, 3.4), dpi=100)
             self.draw(figure.subplots(), **self.values(position))
             if len(self._cache) >= MAX_CACHED:
                 del self._cache[next(iter(self._cache))]
-            self._cache[position] = output.image(figure)
-        return self._cache[position]
+            self._cache[position] = figure
+        figure = deepcopy(self._cache[position])  # the cached one stays without a ghost
+        pairs = zip(figure.axes, old.axes if old else (), strict=False)
+        ghosts = [one for ax, before in pairs for one in _draw_ghost(ax, before)]
+        note = f"<p>Gray: {escape(self._settings(previous))}</p>" if ghosts else ""
+        return output.image(figure) + note
 
     def widget(self) -> Any:
         """Return the interactive ipywidgets version."""
-        return _LiveWidget(self).box
+        return _LiveWidget(self, None, lambda *_: None).box
 
     def static_html(self) -> str:
         """Return HTML without scripts: the initial plot and the sliders' ranges."""
-        start = self.values(self.start)
-        ranges = "; ".join(
-            f"{name} = {_label(start[name])} ({', '.join(map(_label, values))})"
-            for name, values in self.sliders.items()
+        return self._still(self.start, self.plot(self.start))
+
+    def _still(self, position: Position, plot: str) -> str:
+        ranges = escape(self._ranges(position))
+        caption = f"<p><b>Explore.</b> Run this cell for sliders: {ranges}.</p>"
+        return output.with_border("explore", caption + plot)
+
+    def _settings(self, position: Position) -> str:
+        return ", ".join(f"{k} = {_label(v)}" for k, v in self.values(position).items())
+
+    def _ranges(self, position: Position) -> str:
+        return "; ".join(
+            f"{name} = {_label(value)} ({', '.join(map(_label, self.sliders[name]))})"
+            for name, value in self.values(position).items()
         )
-        caption = f"<p><b>Explore.</b> Run this cell for sliders: {escape(ranges)}.</p>"
-        return output.with_border("explore", caption + self.plot(self.start))
 
     def site_html(self) -> str:
         """Return HTML for a page without a kernel: sliders over precomputed plots."""
@@ -109,9 +132,11 @@ class Explore:
         positions = (
             product(*map(range, sizes)) if is_whole else [self.start, *self.moves()]
         )
+        self.plot(self.start)  # the ghost in all other frames
         frames = "".join(
             f'<div data-at="{",".join(map(str, one))}"'
-            f"{'' if one == self.start else ' hidden'}>{self.plot(one)}</div>"
+            f"{'' if one == self.start else ' hidden'}>"
+            f"{self._plot(one, self.start)}</div>"
             for one in positions
         )
         controls = "".join(
@@ -134,9 +159,9 @@ class _StaleError(Exception):
 class _LiveWidget:
     """The sliders of an `Explore`, and the thread that redraws its plot."""
 
-    def __init__(self, explore: Explore) -> None:
+    def __init__(self, explore: Explore, saved: Any, keep: output.Keep) -> None:
         widgets = load("ipywidgets", "notebook")
-        self._explore = explore
+        self._explore, self._keep, self._shown = explore, keep, explore.start
         self._lock = threading.Lock()
         self._is_running = False
         width = f"{max(map(len, explore.sliders)) + 2}ch"
@@ -154,8 +179,9 @@ class _LiveWidget:
             max=1, description="running", layout={"visibility": "hidden"}
         )
         self._plot = widgets.HTML(explore.plot(explore.start))
-        for slider in self._sliders:
+        for slider, index in zip(self._sliders, saved or explore.start, strict=True):
             slider.observe(self._on_move, "value")
+            slider.value = index
         self.box = output.column("explore", [*self._sliders, self._bar, self._plot])
 
     def _position(self) -> Position:
@@ -175,7 +201,8 @@ class _LiveWidget:
             html = self._run(position)
             with self._lock:
                 if html is not None and position == self._position():
-                    self._plot.value = html
+                    self._keep(position, self._explore._still(position, html))
+                    self._plot.value, self._shown = html, position
                     self._bar.layout.visibility = "hidden"
                     self._is_running = False
                     return
@@ -188,13 +215,39 @@ class _LiveWidget:
 
         try:
             with report_progress(report):
-                return self._explore.plot(position)
+                return self._explore._plot(position, self._shown)
         except _StaleError:
             return None
         except Exception as error:  # noqa: BLE001 - a thread has no cell to raise in
             values = self._explore.values(position)
             reason = f"The run with {values} failed: {type(error).__name__}: {error}"
             return f'<pre role="alert">{escape(reason)}</pre>'
+
+
+def _draw_ghost(ax: Any, old: Any) -> list[Any]:
+    """Draw the lines, dots and bars of `old` on `ax` in gray; return what was drawn."""
+    if not ax.axison or _meaning(ax) != _meaning(old):
+        return []
+    drawn, gray = [], {"color": "#b4b4b4", "zorder": 1.5}  # over bars, under lines
+    for line in old.lines:
+        if line.get_transform() is old.transData:  # not a reference line
+            style = {k: getattr(line, f"get_{k}")() for k in ("ls", "ds", "marker")}
+            drawn += ax.plot(*line.get_xydata().T, **style, **gray)
+    for dots in old.collections:
+        if dots.get_offset_transform() is old.transData:
+            drawn += ax.plot(*dots.get_offsets().T, ".", **gray)
+    for bar in old.patches:
+        if bar.get_data_transform() is old.transData:
+            outline = bar.get_patch_transform().transform_path(bar.get_path())
+            drawn += ax.plot(*outline.vertices.T, linewidth=1, **gray)
+    return drawn
+
+
+def _meaning(ax: Any) -> list[object]:
+    """Return what must be equal for two plots to share axes: labels and categories."""
+    ticks = [one.get_text() for one in ax.get_xticklabels() + ax.get_yticklabels()]
+    names = [one for one in ticks if re.match(r"[^$]*[A-Za-z]", one)]
+    return [ax.get_xlabel(), ax.get_ylabel(), ax.get_xscale(), ax.get_yscale(), names]
 
 
 def _start(draw: Callable[..., object], sliders: dict[str, list[Any]]) -> Position:

@@ -1,4 +1,4 @@
-"""Cell output of both widgets: HTML helpers, and the choice among three renderings.
+"""Cell output of the widgets: HTML helpers, and the choice among three renderings.
 
 A reader with a kernel gets ipywidgets. A program that runs the notebook (nbval,
 nbconvert) gets HTML without scripts, which GitHub and an untrusted notebook show too.
@@ -8,15 +8,22 @@ With ``P2PKIT_SITE=1`` that HTML is interactive by itself, for a site without a 
 from __future__ import annotations
 
 import io
+import json
 import os
+import re
 import sys
 from base64 import b64encode
 from collections.abc import Callable
+from functools import cache
 from html import escape
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote, unquote
+from uuid import uuid4
 
 from p2pkit.classroom.pictures.diagrams import Diagram
 from p2pkit.core.libraries import load, notebook_shell
+from p2pkit.view.autosave import StillSaver
 from p2pkit.view.live import has_front_end
 
 if TYPE_CHECKING:
@@ -26,22 +33,47 @@ SITE_VARIABLE = "P2PKIT_SITE"
 BORDER = "3px solid #31688e"
 PADDING = "4px 12px"
 
+Keep = Callable[[Any, str], None]
+"""Records a widget's state, and the HTML that shows it once the kernel is gone."""
+
+
+@cache
+def reader_work() -> dict[str, Any]:
+    """Return each widget's state by its text, starting from the saved notebook."""
+    try:
+        notebook = Path(os.environ["JPY_SESSION_NAME"]).read_text("utf-8")
+        found = re.findall(r'<div data-work=\\"([\w%./~-]+)', notebook)
+        return dict(json.loads(unquote(one)) for one in found)
+    except (KeyError, OSError, ValueError):  # no notebook file, as in a console
+        return {}
+
 
 def display(
     text: str,
     static: Callable[[], str],
     site: Callable[[], str],
-    live: Callable[[], Any],
+    live: Callable[[Any, Keep], Any],
 ) -> None:
-    """Display the rendering that suits the front end; `text` is the plain fallback."""
+    """Display the rendering that suits the front end; `text` is the plain fallback.
+
+    `live` gets the state that it last kept under this `text`, or None.
+    """
     html = site() if os.environ.get(SITE_VARIABLE) == "1" else static()
     bundle = {"text/plain": text, "text/html": html}
     shell = notebook_shell()
     if shell is not None and has_front_end(shell):
         # This marker lets the server extension show the HTML after the kernel exits.
-        mark = f'class="p2pkit-still" data-view="widget" data-process="{os.getpid()}"'
-        bundle["text/html"] = f"<div {mark}>{html}</div>"
-        bundle = {**live()._repr_mimebundle_(), **bundle}
+        view, work = uuid4().hex, reader_work()
+        mark = f'class="p2pkit-still" data-view="{view}" data-process="{os.getpid()}"'
+
+        def keep(state: Any, html: str) -> None:
+            work[text] = state
+            still = f'<div data-work="{quote(json.dumps([text, state]))}">{html}</div>'
+            bundle["text/html"] = f"<div {mark}>{still}</div>"
+            StillSaver(view, lambda: bundle["text/html"]).save()
+
+        keep(work.get(text), html)
+        bundle = {**live(work[text], keep)._repr_mimebundle_(), **bundle}
     load("IPython.display", "notebook").display(bundle, raw=True)
 
 

@@ -1,24 +1,36 @@
-"""Predict: a question whose answer stays hidden until the reader has guessed."""
+"""Predict hides an answer until the reader has guessed; guesses are marked."""
 
 import inspect
 import math
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping, Sequence
 from html import escape
 from numbers import Real
+from pathlib import Path
 from typing import Any
 
 from p2pkit.classroom.widgets import output
 from p2pkit.core.libraries import load
 
+_MARKS = ("right", "close", "wrong")
+_CLOSE_TOLERANCES = 3
+"""A number is close within this many times the tolerance."""
+
 _REVEAL_JS = (
-    "event.preventDefault();"
-    "this.querySelector('output').textContent=this.elements.guess.value;"
-    "this.querySelector('fieldset').disabled=true;this.lastChild.hidden=false"
+    "event.preventDefault();const g=this.elements.guess.value,d=this.dataset,"
+    "[shown,mark]=this.querySelectorAll('output'),off=Math.abs(g-d.answer);"
+    "shown.textContent=g;mark.textContent=d.mark="
+    "g===d.answer||off<=d.right?'right':off<=d.close?'close':'wrong';"
+    "this.querySelector('fieldset').disabled=true;this.lastChild.hidden=false;"
+    "for(const n of document.querySelectorAll('.p2pkit-score output'))"
+    "n.textContent=document.querySelectorAll(`[data-mark=${n.name}]`).length"
 )
+
+_score_updates: list[Callable[[], None]] = []
 
 
 class Predict:
-    """Ask for a guess, then show it next to the measured result and an explanation.
+    """Ask for a guess, then mark it and show the measured result and an explanation.
 
     Make it the last expression of a cell, and collapse that cell's source.
 
@@ -32,6 +44,9 @@ class Predict:
         Why, in Markdown. Common indentation is removed.
     unit : str
         The unit of a number, such as ``"ms"`` or ``"%"``.
+    tolerance : float, optional
+        A guess is right within this distance of a number, and close within three times
+        that. By default a tenth of the number.
     show : optional
         Evidence to reveal with the answer: matplotlib axes or a figure, a DataFrame, a
         still, a diagram, a text, or a list of these.
@@ -39,7 +54,8 @@ class Predict:
     Raises
     ------
     ValueError
-        If the answer is not a finite number, or not exactly one choice is true.
+        If the answer is not a finite number, not exactly one choice is true, or the
+        tolerance is negative.
 
     Examples
     --------
@@ -55,11 +71,16 @@ class Predict:
         *,
         unit: str = "",
         show: Any = None,
+        tolerance: float | None = None,
     ) -> None:
         self.question = inspect.cleandoc(question)
         self.choices = list(answer) if isinstance(answer, Mapping) else []
         self.unit = unit
         self.result = _result(answer, unit)
+        self._answer: Any = self.result if isinstance(answer, Mapping) else answer
+        if tolerance is None:
+            tolerance = 0 if self.choices else abs(self._answer) / 10
+        self._limits = _limits(self._answer, tolerance)
         evidence = "" if show is None else output.as_html(show)
         self._explanation = evidence + output.markdown(inspect.cleandoc(explanation))
 
@@ -67,10 +88,21 @@ class Predict:
         return f"Predict: {self.question}"
 
     def _ipython_display_(self) -> None:
-        output.display(repr(self), self.static_html, self.site_html, self.widget)
+        output.display(repr(self), self.static_html, self.site_html, self._focused)
 
     def widget(self) -> Any:
         """Return the interactive ipywidgets version."""
+        return self._widget(None, lambda *_: None)
+
+    def _focused(self, saved: Any, keep: output.Keep) -> Any:
+        """Return the widget with a script that gives it the keyboard."""
+        script = {"_esm": Path(__file__).with_name("focus.js").read_text("utf-8")}
+        focus = type("Focus", (load("anywidget", "notebook").AnyWidget,), script)
+        box = self._widget(saved, keep)
+        box.children += (focus(),)
+        return box
+
+    def _widget(self, saved: Any, keep: output.Keep) -> Any:
         widgets = load("ipywidgets", "notebook")
         button = widgets.Button(description="Reveal", button_style="primary")
         if self.choices:
@@ -88,7 +120,15 @@ class Predict:
             guess = field.value if self.choices else self._number(field.value)
             if guess is not None:
                 field.disabled = button.disabled = True
-                below.value = self._answer_html(escape(guess))
+                mark = _mark(guess, self._answer, self._limits)
+                typed = field.value.strip().removesuffix(self.unit).strip()
+                shown = guess if self.choices else f"{typed} {self.unit}".strip()
+                below.value = self._answer_html(escape(shown), mark)
+                still = self._question_html() + below.value
+                state = {"guess": field.value, "mark": mark}
+                keep(state, output.with_border("predict", still))
+                for update in _score_updates:
+                    update()
             elif self.choices:
                 below.value = "<p>Pick one of the choices first.</p>"
             else:
@@ -100,6 +140,9 @@ class Predict:
 
         button.on_click(reveal)
         field.observe(catch_up, "value")
+        if saved and (not self.choices or saved["guess"] in self.choices):
+            field.value = saved["guess"]
+            reveal()
         return output.column(
             "predict", [output.html_widget(self._question_html()), *controls, below]
         )
@@ -124,33 +167,96 @@ class Predict:
         )
         unit = "" if self.choices else escape(f" {self.unit}".rstrip())
         look = "border:1px solid #767676;padding:2px 12px;cursor:pointer"
+        answer = self._answer_html(f"<output></output>{unit}", "<output></output>")
         form = (
-            f'<form onsubmit="{_REVEAL_JS}">'
+            f'<form onsubmit="{_REVEAL_JS}" data-answer="{escape(str(self._answer))}" '
+            f'data-right="{self._limits[0]}" data-close="{self._limits[1]}">'
             f'<fieldset style="border:0;padding:0">{fields}'
             f'<button style="{look}">Reveal</button></fieldset>'
-            f"<div hidden>{self._answer_html(f'<output></output>{unit}')}</div></form>"
+            f"<div hidden>{answer}</div></form>"
         )
         return output.with_border("predict", self._question_html() + form)
 
     def _question_html(self) -> str:
         return output.markdown(f"**Predict.** {self.question}")
 
-    def _answer_html(self, guess: str | None) -> str:
-        yours = "" if guess is None else f"Your guess: <b>{guess}</b><br>"
-        return f"<p>{yours}Result: <b>{escape(self.result)}</b></p>{self._explanation}"
+    def _answer_html(self, guess: str | None, mark: str = "") -> str:
+        result = f"Result: <b>{escape(self.result)}</b>"
+        if guess is not None:
+            result = f"Your guess: <b>{guess}</b><br>{result}<br>That is <b>{mark}</b>."
+        return f"<p>{result}</p>{self._explanation}"
 
-    def _number(self, typed: str) -> str | None:
-        """Return a guess as typed, with its unit; None unless it is a number."""
+    def _number(self, typed: str) -> float | None:
+        """Return a guess's value, or None. A comma groups digits or marks decimals."""
         typed = typed.strip().removesuffix(self.unit).strip()
+        is_grouped = re.fullmatch(r"-?[1-9]\d{0,2}(,\d{3})+(\.\d*)?", typed)
         try:
-            # The guess is only shown, so a comma may group digits or mark decimals.
-            is_number = math.isfinite(float(typed.replace(",", "")))
+            number = float(typed.replace(",", "" if is_grouped else "."))
         except ValueError:
             return None
-        return f"{typed} {self.unit}".strip() if is_number else None
+        return number if math.isfinite(number) else None
 
 
-def _result(answer: object, unit: str) -> str:
+class Score:
+    """Show how many guesses in this notebook's `Predict` cells were right."""
+
+    def _ipython_display_(self) -> None:
+        output.display("Score", self._html, self._html, self._live)
+
+    def _html(self, marks: Sequence[str] = ()) -> str:
+        counts = [f'<output name="{m}">{marks.count(m)}</output> {m}' for m in _MARKS]
+        text = f"<p><b>Your guesses:</b> {', '.join(counts)}.</p>"
+        return output.with_border("score", text)
+
+    def _live(self, _: None, keep: output.Keep) -> Any:
+        def update() -> None:
+            states = output.reader_work().values()
+            marks = [one["mark"] for one in states if isinstance(one, dict)]
+            widget.value = self._html(marks)
+            keep(None, widget.value)
+
+        widget = output.html_widget()
+        _score_updates.append(update)
+        update()
+        return widget
+
+
+def check_answer(answer: Any, expected: Any, *, tolerance: float = 0) -> None:
+    """Print whether an exercise's `answer` is right, close or wrong; ``...`` is none.
+
+    Numbers are marked as in `Predict`; other values must be equal.
+    """
+    if answer is ...:
+        said = "No answer yet: replace the three dots in the cell above, and run it."
+    elif _is_number(expected) and not _is_number(answer):
+        said = f"The answer should be one number, not a {type(answer).__name__}."
+    else:
+        mark = _mark(answer, expected, _limits(expected, tolerance))
+        said = f"Your answer, {answer}, is {mark}."
+    print(said)  # noqa: T201
+
+
+def _limits(expected: Any, tolerance: float) -> tuple[float, float]:
+    """Return the largest errors that are right and close, allowing for rounding."""
+    if not tolerance >= 0:
+        reason = f"the tolerance is {tolerance!r}; pass 0 or a positive number"
+        raise ValueError(reason)
+    rounding = 1e-9 * abs(float(expected)) if _is_number(expected) else 0
+    return tolerance + rounding, _CLOSE_TOLERANCES * tolerance + rounding
+
+
+def _mark(given: Any, expected: Any, limits: tuple[float, float]) -> str:
+    if not _is_number(expected):
+        return "right" if given == expected else "wrong"
+    error = abs(float(given) - float(expected))
+    return "right" if error <= limits[0] else "close" if error <= limits[1] else "wrong"
+
+
+def _is_number(value: object) -> bool:
+    return isinstance(value, Real) and not isinstance(value, bool)
+
+
+def _result(answer: Any, unit: str) -> str:
     if isinstance(answer, Mapping):
         true = [str(choice) for choice, holds in answer.items() if holds]
         if len(true) != 1:
@@ -160,9 +266,7 @@ def _result(answer: object, unit: str) -> str:
             )
             raise ValueError(reason)
         return true[0]
-    if isinstance(answer, bool) or not (
-        isinstance(answer, Real) and math.isfinite(answer)
-    ):
+    if not (_is_number(answer) and math.isfinite(answer)):
         reason = (
             f"the answer of a Predict is {answer!r}; pass a finite number, or choices "
             'such as {"Yes": True, "No": False}'
