@@ -135,6 +135,10 @@ class AsyncioNode(Protocol):
         """Refuse or reset a connection to a node that is down."""
         self._aio.on_unreachable(to, self.codec.decode(data))
 
+    def _step_clock(self, by_s: float) -> None:
+        """Move the wall clock, but not the monotonic one."""
+        self._aio.loop.boot_s += by_s
+
     def on_ending(self) -> None:
         """Close the node's connections."""
         self._aio.host.shut_down()

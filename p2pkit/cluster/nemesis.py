@@ -179,8 +179,7 @@ class Step(msgspec.Struct, frozen=True):
         if self.do != "call" and self.do not in FAULTS:
             reason = f"unknown action {self.do!r}: use call, {', '.join(FAULTS)}"
             raise ClusterError(reason)
-        if self.do == "clock" and is_external(run.task.protocol_class):
-            raise ClusterError(NO_CLOCK_FAULT)
+        require_support(run, self.do)
         try:
             _require_seconds(self.at_s, self.lasts_s)
             if self.do == "call":
@@ -198,7 +197,7 @@ class Step(msgspec.Struct, frozen=True):
         """Perform the step now, and schedule the end of a fault."""
         if self.do == "call":
             try:
-                run.call(self.args[0], self.args[1], tuple(self.args[2:]), {})
+                run.call(self.args[0], self.args[1], (*self.args[2:],), {}, waits=True)
             except ClusterError:  # a call to a dead node is recorded in the history
                 if run.record_of(self.args[0]).state == "alive":
                     raise
@@ -210,6 +209,12 @@ class Step(msgspec.Struct, frozen=True):
             raise
         if end is not None and self.lasts_s < inf:
             ScheduleRunner(run, [(self.lasts_s, end)])
+
+
+def require_support(run: Run, do: str) -> None:
+    """Raise `ClusterError` if a run's nodes or backend cannot have a kind of fault."""
+    if do in ("clock", "clock_step") and is_external(run.task.protocol_class):
+        raise ClusterError(NO_CLOCK_FAULT)
 
 
 def _require_seconds(at_s: float, lasts_s: float) -> None:
@@ -284,6 +289,18 @@ def _skew_clock(run: Run, node: int, pace: float) -> EndFault:
     )
 
 
+def _step_clock(run: Run, node: int, by_s: float) -> EndFault:
+    record = run.record_of(node)
+    restarts = record.restarts
+
+    def step(by_s: float) -> None:
+        if record.state != "dead" and record.restarts == restarts:  # else it was reset
+            run.carrier.begin(record.host, "clock_step", record.name, by_s)
+
+    step(by_s)
+    return partial(step, -by_s)
+
+
 def _split_addresses(
     run: Run, nodes: Iterable[int]
 ) -> tuple[set[Address], set[Address]]:
@@ -338,6 +355,15 @@ def _drop_outgoing(run: Run, *nodes: int) -> EndFault:
     return InstalledRules(run, [OneWayCut(*_split_addresses(run, nodes))]).remove
 
 
+def _cut_link(run: Run, a: int, b: int) -> EndFault:
+    return partition(run, [[a], [b]]).remove
+
+
+def _mute_link(run: Run, source: int, to: int) -> EndFault:
+    ends = ([run.record_of(one).address] for one in (source, to))
+    return InstalledRules(run, [OneWayCut(*ends)]).remove
+
+
 def _flap(run: Run, *nodes: int) -> EndFault:
     return InstalledRules(
         run, [Flapping(Partition(_split_addresses(run, nodes)), FLAP_S)]
@@ -361,6 +387,7 @@ FLAP_S = 0.2
 PROBABILITY_RANGE = 0.1, 0.6, 0.0, 1.0
 SECONDS_RANGE = 0.1, 1.0, 0.0, 60.0
 PACE_RANGE = 0.3, 3.0, 0.01, 100.0
+STEP_RANGE = -10.0, 10.0, -1e9, 1e9
 
 FAULTS = {
     "kill": Fault("kill {0}", _kill, 1, stops_node=True),
@@ -373,6 +400,11 @@ FAULTS = {
     "clock": Fault(
         "the clock of {0} runs {1:g} times as fast", _skew_clock, 1, PACE_RANGE
     ),
+    "clock_step": Fault(
+        "step the clock of {0} by {1:+g} s", _step_clock, 1, STEP_RANGE
+    ),
+    "cut_link": Fault("cut the link from {way} and back", _cut_link, 2),
+    "mute_link": Fault("drop messages from {way}", _mute_link, 2),
     "cut": Fault("cut {0} off", _partition, None),
     "mute": Fault("drop messages from {0} to the others", _drop_outgoing, None),
     "flap": Fault("cut {0} off intermittently", _flap, None),

@@ -82,6 +82,7 @@ class Population:
         self.nodes: dict[str, Node] = {}
         self._earlier: dict[str, Counters] = {}  # up to each node's latest restart
         self._waiting: dict[str, dict[Operation[Any], None]] = {}
+        self._held_calls: dict[str, deque[Callable[[], object]]] = {}  # while paused
         self._default_link = plan.link
         self._logs: dict[int, CauseLog] = {}  # at most one, by the cause it follows
         self._receipt_numbers = count(2, 2)
@@ -133,6 +134,12 @@ class Population:
         cause: int = 0,
     ) -> Any:
         """Call a public method of a node; arguments and result pass by value."""
+        if self.nodes[name].state == "paused":
+            held: Operation[Any] = Operation(verb)
+            command = "call", name, verb, args, kwargs, mismatches, cause
+            calls = self._held_calls.setdefault(name, deque())
+            calls.append(lambda: self.do(*command).then(partial(_forward, held)))
+            return self._track(name, held)
         call, copy = getattr(self._protocol(name, cause), verb), self._copy
         args, kwargs = args and copy(args), kwargs and copy(kwargs)
         has_callback = any(map(callable, (*args, *kwargs.values())))
@@ -200,12 +207,22 @@ class Population:
         self.nodes[name].pause()
 
     def do_resume(self, name: str) -> None:
-        """Resume a paused node."""
+        """Resume a paused node; waiting calls run before it learns what it missed."""
         self.nodes[name].resume()
+        while calls := self._held_calls.get(name):
+            calls.popleft()()
 
     def do_clock_rate(self, name: str, pace: float) -> None:
         """Set the rate of a node's clock."""
         self.nodes[name].set_pace(pace)
+
+    def do_clock_step(self, name: str, by_s: float) -> None:
+        """Move a node's clock; its timers stay due when they were."""
+        node = self.nodes[name]
+        if hasattr(node.protocol, "_step_clock"):  # it also has a monotonic clock
+            node.protocol._step_clock(by_s)
+        else:
+            node.ahead_s += by_s
 
     def do_snapshot(
         self, details: bool, names: list[str] | None = None, is_final: bool = False
@@ -375,6 +392,7 @@ class Population:
         return watched
 
     def _fail_pending(self, name: str, error: ClusterError) -> None:
+        self._held_calls.pop(name, None)
         for operation in self._waiting.pop(name, {}):
             operation.fail(error)
 
@@ -496,6 +514,13 @@ def _shield(node: Node, argument: Any) -> Any:
             node.emit(Dropped(what, f"fix it: {Crashed.of(error).where}"))
 
     return call_back if callable(argument) else argument
+
+
+def _forward(to: Operation[Any], ended: Operation[Any]) -> None:
+    if ended.error is None:
+        to.finish(ended.result)
+    else:
+        to.fail(ended.error)
 
 
 def _as_operation(verb: str, value: Any) -> Operation[Any]:

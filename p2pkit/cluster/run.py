@@ -383,8 +383,9 @@ class Run:
             seat.paused_snapshot = seat.final_wire = None
         else:
             self.hosts.request(seat.host, "resume", seat.name)
-        seat.state = "alive"
-        self.frame_builder.end_note(seat.name)
+        if seat.state == "paused":  # a call that waited may have crashed it
+            seat.state = "alive"
+            self.frame_builder.end_note(seat.name)
 
     def restart(
         self, seat: NodeRecord, keep_state: bool = True, *, is_new: bool = False
@@ -483,9 +484,12 @@ class Run:
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
         cause: int = 0,
+        *,
+        waits: bool = False,
     ) -> Future[Any]:
         """Start a call of a node's public method, and record it in the history.
 
+        With `waits`, a call to a paused node waits for it, as in a socket buffer.
         Raises `ClusterError` if the node is not alive or has no such method, and
         `TypeError` if the arguments do not match the method's signature.
         """
@@ -494,7 +498,7 @@ class Run:
         method = method_of(protocol_class, verb)
         args, kwargs, mismatches = method.bind(args, kwargs, self._find_node)
         bound = method.positional(args, kwargs)
-        if seat.state != "alive":
+        if seat.state != "alive" and not (waits and seat.state == "paused"):
             fix = "resume" if seat.state == "paused" else "restart"
             reason = (
                 f"{seat.name} is {seat.state} and cannot {verb}: {fix}({index}) first"

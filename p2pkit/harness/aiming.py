@@ -11,7 +11,13 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.nemesis import FAULTS, EndFault, ScheduleRunner, Step
+from p2pkit.cluster.nemesis import (
+    FAULTS,
+    EndFault,
+    ScheduleRunner,
+    Step,
+    require_support,
+)
 from p2pkit.cluster.run import Run
 from p2pkit.core import Event, LabError, Rng
 from p2pkit.harness.arguments import is_integer, is_number, require
@@ -160,6 +166,7 @@ class Injector:
         self._pending = [set[Any]() for _ in aims]
         self._active: dict[int, _ActiveFault] = {}
         for number, aim in enumerate(aims):
+            require_support(run, aim.do)
             if is_integer(aim.node):
                 Step(0.0, "kill", (aim.node,)).require(run)
             for signal in aim.signals():
@@ -185,8 +192,8 @@ class Injector:
 
     def _trigger(self, number: int, node: int | None, peer: int | None) -> None:
         aim, rng = self.aims[number], self.rng
-        # A fault of one link can hit each message of a broadcast.
-        link = (node, peer) if FAULTS[aim.do].nodes == 2 else None
+        # A fault of messages in flight can hit each message of a broadcast.
+        link = (node, peer) if aim.do in ("delay", "repeat") else None
         pending = self._pending[number]
         if link in pending or self.hits[number] + len(pending) == aim.times:
             return
@@ -256,7 +263,8 @@ class Injector:
             others = min(aim.others, max(0, len(rest) - 1))
             nodes = sorted([victim, *rng.sample(rest, others)])
         elif fault.nodes == 2:
-            nodes.append(rng.choice(rest or nodes) if peer is None else peer)
+            is_loop = peer == victim and aim.do == "cut_link"
+            nodes.append(rng.choice(rest or nodes) if peer is None or is_loop else peer)
         if fault.magnitude is None:
             return tuple(nodes)
         drawn = round(rng.uniform(*fault.magnitude[:2]), 2)

@@ -42,8 +42,11 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
     pause: int = 0
     slow: int = 0
     clock: int = 0
+    clock_step: int = 0
     cut: int = 0
     mute: int = 0
+    cut_link: int = 0
+    mute_link: int = 0
     flap: int = 0
     loss: int = 0
     latency: int = 0
@@ -97,7 +100,12 @@ def _draw(fault: Fault, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:
     some = fault.nodes
     if some is None:  # a proper subset, so that others remain
         some = rng.randrange(1, max(2, len(nodes)))
-    who = sorted(rng.sample(nodes, some))
+    if some > len(nodes):
+        reason = f"a fault of one link needs 2 nodes or more, not {len(nodes)}"
+        raise ClusterError(reason)
+    who = rng.sample(nodes, some)  # the order is the direction of a link
+    if fault.nodes is None:
+        who.sort()
     return *who, *(
         [round(rng.uniform(*fault.magnitude[:2]), 2)] if fault.magnitude else []
     )

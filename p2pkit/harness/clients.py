@@ -113,7 +113,7 @@ class ClosedLoopClient:
         call = Call(self.node, verb, tuple(args), self.run.carrier.now())
         self._call_id = turn = next(self._call_ids)
         try:
-            answer = self.run.call(self.node, verb, tuple(args), {})
+            answer = self.run.call(self.node, verb, tuple(args), {}, waits=True)
         except P2PError as error:
             refused = msgspec.structs.replace(call, outcome="failed", result=str(error))
             self._schedule(partial(self.script.send, refused))

@@ -41,16 +41,27 @@ BURST_SHARE = 0.35
 FAVORITE_SHARE = 0.4
 """Share of seeds that mostly call one method: a new write would mask a lost one."""
 
+LINK_SHARE = 0.2
+"""Share of the seeds in which single links are cut."""
+
+LONG_OUTAGES = {(479, 800): 1024, (79, 200): 256, (29, 50): 64}
+"""Length of a seed's one long outage in recovery times, by (remainder, divisor) of the
+seed. Each length costs about the same in total, and 100 seeds are sure to have two."""
+
 # Weight of each fault, relative to the others in its group.
 OUTAGES = {"sever": 10, "cut": 1, "mute": 1, "kill": 3, "pause": 1, "wipe": 2}
 REBOOTS = {"kill": 1, "wipe": 1}
 STALE_FAULTS = {"delay": 1, "repeat": 1}
+LINK_FAULTS = {"cut_link": 1, "mute_link": 1}
 ALL_FAULTS = OUTAGES | {
     "sever": 3, "delay": 6, "repeat": 3, "slow": 2, "loss": 2, "clock": 3,
     "corruption": 1,
 }  # fmt: skip
 
-FAULT_OPTIONS = {"sever": "cut", "delay": "reordering", "repeat": "duplication"}
+FAULT_OPTIONS = {
+    "sever": "cut", "cut_link": "cut", "mute_link": "mute", "delay": "reordering",
+    "repeat": "duplication",
+}  # fmt: skip
 """The `Nemesis` parameter that enables each fault, where the names differ."""
 
 
@@ -66,8 +77,9 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
     Parameters
     ----------
     kill, pause, slow, cut, mute, loss, duplication, reordering : bool
-        Faults that are injected unless they are switched off.
-    wipe, clock, corruption : bool
+        Faults that are injected unless they are switched off. `cut` and `mute` also
+        hit single links.
+    wipe, clock, clock_step, corruption : bool
         Faults that most protocols do not claim to survive; off by default.
     at_once : int, optional
         Maximum number of nodes that are down at the same time; by default a minority,
@@ -79,6 +91,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
     pause: bool = True
     slow: bool = True
     clock: bool = False
+    clock_step: bool = False
     cut: bool = True
     mute: bool = True
     loss: bool = True
@@ -100,6 +113,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
 
     def mix(self, seed: int, survey: ProtocolProfile, nodes: int) -> FaultMix:
         """Draw the faults of one seed."""
+        if long := self._draw_long_outage(seed, survey):
+            return long
         rng, aims = seeded(seed, "nemesis"), list[Aim]()
         survey = _apply_slowdown(survey, seeded(seed, "nemesis", "time"))
         mix = survey.mix
@@ -134,7 +149,32 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
             mix = mix._replace(burst=(signal, min(1, 20 / survey.signals[signal])))
         if survey.methods and rng.random() < FAVORITE_SHARE:
             mix = mix._replace(favorite=rng.choice(survey.methods))
+        if nodes > 2 and rng.random() < LINK_SHARE:
+            for _ in range(rng.choice((1, 2, 3))):
+                aims += draw(LINK_FAULTS, rng.choice((rare, {})), hits=(2, 8))
+        for _ in range(rng.choice((0, 1, 1, 2)) if self.clock_step else 0):
+            aims += draw({"clock_step": 1}, rng.choice((rare, {})), hits=(2, 8))
         return mix._replace(rate_hz=rate_hz, aims=tuple(aims), hop_s=survey.latency_s)
+
+    def _draw_long_outage(self, seed: int, survey: ProtocolProfile) -> FaultMix | None:
+        """Return the mix of a seed that has one long outage; None for other seeds.
+
+        No survey sees a timeout that a periodic tick compares with the clock.
+        """
+        lengths = [n for (rest, by), n in LONG_OUTAGES.items() if seed % by == rest]
+        kinds = [x for x in ("cut", "pause", "kill", "mute") if getattr(self, x)]
+        if not (lengths and kinds and survey.sets_duration):
+            return None
+        rng, mix = seeded(seed, "nemesis", "outage"), survey.mix
+        # Half are partitions, in which the timeouts of both sides expire.
+        do = kinds[0] if seed % 400 < 200 else rng.choice(kinds[1:] or kinds)
+        outage_s = round(lengths[0] * survey.recovery_s, 1)
+        at_s = round(mix.lasts_s * rng.uniform(0.2, 0.6), 6)
+        lasts_s = round(mix.lasts_s + outage_s, 1)
+        aim = Aim(do, at_s=at_s, until_s=lasts_s, lasts_s=(outage_s,))
+        # Calls that an outage leaves open are concurrent, and costly to check.
+        rate_hz = mix.rate_hz * mix.lasts_s / lasts_s
+        return mix._replace(lasts_s=lasts_s, rate_hz=rate_hz, aims=(aim,))
 
     def _draw_aim(
         self,
@@ -168,6 +208,9 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         is_reboot = weights is REBOOTS
         is_short = is_reboot or (do in REBOOTS and rng.random() < 0.4)
         at_once = 1 if weights is STALE_FAULTS else 0.8 if is_reboot else 0.2
+        amount = round(by_s, 3) if do in ("slow", "delay", "repeat") else None
+        if do == "clock_step":
+            amount = round(rng.choice((-1, 1)) * long_s * 2 ** rng.uniform(-2, 10), 3)
         aim = Aim(
             do,
             signal,
@@ -180,7 +223,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
             lasts_s=short if is_short else long,
             times=MAX_HITS,
             probability=probability,
-            amount=round(by_s, 3) if do in ("slow", "delay", "repeat") else None,
+            amount=amount,
             others=rng.choice((0, rng.randrange(max(1, (nodes + 1) // 2)))),
         )
         return [aim]

@@ -76,6 +76,7 @@ class ProtocolProfile(NamedTuple):
     sets_rate: bool  # whether the trial left the call rate unset
     timer_s: float = 0.0  # the longest timer, if the trial left its duration unset
     methods: tuple[str, ...] = ()  # of a dictionary workload
+    sets_duration: bool = False  # whether the trial left its duration unset
 
 
 def profile_protocol(trial: Trial) -> ProtocolProfile:
@@ -114,8 +115,9 @@ def profile_protocol(trial: Trial) -> ProtocolProfile:
     mix, sets_rate = FaultMix(lasts_s, settles_s, rate_hz), "rate_hz" in trial.unset
     signals, methods = _useful_signals(seen), tuple(sorted(trial.calls))
     timer_s = max(x for x in timers_s if x <= MAX_TIMER_RATIO * recovery_s)
+    sets_duration = "lasts_s" in trial.unset
     return ProtocolProfile(
-        mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods
+        mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods, sets_duration
     )
 
 

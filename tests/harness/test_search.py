@@ -158,7 +158,7 @@ def test_nemesis_injects_only_enabled_faults():
 
     used = {one.do for seed in range(200) for one in trial.mix(seed).aims}
 
-    assert used == {"cut", "sever"}
+    assert used == {"cut", "sever", "cut_link"}
 
 
 class Quiet(Raft):
