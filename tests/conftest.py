@@ -3,7 +3,6 @@
 import gc
 from pathlib import Path
 
-import pytest
 from hypothesis import settings
 
 pytest_plugins = [
@@ -30,12 +29,6 @@ def pytest_ignore_collect(collection_path: Path) -> bool | None:
     """Keep ``--doctest-modules`` from importing helpers, some of which are scripts."""
     is_helper = collection_path.suffix == ".py" and not collection_path.match("test_*")
     return is_helper or None
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run the tests of `p2pkit.aio` last: its patches stay in the process."""
-    aio = Path(__file__).with_name("aio")
-    items.sort(key=lambda item: item.path.parent == aio)
 
 
 def pytest_collection_finish() -> None:

@@ -7,6 +7,7 @@ import os
 import sys
 import sysconfig
 import threading
+from collections import Counter
 from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -112,7 +113,13 @@ REFUSED_EVENTS = {
 """Audit events that would escape the simulation, with a description and a remedy."""
 
 
+audited = Counter[str]()
+"""How often Python has run new source code: a module, a cell, a generated method."""
+
+
 def audit(event: str, _arguments: tuple[Any, ...]) -> None:
     """Refuse `REFUSED_EVENTS` inside a node; a hook for `sys.addaudithook`."""
     if event in REFUSED_EVENTS and program_loop() is not None:
         refuse(*REFUSED_EVENTS[event])
+    elif event == "exec":
+        audited[event] += 1

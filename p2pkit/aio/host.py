@@ -17,7 +17,7 @@ from p2pkit.aio.sockets import (
     SimSocket,
     UdpSocket,
     os_error,
-    require_port,
+    require_address,
 )
 from p2pkit.aio.tcp import TcpSocket
 from p2pkit.aio.wire import Ack, Datagram, Reset, Segment, Syn, WireCodec
@@ -88,11 +88,10 @@ class Host:
 
     def destination(self, address: Any) -> Address:
         """Resolve and validate the destination address of a packet."""
-        ip, port = address[0], address[1]
-        if ip in self._peers and type(port) is int and 0 < port <= 0xFFFF:
+        ip, port = require_address(address)
+        if ip in self._peers:
             return ip, port
-        ip = "255.255.255.255" if address[0] == "<broadcast>" else address[0]
-        ip, port = self.resolve(ip), require_port(address[1])
+        ip = self.resolve("255.255.255.255" if ip == "<broadcast>" else ip)
         if _parse_ipv4(ip) >= 224 << 24:  # type: ignore[operator]
             refuse("broadcast or multicast", "send to each of the node's peers")
         if ip == ANY_HOST:

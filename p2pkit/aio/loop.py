@@ -1,7 +1,7 @@
 """A node's event loop: asyncio's own, with the node's clock and simulated sockets.
 
 The loop never waits. The driver calls it when a datagram, a timer or a method call
-arrives, and it runs until nothing is ready. Time does not advance during such a *turn*.
+arrives, and it runs until nothing is ready. Such a *turn* takes no virtual time.
 """
 
 # Overrides take any arguments, where typeshed ties them to the callback's.
@@ -28,13 +28,8 @@ from math import inf
 from random import Random
 from typing import Any, NoReturn
 
-from p2pkit.aio.escapes import (
-    THREAD_REFUSAL,
-    calling_line,
-    escape_error,
-    refuse,
-    running,
-)
+from p2pkit.aio.escapes import THREAD_REFUSAL, escape_error, refuse, running
+from p2pkit.aio.executors import Executors
 from p2pkit.aio.host import FIRST_FD, Host
 from p2pkit.aio.sockets import SimSocket, os_error
 from p2pkit.aio.standins import stable_hash
@@ -51,11 +46,16 @@ MAX_BUSY_TURNS, POLLING_ROUNDS = 200, 4
 """A loop that is busy for this many turns in a row gets fewer iterations in each, or an
 hour of polling would take as long to simulate."""
 
+FREE_CLOCK_READS, CLOCK_READ_S = 1000, 20e-6
+"""After this many reads in one turn, each read advances the node's clock. A loop that
+works until some time has passed thus ends, as on a real machine."""
+
 MAX_CLOCK_READS = 1_000_000
 """Maximum clock reads in one turn; more are treated as a busy wait."""
 
-MAX_SLEEPS = 10_000
-"""Maximum calls of `time.sleep` by one function in an executor."""
+MAX_OWNER_WAIT_S = 130.0
+"""Maximum extra time to await a failed task, while the task that created it still runs.
+That one may first wait for a slow peer, and a TCP connect takes 127 s to time out."""
 
 MAX_CANCELS = 20
 """Maximum attempts to cancel a dead node's tasks before abandoning them."""
@@ -65,6 +65,10 @@ MIN_SWEEP = 256
 
 TOLERANCE_S = 1e-9
 """A timer may fire this much early, to absorb rounding errors in its delay."""
+
+LATE_S = 1e-6
+"""A timer's callback sees the clock this far past its deadline. On a real loop it is
+always late; here, rounding would else make a measured sleep shorter than requested."""
 
 
 class BackgroundError(Event, frozen=True):
@@ -127,6 +131,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     host: Host
     _ready: deque[Any]
+    _default_executor: Any
 
     def __init__(
         self, ctx: Any, expected: tuple[type[BaseException], ...], unretrieved_s: float
@@ -137,13 +142,15 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self._debug, self._transports = False, dict[int, Any]()
         self.rng: Random = ctx.rng
         self.now_s: float = UPTIME_S + ctx.now()
+        self.driver_s = self.now_s  # which `now_s` may be slightly ahead of
         self.boot_s: float = ctx.epoch_s - UPTIME_S
         self.tasks: dict[asyncio.Future[Any], None] = {}
         self.woken: dict[SimSocket, None] = {}  # may be readable or writable
         self.after_turn: deque[Callable[[], object]] = deque()  # run when the turn ends
         self.scheduled_at = "an unknown line"
         self.is_dead, self._thread = False, threading.get_ident()
-        self._held_tasks: list[Any] = []  # failed tasks that may still be awaited
+        # Failed tasks that may still be awaited, and the latest time for that
+        self._held_tasks: dict[Any, float] = {}
         self._timers: list[tuple[float, int, Any]] = []
         self._timer_seq, self._task_numbers = count(), count(1)
         self._clock_reads, self._busy_turns, self._sweep_at = 0, 0, MIN_SWEEP
@@ -151,7 +158,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self._alarm_s = inf
         self._failure: BaseException | None = None
         self._failed_tasks: list[asyncio.Future[Any]] = []
-        self._sleeps: list[float] | None = None  # sleeps of the executor's function
+        self.executors = Executors(self)
         self.reseed()
 
     def reseed(self) -> None:
@@ -168,8 +175,9 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     # Turns
 
     def update_clock(self) -> None:
-        """Update the time from the node's clock; it is fixed until the next turn."""
-        if (now_s := UPTIME_S + self._ctx.now()) > self.now_s:
+        """Update the time from the node's clock, before a turn."""
+        self.driver_s = now_s = UPTIME_S + self._ctx.now()
+        if now_s > self.now_s:
             self.now_s = now_s
 
     def enter(self, call: Callable[..., Any], *args: Any) -> Any:
@@ -210,7 +218,6 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def _run(self) -> None:
         ready, timers, woken = self._ready, self._timers, self.woken
-        due_s = self.now_s + TOLERANCE_S
         is_polling = self._busy_turns > MAX_BUSY_TURNS and not self.is_dead
         self._busy_turns += 1
         for _ in range(POLLING_ROUNDS if is_polling else MAX_ROUNDS):
@@ -218,8 +225,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
                 for sock in list(woken):
                     if not sock.poll(ready):
                         del woken[sock]
-            while timers and timers[0][0] <= due_s:
-                ready.append(heappop(timers)[2])
+            if timers and timers[0][0] <= self.now_s + TOLERANCE_S:
+                self._fire_timers()
             if not ready:
                 self._busy_turns = 0
                 break
@@ -237,6 +244,14 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         while self._failed_tasks:
             self._check_retrieved(self._failed_tasks.pop(0))
 
+    def _fire_timers(self) -> None:
+        timers, limit_s = self._timers, self.now_s + TOLERANCE_S
+        while timers and timers[0][0] <= limit_s:
+            due_s, _, handle = heappop(timers)
+            if not handle._cancelled:
+                self.now_s = max(self.now_s, due_s + LATE_S)
+                self._ready.append(handle)
+
     def _set_alarm(self) -> None:
         timers = self._timers
         if len(timers) > self._sweep_at:
@@ -247,23 +262,17 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             heappop(timers)
         due_s = timers[0][0] if timers else inf
         if self._ready or self.woken or due_s <= self.now_s + TOLERANCE_S:
-            due_s = self.now_s + BUSY_S
+            due_s = max(self.driver_s + BUSY_S, self.now_s)
         if due_s < self._alarm_s:
             if self._alarm is not None:
                 self._alarm.cancel()
             self._alarm_s = due_s
-            self._alarm = self._ctx.after(due_s - self.now_s, self._on_alarm)
+            self._alarm = self._ctx.after(due_s - self.driver_s, self._on_alarm)
 
     def _on_alarm(self) -> None:
         self._alarm, self._alarm_s = None, inf
         self.update_clock()
-        timers = self._timers
-        while timers and timers[0][0] <= self.now_s + TOLERANCE_S:
-            due_s, _, handle = heappop(timers)
-            if due_s > self.now_s:
-                self.now_s = due_s
-            if not handle._cancelled:
-                self._ready.append(handle)
+        self._fire_timers()
         self.turn()
 
     def dispose(self) -> None:
@@ -341,29 +350,46 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def _on_task_done(self, task: Any) -> None:
         del self.tasks[task]
-        self.expect_retrieval(task)
+        if task._log_traceback:
+            self.expect_retrieval(task)
+        else:
+            task._aio_owner = None  # or each task would keep all its ancestors alive
 
     def expect_retrieval(self, task: Any) -> None:
         """Watch a finished task, `gather` or executor call for an unhandled error."""
         if task._log_traceback:  # it failed, and no code has asked for its result yet
             self._failed_tasks.append(task)
 
-    def holds_failed_task(self) -> bool:
-        """Return whether the node will crash unless it awaits a task soon."""
-        errors = (one._exception for one in self._held_tasks if one._log_traceback)
-        return not (self.is_dead or all(is_expected(x, self.expected) for x in errors))
+    def retrieval_wait_s(self) -> float:
+        """Return how long it can take until a failed task crashes the node, or 0."""
+        waits_s = [
+            max(until_s - self.now_s, 0.0) + BUSY_S
+            for task, until_s in self._held_tasks.items()
+            if task._log_traceback and not is_expected(task._exception, self.expected)
+        ]
+        return 0.0 if self.is_dead else max(waits_s, default=0.0)
 
     def _check_retrieved(self, task: Any, *, is_last: bool = False) -> None:
-        """Report a task's error; defer that if the program may still await it."""
-        if is_last:
-            self._held_tasks.remove(task)
-        if not task._log_traceback:
-            return
+        """Report a task's error; defer that if the program may still await it.
+
+        A future's `_aio_owner` is the task or `gather` that should take its result.
+        """
+        until_s = self._held_tasks.pop(task, None)
+        owner = getattr(task, "_aio_owner", None)
+        is_owned = owner is not None and not owner.done()
+        if not task._log_traceback or (is_owned and not hasattr(owner, "get_coro")):
+            return  # `gather` takes every result, however long the others need
         unreferenced = object()
         if not is_last and sys.getrefcount(task) > sys.getrefcount(unreferenced):
-            check = partial(self._check_retrieved, task, is_last=True)
-            self.call_later(self._unretrieved_s, check)
-            self._held_tasks.append(task)
+            due_s = self.now_s + self._unretrieved_s
+            until_s = until_s or due_s + MAX_OWNER_WAIT_S
+            if is_owned and not is_expected(task._exception, self.expected):
+                due_s = min(self.now_s + 1.0, until_s)  # to look at the owner again
+            else:
+                until_s = due_s
+            self._held_tasks[task] = until_s
+            check = partial(self._check_retrieved, task, is_last=due_s == until_s)
+            self.call_at(due_s, check)
             return
         message = "Task exception was never retrieved"
         error, handler = task.exception(), self.get_exception_handler()
@@ -379,10 +405,12 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def time(self) -> float:
         self._clock_reads += 1
-        if self._clock_reads > MAX_CLOCK_READS and running.loop is self:
-            self._clock_reads = 0
-            refuse("a busy wait", "time passes only at an await; use asyncio.sleep")
-        return self.now_s + sum(self._sleeps) if self._sleeps else self.now_s
+        if self._clock_reads > FREE_CLOCK_READS and running.loop is self:
+            self.now_s += CLOCK_READ_S
+            if self._clock_reads > MAX_CLOCK_READS:
+                self._clock_reads = 0
+                refuse("a busy wait", "it blocks the event loop; use asyncio.sleep")
+        return self.now_s + self.executors.slept_s
 
     def call_soon(self, callback: Any, *args: Any, context: Any = None) -> Any:
         if running.loop is not self and running.loop and not self.is_dead:
@@ -408,7 +436,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     def call_at(
         self, when: float, callback: Any, *args: Any, context: Any = None
     ) -> Any:
-        handle = NodeHandle(when, callback, args, context)
+        handle = NodeHandle(when + 0.0, callback, args, context)  # None is an error
         heappush(self._timers, (when, next(self._timer_seq), handle))  # FIFO for ties
         return handle
 
@@ -425,6 +453,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         else:
             task = factory(self, coro, **options)
             task.set_name(name)
+        task._aio_owner = asyncio.current_task(self)  # type: ignore[attr-defined]
         self.tasks[task] = None  # else the garbage collector could end it at any time
         task.add_done_callback(self._on_task_done)
         return task
@@ -434,42 +463,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             self.create_task(generator.aclose())
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
-        """Call `func` in the loop's thread; if it sleeps, its result comes later."""
-        inner = getattr(func, "args", None) or (func,)  # `to_thread` passes a partial
-        inputs = (sys.stdin, getattr(sys.stdin, "buffer", sys.stdin))
-        if any(getattr(inner[0], "__self__", self) is one for one in inputs):
-            refuse("reading stdin", "pass the input to a method of the adapter")
-        future = self.create_future()
-        self.call_soon(self._execute, future, partial(func, *args), calling_line())
-        return future
-
-    def _execute(self, future: Any, call: Callable[[], Any], line: str) -> None:
-        def finish(setter: Callable[[Any], None], value: Any) -> None:
-            if not future.done():
-                setter(value)
-                self.expect_retrieval(future)
-
-        if future.done():
-            return
-        self._sleeps = slept = list[float]()
-        before, self.scheduled_at = self.scheduled_at, line
-        events._set_running_loop(None)  # as in a thread
-        try:
-            outcome = future.set_result, call()
-        except Exception as error:  # noqa: BLE001  # belongs to the caller
-            outcome = future.set_exception, error
-        finally:
-            events._set_running_loop(self)
-            self._sleeps, self.scheduled_at = None, before
-        self.call_later(sum(slept), finish, *outcome)
-
-    def simulate_sleep(self, seconds: float) -> None:
-        """Simulate `time.sleep`, which only a function in an executor may call."""
-        if self._sleeps is None:
-            refuse("time.sleep", "it blocks the event loop; use await asyncio.sleep")
-        if len(self._sleeps) >= MAX_SLEEPS:
-            refuse("a polling thread", "no task runs until it returns; use a task")
-        self._sleeps.append(seconds)
+        return self.executors.submit(executor or self._default_executor, func, args)
 
     # Sockets: in place of a selector, each socket holds its two callbacks.
 

@@ -35,7 +35,8 @@ class AsyncioNode(Protocol):
         `BackgroundError`. Any other exception crashes the node.
     unretrieved_s : float
         How long a failed task that the program still holds may wait to be awaited,
-        before its exception counts as unhandled.
+        before its exception counts as unhandled. It begins when the task's creator has
+        ended, or after 130 s.
     start_timeout_s : float
         How long `start` may take before the node crashes.
     segment_bytes : int

@@ -5,15 +5,26 @@ Connection pools use them to check whether an idle connection was closed.
 
 from __future__ import annotations
 
+import errno
 import select
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.aio.escapes import refuse
+from p2pkit.aio.host import FIRST_FD
+from p2pkit.aio.sockets import os_error
 
 if TYPE_CHECKING:
     from p2pkit.aio.loop import NodeLoop
 
 WAIT_REFUSAL = "waiting in select or poll", "use loop.add_reader, or a timeout of 0"
+
+
+def _descriptor(file: Any) -> int:
+    fd: int = file if isinstance(file, int) else file.fileno()
+    if fd < 0:
+        reason = f"file descriptor cannot be a negative integer ({fd})"
+        raise ValueError(reason)
+    return fd
 
 
 def select_now(
@@ -23,8 +34,8 @@ def select_now(
     if timeout != 0:
         refuse(*WAIT_REFUSAL)
     return (
-        [one for one in reading if loop.socket_of(one).is_ready(0)],
-        [one for one in writing if loop.socket_of(one).is_ready(1)],
+        [one for one in reading if loop.socket_of(_descriptor(one)).is_ready(0)],
+        [one for one in writing if loop.socket_of(_descriptor(one)).is_ready(1)],
         [],
     )
 
@@ -33,25 +44,35 @@ class Poll:
     """A replacement for the object that `select.poll` returns."""
 
     def __init__(self, loop: NodeLoop) -> None:
-        self._loop, self._masks = loop, dict[Any, int]()
+        self._loop, self._masks = loop, dict[int, int]()
 
     def register(self, fd: Any, mask: int = -1, /) -> None:
         """Watch a socket for these events; by default, for all."""
-        self._masks[self._loop.socket_of(fd)] = mask
+        if _descriptor(fd) < FIRST_FD:
+            self._loop.socket_of(fd)  # which refuses it
+        self._masks[_descriptor(fd)] = mask
 
-    modify = register
+    def modify(self, fd: Any, mask: int, /) -> None:
+        """Change the events of a registered socket."""
+        if _descriptor(fd) not in self._masks:
+            raise os_error(errno.ENOENT)
+        self.register(fd, mask)
 
     def unregister(self, fd: Any, /) -> None:
-        """Stop watching a socket."""
-        del self._masks[self._loop.socket_of(fd)]
+        """Stop watching a socket, which may be closed by now."""
+        del self._masks[_descriptor(fd)]
 
     def poll(self, timeout: Any = None, /) -> list[tuple[int, int]]:
         """Return the descriptors that are ready, each with its events."""
         if timeout != 0:
             refuse(*WAIT_REFUSAL)
         found = []
-        for sock, mask in self._masks.items():
+        for fd, mask in self._masks.items():
+            if (sock := self._loop.host.sockets.get(fd)) is None:
+                found.append((fd, select.POLLNVAL))
+                continue
             ways = sock.is_ready(0) * select.POLLIN | sock.is_ready(1) * select.POLLOUT
-            if events := ways & mask | bool(sock.error) * select.POLLERR:
-                found.append((sock.fileno(), events))
+            always = bool(sock.error) * select.POLLERR | sock.is_down() * select.POLLHUP
+            if events := ways & mask | always:
+                found.append((fd, events))
         return found

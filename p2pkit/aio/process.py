@@ -39,7 +39,6 @@ class Process:
     """The loop, the network stack and the folder behind one `AsyncioNode`."""
 
     def __init__(self, adapter: Any, ctx: Any) -> None:
-        standins.install()
         self._adapter, self.ctx = adapter, ctx
         self.loop = NodeLoop(ctx, adapter.expected_errors, adapter.unretrieved_s)
         self.host = Host(ctx, self.loop, adapter.codec, adapter.segment_bytes)
@@ -48,6 +47,7 @@ class Process:
         self._starting: Operation[None] | None = None
         self._is_started = False
         self._restored = b""
+        standins.installation.acquire(self)
 
     def make_folder(self) -> Path:
         """Create the node's directory."""
@@ -57,7 +57,10 @@ class Process:
 
     def dispose(self) -> None:
         """Release a dead node's tasks and folder."""
-        self.loop.dispose()
+        try:
+            self.loop.dispose()
+        finally:
+            standins.installation.release(self)
         if self.folder is not None:
             shutil.rmtree(self.folder)
 
@@ -120,7 +123,12 @@ class Process:
         if name == "restore":
             [self._restored] = args
         if name in ("__init__", "restore"):
-            return loop.enter(call)
+            try:
+                return loop.enter(call)
+            except BaseException:
+                if name == "__init__":  # the driver never gets this node
+                    self.dispose()
+                raise
         if not self._is_started:
             return self._before_start(name)
         if name == "neighbors":

@@ -33,12 +33,16 @@ def os_error(number: int, detail: str = "") -> OSError:
     return OSError(number, os.strerror(number) + (detail and f": {detail}"))
 
 
-def require_port(port: Any) -> int:
-    """Return a port number, or raise what a real socket raises."""
-    if not 0 <= index(port) <= 0xFFFF:
+def require_address(address: Any) -> Address:
+    """Return a host and a port number, or raise what a real socket raises."""
+    is_pair = isinstance(address, tuple) and len(address) == 2
+    if not is_pair or not isinstance(address[0], (str, bytes)):
+        reason = f"AF_INET address must be a tuple (host, port), not {address!r}"
+        raise TypeError(reason)
+    if not 0 <= (port := index(address[1])) <= 0xFFFF:
         reason = f"port must be 0-65535, not {port}"
         raise OverflowError(reason)
-    return index(port)
+    return address[0], port
 
 
 class SimSocket(socket.socket):
@@ -83,6 +87,10 @@ class SimSocket(socket.socket):
         """Return whether a write would not block."""
         return True
 
+    def is_down(self) -> bool:
+        """Return whether it is a stream that can neither send nor receive any more."""
+        return False
+
     def is_ready(self, way: int) -> bool:
         """Return whether a read (0) or a write (1) would succeed or fail at once."""
         return bool(self.error) or (self.is_writable() if way else self.is_readable())
@@ -102,15 +110,22 @@ class SimSocket(socket.socket):
         if any(self.handles):
             self.host.loop.woken[self] = None
 
-    def check(self, *, keeps_error: bool = False) -> None:
+    def check(self, size: int = 0, *, keeps_error: bool = False) -> None:
         """Raise any error that prevents this socket from sending or receiving."""
+        if size < 0:
+            reason = "negative buffersize in recv"
+            raise ValueError(reason)
         if self._timeout_s != 0:
             refuse("a blocking socket", USE_ASYNCIO_HINT)
-        if self._fd not in self.host.sockets:
-            raise os_error(errno.EBADF)
+        self.require_open()
         if self.error and not keeps_error:
             number, self.error = self.error, 0
             raise os_error(number)
+
+    def require_open(self) -> None:
+        """Raise the error of a closed socket."""
+        if self._fd not in self.host.sockets:
+            raise os_error(errno.EBADF)
 
     def address_of(self, address: Any) -> Address:
         """Return the address of a peer, and bind this socket if it has no port yet."""
@@ -126,6 +141,7 @@ class SimSocket(socket.socket):
         self.local = LOCALHOST if peer[0] == LOCALHOST else self.host.ip, self.local[1]
 
     def _require_ipv4(self) -> None:
+        self.require_open()
         if self._is_ipv6:
             raise os_error(errno.EAFNOSUPPORT, "a simulated node has only IPv4")
 
@@ -133,12 +149,13 @@ class SimSocket(socket.socket):
 
     def bind(self, address: Any, /) -> None:
         self._require_ipv4()
-        host, ip = self.host, self.host.resolve(address[0])
+        name, port = require_address(address)
+        host, ip = self.host, self.host.resolve(name)
         if self.local[1]:
             raise os_error(errno.EINVAL, "the socket is already bound")
         if ip not in (ANY_HOST, LOCALHOST, host.ip):
             raise os_error(errno.EADDRNOTAVAIL, f"this node's address is {host.ip}")
-        self.local = ip, host.bind(self, require_port(address[1]))
+        self.local = ip, host.bind(self, port)
 
     def close(self) -> None:
         host = self.host
@@ -162,9 +179,11 @@ class SimSocket(socket.socket):
         return self._fd if self._fd in self.host.sockets else -1
 
     def getsockname(self) -> Address:
+        self.require_open()
         return self.local
 
     def getpeername(self) -> Address:
+        self.require_open()
         if self.peer is None:
             raise os_error(errno.ENOTCONN)
         return self.peer
@@ -184,6 +203,7 @@ class SimSocket(socket.socket):
         return self._timeout_s != 0
 
     def setsockopt(self, level: int, option: int, value: Any, *_: Any) -> None:
+        self.require_open()
         if (level, option) == (socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP):
             refuse("multicast", "send to each of the node's peers")
         self.options[level, option] = value
@@ -258,10 +278,13 @@ class UdpSocket(SimSocket):
         return len(data)
 
     def send(self, data: Any, flags: int = 0, /) -> int:
-        return self.sendto(data, self.getpeername())
+        self.check()
+        if self.peer is None:
+            raise os_error(errno.EDESTADDRREQ)
+        return self.sendto(data, self.peer)
 
     def recvfrom(self, size: int, flags: int = 0, /) -> tuple[bytes, Address]:
-        self.check()
+        self.check(size)
         if not self._inbox:
             raise os_error(errno.EAGAIN)
         is_peek = flags and flags & socket.MSG_PEEK

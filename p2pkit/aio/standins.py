@@ -1,13 +1,12 @@
 """Stand-ins for clocks, randomness, name lookups, sockets and blocking calls.
 
-They are installed when a process creates its first `AsyncioNode`, for good. Each calls
-the original, except while a node's code is running in the calling thread.
+They are installed for as long as a process has a live `AsyncioNode`. Each calls the
+original, except while a node's code is running in the calling thread.
 """
 
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import datetime
 import gc
 import logging
@@ -23,14 +22,18 @@ import time
 import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache, partial, wraps
-from types import BuiltinFunctionType, CellType, FunctionType
+from functools import partial, wraps
+from pkgutil import resolve_name
+from types import BuiltinFunctionType, MethodType, ModuleType
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
+from p2pkit.aio import patches
 from p2pkit.aio.escapes import (
     SIGNAL_REFUSAL,
     THREAD_REFUSAL,
     audit,
+    audited,
     escape_error,
     program_loop,
     refuse,
@@ -57,7 +60,7 @@ class StandIn:
 
     def __init__(self, real: Callable[..., Any], fake: Fake) -> None:
         self.__wrapped__, self._fake = real, fake
-        self.__name__ = self.__qualname__ = real.__name__
+        self.__name__ = self.__qualname__ = getattr(real, "__name__", "mock")
         self.__module__ = real.__module__ or "random"  # random's methods have none
         self.__doc__ = real.__doc__
 
@@ -68,8 +71,8 @@ class StandIn:
             return self.__wrapped__(*args, **kwargs)
         return self._fake(loop, *args, **kwargs)
 
-    def __reduce__(self) -> str:
-        return self.__name__  # by name, as the original
+    def __reduce__(self) -> tuple[Any, ...]:  # by name, as the original
+        return resolve_name, (f"{self.__module__}:{self.__name__}",)
 
     def __repr__(self) -> str:
         return f"<stand-in for {self.__wrapped__!r}>"
@@ -92,26 +95,96 @@ _OTHER_LOOP = "another event loop", "use asyncio.get_running_loop() in start()"
 _SELECTOR = "a selector", "use asyncio.get_running_loop().add_reader"
 _THREAD_WAIT = "waiting for a thread", "use asyncio's Event, Queue or Future"
 
-_install_lock = threading.Lock()
+
+class _Installation:
+    """Installs the stand-ins for the first live node, and removes them with the last.
+
+    The search for the originals reads the whole heap, and takes as long as many seeds.
+    Its patches are thus reused, until something may have stored an original anew.
+    """
+
+    def __init__(self) -> None:
+        self._lock, self._users = threading.RLock(), WeakSet[Any]()
+        self._patches: list[patches.Patch] = []
+        self._watched: list[Any] = []  # a new holder raises one's reference count
+        self._references: list[int] = []
+        self._execs = self._modules = 0
+        self._is_installed = False
+        self._log_filter = partial(_is_new_line, set())
+
+    def acquire(self, user: object) -> None:
+        """Keep the stand-ins installed until `user` is released."""
+        with self._lock:
+            self._users.add(user)
+            if self._is_installed:
+                return
+            if not self._patches:
+                sys.addaudithook(audit)  # which Python cannot remove
+            if self._is_outdated():
+                self._search()
+            self._references = list(map(sys.getrefcount, self._watched))
+            self._is_installed, self._modules = True, len(sys.modules)
+            for one in self._patches:
+                one.put(one.new)
+            if logging.lastResort is not None:
+                logging.lastResort.addFilter(self._log_filter)
+
+    def release(self, user: object) -> None:
+        """Restore the originals, unless another user needs the stand-ins."""
+        with self._lock:
+            self._users.discard(user)
+            if self._users or not self._is_installed:
+                return
+            self._is_installed, self._execs = False, audited["exec"]
+            for one in self._patches:
+                if one.get() is one.new:
+                    one.put(one.old)
+            if logging.lastResort is not None:
+                logging.lastResort.removeFilter(self._log_filter)
+            if len(sys.modules) != self._modules:  # they may have imported stand-ins
+                self._execs = -1
+                _restore_globals()
+
+    def _is_outdated(self) -> bool:
+        references = map(sys.getrefcount, self._watched)
+        return (
+            not self._patches
+            or self._execs != audited["exec"]
+            or any(map(int.__gt__, references, self._references))
+            or any(one.get() is not one.old for one in self._patches)
+        )
+
+    def _search(self) -> None:
+        self._patches = []
+        stand_ins = [StandIn(*pair) for pair in _clock_fakes()]
+        stand_ins += [ProgramStandIn(*x) for x in (*_random_fakes(), *_system_fakes())]
+        originals = [one.__wrapped__ for one in stand_ins]
+        new: dict[int, Any] = {id(one.__wrapped__): one for one in stand_ins}
+        closures = (getattr(one._fake, "__closure__", None) or () for one in stand_ins)
+        kept = {id(cell) for one in closures for cell in one}
+        kind, methods = datetime.datetime, {"now": now, "utcnow": utcnow}
+        was_frozen = gc.get_freeze_count()  # frozen objects are hidden from the search
+        gc.unfreeze()
+        bound = [  # each `datetime.now` that a program has stored is a separate object
+            one
+            for one in gc.get_referrers(kind)
+            if type(one) is BuiltinFunctionType and one.__name__ in methods
+        ]
+        new |= {id(one): MethodType(methods[one.__name__], kind) for one in bound}
+        found = list(patches.of_holders([*bound, *originals], new, kept))
+        if was_frozen:
+            gc.freeze()
+        self._patches = [*found, *_datetime_patches(), *_class_patches()]
+        self._watched = [kind, *originals]
 
 
-def install() -> None:
-    """Install the stand-ins, once per process."""
-    with _install_lock:
-        _install()
-
-
-@cache
-def _install() -> None:
-    _patch_datetime()
-    _rebind(
-        [StandIn(*pair) for pair in _clock_fakes()]
-        + [ProgramStandIn(*pair) for pair in (*_random_fakes(), *_system_fakes())]
-    )
-    _patch_classes()
-    sys.addaudithook(audit)
-    if logging.lastResort is not None:
-        logging.lastResort.addFilter(partial(_is_new_line, set()))
+def _restore_globals() -> None:
+    for module in list(sys.modules.values()):
+        if issubclass(type(module), ModuleType):
+            names = object.__getattribute__(module, "__dict__")  # loads no lazy module
+            for name, value in list(names.items()):
+                if type(value) in (StandIn, ProgramStandIn):
+                    names[name] = value.__wrapped__
 
 
 def _clock_fakes() -> Iterator[tuple[Any, Fake]]:
@@ -171,7 +244,7 @@ def _random_fakes() -> Iterator[tuple[Any, Fake]]:
 
 
 def _system_fakes() -> Iterator[tuple[Any, Fake]]:
-    yield time.sleep, lambda loop, seconds: loop.simulate_sleep(seconds)
+    yield time.sleep, lambda loop, seconds: loop.executors.sleep(seconds)
     yield select.select, select_now
     if hasattr(select, "poll"):
         yield select.poll, Poll
@@ -218,65 +291,22 @@ def _is_new_line(seen: set[tuple[str, int]], record: logging.LogRecord) -> bool:
     return is_new
 
 
-def _rebind(stand_ins: list[StandIn]) -> None:
-    """Replace the originals wherever they are stored.
-
-    That covers ``from time import monotonic`` in a module that is already imported,
-    attributes, default arguments, `partial`, and a dataclass's ``default_factory``.
-    """
-    new: dict[int, Any] = {id(one.__wrapped__): one for one in stand_ins}
-    kept = {
-        id(cell)
-        for one in stand_ins
-        for cell in getattr(one._fake, "__closure__", None) or ()
-    }
-    was_frozen = gc.get_freeze_count()  # frozen objects are hidden from the search
-    gc.unfreeze()
-    bound = [  # each `datetime.now` that a program has stored is a separate object
-        one
-        for one in gc.get_referrers(datetime.datetime)
-        if type(one) is BuiltinFunctionType and one.__name__ in ("now", "utcnow")
-    ]
-    new |= {id(one): getattr(datetime.datetime, one.__name__) for one in bound}
-    holders = gc.get_referrers(*bound, *(one.__wrapped__ for one in stand_ins))
-    outer = gc.get_referrers(*(one for one in holders if type(one) in (dict, tuple)))
-    if was_frozen:
-        gc.freeze()
-    for holder in outer:
-        if isinstance(holder, type):  # use setattr: a type caches its attributes
-            for name, value in list(vars(holder).items()):
-                if id(value) in new:
-                    binds = isinstance(value, FunctionType)
-                    setattr(holder, name, value if binds else new[id(value)])
-        elif type(holder) is FunctionType:
-            defaults = holder.__defaults__ or ()
-            if any(id(one) in new for one in defaults):
-                holder.__defaults__ = tuple(new.get(id(one), one) for one in defaults)
-    for holder in holders:
-        if type(holder) is CellType and id(holder) not in kept:
-            holder.cell_contents = new[id(holder.cell_contents)]
-        elif type(holder) is staticmethod:
-            holder.__init__(new[id(holder.__func__)])  # type: ignore[misc]
-        elif type(holder) is partial:
-            function = new.get(id(holder.func), holder.func)
-            state = function, holder.args, holder.keywords, vars(holder)
-            holder.__setstate__(state)  # type: ignore[attr-defined]
-        elif type(names := getattr(holder, "__dict__", holder)) is dict:
-            names.update({k: new[id(v)] for k, v in names.items() if id(v) in new})
-
-
 # These three are global functions, so that they are pickled by name.
-_NOW, _UTCNOW = (vars(datetime.datetime)[name] for name in ("now", "utcnow"))
+_REAL_METHODS: dict[str, Any] = {}
 
 
 def now(cls: Any, tz: Any = None) -> Any:
     """Return the current date and time, in the time zone `tz` or the local one."""
-    return cls.fromtimestamp(time.time(), tz) if running.loop else _NOW(cls, tz)
+    if running.loop is None:
+        return _REAL_METHODS["now"].__get__(None, cls)(tz)
+    return cls.fromtimestamp(time.time(), tz)
 
 
 def utcnow(cls: Any) -> Any:
     """Return the current date and time in UTC, without a time zone."""
-    return now(cls, datetime.UTC).replace(tzinfo=None) if running.loop else _UTCNOW(cls)
+    if running.loop is None:
+        return _REAL_METHODS["utcnow"].__get__(None, cls)()
+    return now(cls, datetime.UTC).replace(tzinfo=None)
 
 
 def today(cls: Any) -> Any:
@@ -284,13 +314,13 @@ def today(cls: Any) -> Any:
     return cls.fromtimestamp(time.time())
 
 
-def _patch_datetime() -> None:
+def _datetime_patches() -> Iterator[patches.Patch]:
     """Patch the classes in place: a subclass would break C extensions and `type(x)`."""
     kind = datetime.datetime
     for owner, method in ((kind, now), (kind, utcnow), (datetime.date, today)):
-        [attributes] = gc.get_referents(vars(owner))
-        attributes[method.__name__] = classmethod(method)
-        ctypes.pythonapi.PyType_Modified(ctypes.py_object(owner))
+        if (name := method.__name__) in vars(owner):  # unless a mock is in its place
+            _REAL_METHODS[name] = vars(owner)[name]
+            yield patches.in_place(owner, name, classmethod(method))
 
 
 def stable_hash(self: Any) -> int:
@@ -315,7 +345,8 @@ def _limit_reads(reader: Any) -> None:
     def read(real: Fake, *args: Any, **kwargs: Any) -> Any:
         nonlocal reads, since_s
         if (loop := running.loop) and (reader.at_eof() or reader.exception()):
-            reads, since_s = reads + 1 if since_s == loop.now_s else 1, loop.now_s
+            reads = reads + 1 if since_s == loop.driver_s else 1
+            since_s = loop.driver_s
             if reads > MAX_EOF_READS:
                 remedy = "it blocks the event loop; leave it on b'' or on an error"
                 loop.fail(escape_error("a loop that reads an ended stream", remedy))
@@ -326,11 +357,13 @@ def _limit_reads(reader: Any) -> None:
         setattr(reader, name, partial(read, getattr(type(reader), name)))
 
 
-def _patch_classes() -> None:
+def _class_patches() -> list[patches.Patch]:
     real_new, real_seed = socket.socket.__new__, random.Random.seed
     real_check = vars(asyncio.BaseEventLoop)["_check_closed"]
     real_lost = asyncio.StreamReaderProtocol.connection_lost
     real_eof = asyncio.StreamReaderProtocol.eof_received
+    gathering = vars(asyncio.tasks)["_GatheringFuture"]
+    real_gather, real_wait = gathering.__init__, vars(asyncio.tasks)["_wait"]
     real_del = getattr(asyncio.StreamWriter, "__del__", None)
 
     def new_socket(
@@ -369,6 +402,19 @@ def _patch_classes() -> None:
         if real_del and (loop is running.loop or not hasattr(loop, "serials")):
             real_del(self)
 
+    def start_gathering(self: Any, children: Any, **options: Any) -> None:
+        real_gather(self, children, **options)
+        if running.loop is not None:
+            self._aio_owner = asyncio.current_task(running.loop)
+            for one in children:
+                one._aio_owner = self
+
+    def wait(futures: Any, *args: Any) -> Any:
+        if running.loop is not None:
+            for one in futures:
+                one._aio_owner = asyncio.current_task(running.loop)
+        return real_wait(futures, *args)
+
     def fail_gathering(self: Any, error: BaseException) -> None:
         asyncio.Future.set_exception(self, error)
         if running.loop is not None:
@@ -382,8 +428,7 @@ def _patch_classes() -> None:
 
         return end
 
-    gathering = vars(asyncio.tasks)["_GatheringFuture"]
-    patches: list[tuple[Any, str, Any]] = [
+    changes: list[tuple[Any, str, Any]] = [
         (socket.socket, "__new__", staticmethod(new_socket)),
         (random.Random, "seed", seed),
         refusing(threading.Condition, "wait", *_THREAD_WAIT),
@@ -395,12 +440,16 @@ def _patch_classes() -> None:
         (asyncio.StreamWriter, "__del__", finalize),
         (asyncio.StreamReaderProtocol, "connection_lost", ending(real_lost)),
         (asyncio.StreamReaderProtocol, "eof_received", ending(real_eof)),
+        (gathering, "__init__", start_gathering),
         (gathering, "set_exception", fail_gathering),
+        (asyncio.tasks, "_wait", wait),
     ]
     in_sets = (
         asyncio.BaseProtocol, asyncio.BaseTransport, asyncio.StreamWriter,
         asyncio.StreamReader, asyncio.Queue, asyncio.Event, gathering,
     )  # fmt: skip
-    patches += [(one, "__hash__", stable_hash) for one in in_sets]
-    for owner, name, value in patches:
-        setattr(owner, name, value)
+    changes += [(one, "__hash__", stable_hash) for one in in_sets]
+    return [patches.of_attribute(*one) for one in changes]
+
+
+installation = _Installation()

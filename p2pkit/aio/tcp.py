@@ -182,13 +182,20 @@ class TcpSocket(SimSocket):
         is_over = self._state == ENDED or self._received == self._peer_end
         return is_over or self._is_read_shut or bool(self._inbox)
 
+    def is_down(self) -> bool:
+        is_shut = self._is_finishing and self._received == self._peer_end
+        return is_shut or self._state in (NEW, ENDED)
+
     def recv(self, size: int, flags: int = 0, /) -> bytes:
         # What arrived before a reset is read before the error.
-        self.check(keeps_error=bool(self._inbox) or self._received == self._peer_end)
+        is_behind = bool(self._inbox) or self._received == self._peer_end
+        self.check(size, keeps_error=is_behind)
+        if self.peer is None:
+            raise os_error(errno.ENOTCONN)
         if not self._inbox:
-            if self.is_readable():
+            if self.is_readable() or not size:
                 return b""
-            raise os_error(errno.EAGAIN if self.peer else errno.ENOTCONN)
+            raise os_error(errno.EAGAIN)
         data = bytes(self._inbox[:size])
         if not (flags and flags & socket.MSG_PEEK):
             del self._inbox[:size]
@@ -320,6 +327,7 @@ class TcpSocket(SimSocket):
     # Closing
 
     def shutdown(self, how: int, /) -> None:
+        self.require_open()
         if self._state != ESTABLISHED:
             raise os_error(errno.ENOTCONN)
         if how != socket.SHUT_WR:
@@ -346,7 +354,8 @@ class TcpSocket(SimSocket):
             if self._inbox or linger == _ZERO_LINGER:
                 self._abort()
             else:
-                self.shutdown(socket.SHUT_WR)
+                self._is_finishing = True
+                self.host.unflushed[self] = None
         elif self._state in (SYN_SENT, SYN_RECEIVED):
             self._end(0)
 

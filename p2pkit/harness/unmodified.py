@@ -46,9 +46,8 @@ def overtime_s(protocol: type[Any], cluster: Cluster) -> float:
     """Return the extra run time needed to see whether failed tasks get awaited."""
     if not is_asyncio(protocol):
         return 0.0
-    if cluster.run.is_virtual:
-        nodes = simulation_of(cluster.run).nodes.values()
-        programs = (getattr(one.protocol, "_aio", None) for one in nodes)
-        if not any(one and one.loop.holds_failed_task() for one in programs):
-            return 0.0
-    return float(protocol.unretrieved_s)
+    if not cluster.run.is_virtual:
+        return float(protocol.unretrieved_s)
+    nodes = simulation_of(cluster.run).nodes.values()
+    programs = (getattr(one.protocol, "_aio", None) for one in nodes)
+    return max((one.loop.retrieval_wait_s() for one in programs if one), default=0.0)

@@ -1,13 +1,9 @@
-"""The virtual loop versus asyncio's: patched stdlib, errors, unsimulated calls.
-
-``tests/conftest.py`` runs this folder last, because the patches stay in the process.
-"""
+"""The virtual loop versus asyncio's: patched stdlib, errors, unsimulated calls."""
 
 from __future__ import annotations
 
 import _thread
 import asyncio
-import contextvars
 import dataclasses
 import gc
 import inspect
@@ -50,127 +46,9 @@ from p2pkit.core import (
 from p2pkit.core.context import public_methods
 from p2pkit.harness import Trial, evidence
 from tests.aio.asyncio_nodes import Script, run, virtual
+from tests.aio.test_differential import timeouts
 
 blocking_sleep = getattr(time, "sleep")  # noqa: B009  # no test waits: this one must be refused
-NAME = contextvars.ContextVar("name", default="none")
-
-
-async def task_group(_: Any) -> list[Any]:
-    log: list[Any] = []
-
-    async def work(number: int) -> None:
-        try:
-            await asyncio.sleep(0)
-            log.append(1 // number)
-            await asyncio.Event().wait()
-        finally:
-            log.append(f"left {number}")
-
-    try:
-        async with asyncio.TaskGroup() as group:
-            for number in (1, 0, 2):
-                group.create_task(work(number))
-    except* ZeroDivisionError as errors:
-        log.append(len(errors.exceptions))
-    return sorted(map(str, log))  # the real group cancels in the order of a set
-
-
-async def timeouts(_: Any) -> list[Any]:
-    async def scoped() -> None:
-        async with asyncio.timeout(0.001):
-            await asyncio.Event().wait()
-
-    waits = asyncio.wait_for(asyncio.Event().wait(), 0.001), scoped()
-    return [type(x) for x in await asyncio.gather(*waits, return_exceptions=True)]
-
-
-async def queue_and_lock(_: Any) -> list[Any]:
-    items, lock, log = asyncio.Queue[int](2), asyncio.Lock(), list[Any]()
-
-    async def consume(name: str) -> None:
-        NAME.set(name)
-        while True:
-            item = await items.get()
-            async with lock:
-                await asyncio.sleep(0)
-                log.append((NAME.get(), item))
-            items.task_done()
-
-    tasks = [asyncio.create_task(consume(name)) for name in "abc"]
-    for item in range(300):
-        await items.put(item)
-    await items.join()
-    for task in tasks:
-        task.cancel()
-    return log
-
-
-async def executors(_: Any) -> list[Any]:
-    NAME.set("caller")
-    failing = asyncio.get_running_loop().run_in_executor(None, int, "x")
-    [error] = await asyncio.gather(failing, return_exceptions=True)
-    return [await asyncio.to_thread(NAME.get), type(error)]
-
-
-async def polling(_: Any) -> bool:
-    event = asyncio.Event()
-    asyncio.get_running_loop().call_later(0.01, event.set)
-    while not event.is_set():  # noqa: ASYNC110
-        await asyncio.sleep(0)
-    return True
-
-
-async def abandoned_generator(_: Any) -> bool:
-    closed = asyncio.Event()
-
-    async def numbers() -> Any:
-        try:
-            yield 1
-        finally:
-            await asyncio.sleep(0)
-            closed.set()
-
-    async for _ in numbers():
-        break
-    return await closed.wait()
-
-
-async def equal_delays(_: Any) -> list[int]:
-    log: list[int] = []
-    for number in range(20):
-        asyncio.get_running_loop().call_later(0.001, log.append, number)
-    while len(log) < 20:  # noqa: ASYNC110
-        await asyncio.sleep(0.001)
-    return log
-
-
-async def direct_task(_: Any) -> bool:
-    task = asyncio.Task(asyncio.sleep(0))
-    return await asyncio.sleep(0, task in asyncio.all_tasks()) and not await task
-
-
-async def no_loop_in_a_thread(_: Any) -> Any:
-    asking = asyncio.to_thread(asyncio.get_running_loop)
-    return [type(x) for x in await asyncio.gather(asking, return_exceptions=True)]
-
-
-async def exception_handler(_: Any) -> bool:
-    loop, seen = asyncio.get_running_loop(), asyncio.Queue[Any]()
-    loop.set_exception_handler(lambda _, context: seen.put_nowait(context["handle"]))
-    loop.call_soon(os.stat, "")
-    return "stat" in repr(await seen.get())
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "program",
-    [
-        task_group, timeouts, queue_and_lock, executors, polling, abandoned_generator,
-        equal_delays, direct_task, no_loop_in_a_thread, exception_handler,
-    ],
-)  # fmt: skip
-def test_program_gives_the_same_result_as_on_the_real_loop(program: Any) -> None:
-    assert run(program) == asyncio.run(program(None))
 
 
 def test_a_cluster_runs_inside_a_task_of_another_loop_as_in_jupyter() -> None:
@@ -237,6 +115,69 @@ assert Note().at.year > 2025
 @pytest.mark.slow
 def test_clocks_that_were_stored_before_the_first_node_are_simulated() -> None:
     subprocess.run([sys.executable, "-c", STORED_CLOCKS], check=True)
+
+
+RESTORED = """
+import asyncio, datetime, random, socket, sys, threading, time
+from pathlib import Path
+from tests.aio.asyncio_nodes import Script, run, virtual
+
+def snapshot():
+    owners = (
+        time, random, socket, socket.socket, datetime.datetime, datetime.date,
+        threading.Thread, random.Random, asyncio, asyncio.tasks, asyncio.Queue,
+    )
+    theirs = {"clock", "tzname"}  # which the two libraries leave changed
+    return [{k: id(vars(one)[k]) for k in vars(one).keys() - theirs} for one in owners]
+
+async def nap(_):
+    import lazy
+    before = time.time(), lazy.monotonic(), datetime.datetime.now().timestamp()
+    await asyncio.sleep(20)
+    after = time.time(), lazy.monotonic(), datetime.datetime.now().timestamp()
+    return [round(b - a) for a, b in zip(before, after)]
+
+class Broken(Script):
+    def __init__(self, ctx, config=None):
+        raise KeyError
+
+Path(sys.argv[1], "lazy.py").write_text("from time import monotonic")
+sys.path.append(sys.argv[1])
+before = snapshot()
+with virtual(1) as outer:
+    assert run(nap) == outer[0].run(nap) == [20] * 3
+try:
+    virtual(1, Broken).start()
+except Exception:
+    assert snapshot() == before
+assert sys.modules["lazy"].monotonic is time.monotonic
+
+import freezegun, time_machine
+for travel in (freezegun.freeze_time, lambda at: time_machine.travel(at, tick=False)):
+    with travel(datetime.datetime(2001, 9, 9, 1, 46, 40, tzinfo=datetime.UTC)):
+        assert run(nap) == [20] * 3
+        assert time.time() == 10**9
+    assert run(nap) == [20] * 3
+    assert snapshot() == before
+"""
+
+
+@pytest.mark.slow
+def test_the_last_node_restores_every_patch_for_other_clock_libraries(
+    tmp_path: Any,
+) -> None:
+    pytest.importorskip("freezegun")
+    pytest.importorskip("time_machine")
+
+    subprocess.run([sys.executable, "-c", RESTORED, tmp_path], check=True)
+
+
+def test_a_clock_that_was_stored_between_two_clusters_is_simulated() -> None:
+    clocks = {"first": time.monotonic}
+    first = run(lambda _: clocks["first"]())
+    clocks["second"] = time.monotonic
+
+    assert run(lambda _: clocks["second"]()) == first
 
 
 def test_a_class_that_stores_a_clock_can_still_be_sent_to_other_processes() -> None:
@@ -695,11 +636,10 @@ def test_protocol_reading_the_clock_is_still_reported_after_patching() -> None:
         def read(self) -> float:
             return time.time()
 
-    run(draw)
+    with virtual(1):
+        cause = evidence._likely_cause(Trial(Clocked, {"read": None}, []), 1)
 
-    assert "asks time.time" in evidence._likely_cause(
-        Trial(Clocked, {"read": None}, []), 1
-    )
+    assert "asks time.time" in cause
 
 
 def test_an_adapter_without_start_is_refused() -> None:

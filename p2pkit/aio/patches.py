@@ -1,0 +1,105 @@
+"""Reversible replacement of functions, wherever a process has stored them."""
+
+from __future__ import annotations
+
+import ctypes
+import gc
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from types import CellType, FunctionType
+from typing import Any, NamedTuple
+
+_ABSENT = object()
+
+
+class Patch(NamedTuple):
+    """A place that holds a value, with its original and its replacement."""
+
+    get: Callable[[], Any]
+    put: Callable[[Any], object]
+    old: Any
+    new: Any
+
+
+def of_item(names: dict[Any, Any], name: Any, new: Any) -> Patch:
+    """Return the patch of a dictionary's item, such as a module's global."""
+    put = partial(names.__setitem__, name)
+    return Patch(partial(names.get, name), put, names[name], new)
+
+
+def of_attribute(owner: Any, name: str, new: Any) -> Patch:
+    """Return the patch of an attribute of a class or module; it may be inherited."""
+
+    def put(value: Any) -> None:
+        if value is _ABSENT:
+            delattr(owner, name)
+        else:
+            setattr(owner, name, value)
+
+    get = partial(vars(owner).get, name, _ABSENT)
+    return Patch(get, put, get(), new)
+
+
+def in_place(owner: type, name: str, new: Any) -> Patch:
+    """Return the patch of an attribute of a class that forbids `setattr`."""
+    [names] = gc.get_referents(vars(owner))
+
+    def put(value: Any) -> None:
+        names[name] = value
+        ctypes.pythonapi.PyType_Modified(ctypes.py_object(owner))
+
+    return of_item(names, name, new)._replace(put=put)
+
+
+def _of_slot(holder: Any, name: str, put: Callable[[Any], object], new: Any) -> Patch:
+    def get() -> Any:
+        with suppress(ValueError):  # a cell may have been emptied
+            return getattr(holder, name)
+        return _ABSENT
+
+    return Patch(get, put, get(), new)
+
+
+def _put_function(holder: Any, function: Any) -> None:
+    holder.__setstate__((function, holder.args, holder.keywords, vars(holder)))
+
+
+def of_holders(
+    originals: Sequence[Any], new: dict[int, Any], kept: set[int]
+) -> Iterator[Patch]:
+    """Search the heap for what holds the `originals`; `new` is keyed by their ids.
+
+    That covers ``from time import monotonic`` in a module that is already imported,
+    attributes, default arguments, `partial`, and a dataclass's ``default_factory``.
+    The holders whose ids are in `kept` are left alone.
+    """
+    holders = gc.get_referrers(*originals)
+    for holder in gc.get_referrers(*(x for x in holders if type(x) in (dict, tuple))):
+        if isinstance(holder, type):  # it caches its attributes, and binds functions
+            kept.update(map(id, gc.get_referents(vars(holder))))
+            for name, value in list(vars(holder).items()):
+                if id(value) in new and not isinstance(value, FunctionType):
+                    yield of_attribute(holder, name, new[id(value)])
+        elif type(holder) is FunctionType:
+            old = holder.__defaults__ or ()
+            if any(id(one) in new for one in old):
+                put = partial(setattr, holder, "__defaults__")
+                defaults = tuple(new.get(id(one), one) for one in old)
+                yield _of_slot(holder, "__defaults__", put, defaults)
+    for holder in holders:
+        if id(holder) in kept:
+            continue
+        if type(holder) is CellType:
+            put = partial(setattr, holder, "cell_contents")
+            yield _of_slot(holder, "cell_contents", put, new[id(holder.cell_contents)])
+        elif type(holder) is staticmethod and id(holder.__func__) in new:
+            put = partial(staticmethod.__init__, holder)
+            yield _of_slot(holder, "__func__", put, new[id(holder.__func__)])
+        elif type(holder) is partial and id(holder.func) in new:
+            put = partial(_put_function, holder)
+            yield _of_slot(holder, "func", put, new[id(holder.func)])
+        elif type(names := getattr(holder, "__dict__", holder)) is dict:
+            for name, value in list(names.items()):
+                if id(value) in new:
+                    yield of_item(names, name, new[id(value)])
