@@ -76,6 +76,29 @@ def test_static_picture_is_shown_as_an_image(visitor, cluster):
     assert visitor.errors == []
 
 
+@pytest.mark.slow
+def test_a_view_that_is_hidden_within_one_frame_is_drawn_afterward(visitor, small):
+    # As JupyterLab does after a change of theme. No observer of sizes notices it.
+    hide_while_drawing = """async view => {
+        const { stage, root } = view, frame = () => new Promise(requestAnimationFrame);
+        for (let draws = -1; draws !== stage.draws;) {
+            draws = stage.draws;
+            for (let i = 0; i < 10; i++) await frame();
+        }
+        await new Promise((resolve) => setTimeout(resolve)); // between two frames
+        stage.network.body.nodes.n03.options.color.background = "#12ab34";
+        stage.redraw();
+        root.style.display = "none";
+        await frame();
+        root.style.display = "";
+    }"""
+    with watch(small, layout="circle", where="browser", show=False) as view:
+        visitor.open(view.url)
+        visitor.evaluate(hide_while_drawing)
+
+        visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
+
+
 def test_a_killed_node_turns_gray_on_the_canvas(visitor, small):
     with watch(small, layout="circle", where="browser", show=False) as view:
         visitor.open(view.url)

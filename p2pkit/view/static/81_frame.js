@@ -96,12 +96,18 @@ Object.assign(View.prototype, {
     holder.addEventListener("pointermove", ({ offsetX: x, offsetY: y }) => {
       holder.style.cursor = stage.hovered || this.messageAt({ x, y }) ? "pointer" : "";
     });
-    this.sizes = new ResizeObserver(() => {
+    const refresh = () => {
       stage.resize();
       this.fit();
       this.retheme();
-    });
+    };
+    this.sizes = new ResizeObserver(refresh);
     this.sizes.observe(holder);
+    // vis-network skips a frame while it is hidden. JupyterLab hides it for less than a frame
+    // after a change of theme, which the observer does not notice.
+    network.on("initRedraw", () => {
+      if (!stage.hasSize) requestAnimationFrame(() => this.stage?.hasSize && refresh());
+    });
   },
 
   messageAt({ x, y }, reach) {
