@@ -1,7 +1,8 @@
 """Each lecture runs with its checks and its folded solutions.
 
 This takes minutes, so pytest collects the file only when it is named: `make test` runs
-the first lecture, `make course` the others, `make thorough` all with four more seeds.
+the first lecture, `make course` the others, `make thorough` all with four more seeds
+and with each cell run twice.
 """
 
 import subprocess
@@ -9,8 +10,16 @@ import sys
 
 import nbformat
 import pytest
+from nbclient import NotebookClient
 
-from tests.notebooks.lectures import LECTURES, OTHER_SEEDS, ROOT, under_test
+from tests.notebooks.lectures import (
+    LECTURES,
+    OTHER_SEEDS,
+    ROOT,
+    is_check,
+    read,
+    under_test,
+)
 from tests.support.sizes import slow
 
 NBVAL = ["--nbval-lax", "--nbval-current-env", "--nbval-cell-timeout=240"]
@@ -41,3 +50,13 @@ def test_lecture_runs_with_another_seed(lecture, seed, tmp_path):
     nbformat.write(under_test(lecture, seed), tmp_path / lecture.name)
 
     run_module("pytest", "-q", "--color=no", *NBVAL, lecture.name, cwd=tmp_path)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("lecture", LECTURES, ids=lambda one: one.stem)
+def test_each_cell_can_run_twice(lecture, tmp_path):
+    code = [one for one in read(lecture).cells if one.cell_type == "code"]
+    twice = [one.source for one in code if not is_check(one) for _ in range(2)]
+    book = nbformat.v4.new_notebook(cells=[*map(nbformat.v4.new_code_cell, twice)])
+
+    NotebookClient(book, timeout=480).execute(cwd=tmp_path)

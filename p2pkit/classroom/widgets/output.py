@@ -44,7 +44,7 @@ def reader_work() -> dict[str, Any]:
         notebook = Path(os.environ["JPY_SESSION_NAME"]).read_text("utf-8")
         found = re.findall(r'<div data-work=\\"([\w%./~-]+)', notebook)
         return dict(json.loads(unquote(one)) for one in found)
-    except (KeyError, OSError, ValueError):  # no notebook file, as in a console
+    except (KeyError, OSError, TypeError, ValueError):  # no readable notebook file
         return {}
 
 

@@ -247,7 +247,8 @@ def _limits(expected: Any, tolerance: float) -> tuple[float, float]:
 
 def _mark(given: Any, expected: Any, limits: tuple[float, float]) -> str:
     if not _is_number(expected):
-        return "right" if given == expected else "wrong"
+        is_equal = given == expected  # an array compares its elements
+        return "right" if getattr(is_equal, "ndim", 0) == 0 and is_equal else "wrong"
     error = abs(float(given) - float(expected))
     return "right" if error <= limits[0] else "close" if error <= limits[1] else "wrong"
 

@@ -8,8 +8,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from p2pkit.classroom import Explore, Predict, each
+from p2pkit.classroom import Explore, Predict, check_answer, each
 from p2pkit.classroom.pictures.diagrams import fields
+from p2pkit.classroom.widgets import output
 
 LIMIT_S = 30
 
@@ -37,6 +38,63 @@ def test_answer_stays_hidden_until_a_number_is_entered(typed):
 
     assert shown.startswith("<p>Enter a number")
     assert "42" not in shown
+
+
+@pytest.mark.parametrize(
+    ("answer", "tolerance", "marks"),
+    [
+        (100, None, {"90": "right", "111": "close", "70": "close", "131": "wrong"}),
+        (-0.3, 0.1, {"-0.4": "right", "0": "close", "0.3": "wrong"}),
+        (2, 0, {"2": "right", "2.1": "wrong"}),
+        (1.5, None, {"1,5": "right", "1,500": "wrong"}),
+        (0.125, None, {"0,125": "right"}),
+        (1200, None, {"1,200": "right", "1,2": "wrong"}),
+    ],
+)
+def test_a_guess_is_marked_by_its_distance(answer, tolerance, marks):
+    predict = Predict("How many?", answer, "", tolerance=tolerance)
+
+    for typed, mark in marks.items():
+        assert f"That is <b>{mark}</b>" in guess(predict, typed)
+
+
+@pytest.mark.parametrize("tolerance", [-1, float("nan")])
+def test_rejects_an_invalid_tolerance(tolerance):
+    with pytest.raises(ValueError, match="tolerance"):
+        Predict("How many?", 1, "", tolerance=tolerance)
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected", "tolerance", "said"),
+    [
+        (..., 3, 0, "No answer yet"),
+        (0.1 + 0.2, 0.3, 0, "is right"),
+        (np.int64(12), 10, 1, "is close"),
+        (159, 160, 0, "is wrong"),
+        (float("nan"), 1, 1, "is wrong"),
+        ("3", 3, 0, "one number, not a str"),
+        (pd.Series([3]), 3, 0, "one number, not a Series"),
+        ({b"a", b"b"}, {b"b", b"a"}, 0, "is right"),
+        (np.True_, True, 0, "is right"),
+        (pd.Series(["a", "b"]), "a", 0, "is wrong"),
+        (None, "a", 0, "is wrong"),
+    ],
+)
+def test_an_exercise_is_checked(answer, expected, tolerance, said, capsys):
+    check_answer(answer, expected, tolerance=tolerance)
+
+    assert said in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "content", [None, b"", b"\xff", rb"<div data-work=\"%5B", rb"<div data-work=\"7"]
+)
+def test_a_missing_or_damaged_notebook_has_no_work(content, tmp_path, monkeypatch):
+    monkeypatch.setenv("JPY_SESSION_NAME", str(tmp_path / "lecture.ipynb"))
+    if content is not None:
+        (tmp_path / "lecture.ipynb").write_bytes(content)
+
+    assert output.reader_work.__wrapped__() == {}
 
 
 def test_keystrokes_that_arrive_after_the_click_are_part_of_the_guess():
@@ -126,6 +184,36 @@ def test_sliders_start_at_the_defaults_and_plots_are_cached():
     assert 'alt="1x"' in move(box, 0)
     assert 'alt="2x"' in move(box, 1)
     assert calls == [2, 1]
+
+
+@pytest.mark.parametrize("kind", ["plot", "scatter", "bar"])
+def test_only_the_previous_plot_stays_as_a_ghost(kind, monkeypatch):
+    shown = []
+    monkeypatch.setattr(output, "image", lambda figure: shown.append(figure) or "")
+
+    def draw(ax, a):
+        getattr(ax, kind)([1, 2], [a, a])
+        ax.axhline(0.5)
+
+    box = Explore(draw, a=[30, 20, 10]).widget()
+
+    for index, before in ((1, 30), (2, 20), (1, 10)):
+        assert move(box, index) == f"<p>Gray: a = {before}</p>"
+        ghosts = [one for one in shown[-1].axes[0].lines if one.get_c() == "#b4b4b4"]
+        assert {max(one.get_ydata()) for one in ghosts} == {before}
+        assert shown[-1].axes[0].get_ylim()[1] >= before
+
+
+@pytest.mark.parametrize(
+    "draw",
+    [
+        lambda ax, a: (ax.plot([1, 2]), ax.set_ylabel(a)),
+        lambda ax, a: ax.bar([a], [1]),
+    ],
+    ids=["labels", "categories"],
+)
+def test_a_plot_with_other_axes_has_no_ghost(draw):
+    assert "Gray" not in move(Explore(draw, a=["bytes", "hops"]).widget(), 1)
 
 
 def test_outdated_slider_computation_is_canceled_and_never_shown():

@@ -10,14 +10,16 @@ pytestmark = [pytest.mark.slow, pytest.mark.browser]
 
 
 CELLS = [
-    "from p2pkit.classroom import Explore, Predict, sweep\n"
+    "from p2pkit.classroom import Explore, Predict, Score, sweep\n"
     "def draw(ax, nodes=4, k=8):\n"
     "    rows = sweep('nodes', [nodes], [7], lookups=2, k=k)\n"
     "    ax.set_title(f'{rows.asked.max()} queried, k = {k}')",
     "Predict('How many?', 6 * 7, 'By ' + 'multiplication.', unit='nodes')",
     "Predict('Which?', {'This': False, 'That': True}, 'By ' + 'elimination.')",
     "Explore(draw, nodes=[4, 6], k=[8, 9])",
+    "Score()",
 ]
+SCORE = "Your guesses: 1 right, 0 close, 1 wrong."
 
 
 def guess_and_slide(tab, sliders):
@@ -28,13 +30,17 @@ def guess_and_slide(tab, sliders):
     number.locator("input").fill("40")
     number.locator("input").press("Enter")
     number.get_by_text("By multiplication.").wait_for()
-    assert "Your guess: 40 nodes\nResult: 42 nodes" in number.inner_text()
+    assert (
+        "Your guess: 40 nodes\nResult: 42 nodes\nThat is right" in number.inner_text()
+    )
 
     assert "elimination" not in choice.inner_text()
     choice.get_by_label("This").check()
     choice.get_by_role("button", name="Reveal").click()
     choice.get_by_text("By elimination.").wait_for()
-    assert "Your guess: This\nResult: That" in choice.inner_text()
+    assert "Your guess: This\nResult: That\nThat is wrong" in choice.inner_text()
+
+    tab.get_by_text(SCORE).wait_for()
 
     tab.get_by_alt_text("3 queried, k = 8").wait_for()
     tab.locator(sliders).first.press("ArrowRight")
@@ -43,7 +49,9 @@ def guess_and_slide(tab, sliders):
 
 
 @pytest.mark.timeout(300)  # a server, a kernel and a browser, all cold
-def test_in_jupyterlab_a_guess_is_revealed_and_a_slider_redraws(visitor, tmp_path):
+def test_in_jupyterlab_guesses_and_sliders_work_and_outlive_the_kernel(
+    visitor, tmp_path
+):
     tab = visitor.tab
     tab.set_viewport_size({"width": 1280, "height": 1400})
     tab.set_default_timeout(START_MS)
@@ -54,6 +62,41 @@ def test_in_jupyterlab_a_guess_is_revealed_and_a_slider_redraws(visitor, tmp_pat
             notebook.run(place)
 
         guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
+        notebook.command("docmanager:save")
+        tab.evaluate("jupyterapp.shell.currentWidget.sessionContext.shutdown()")
+        notebook.open()
+
+        expect_the_readers_work(tab)
+        assert tab.locator(".p2pkit-explore .noUi-handle").count() == 0
+        for place in range(len(CELLS)):
+            notebook.run(place)
+        tab.locator(".p2pkit-explore .noUi-handle[aria-valuenow='1.0']").wait_for()
+        expect_the_readers_work(tab)
+
+
+def expect_the_readers_work(tab):
+    for text in ("Your guess: 40 nodes", "Your guess: This", SCORE):
+        tab.get_by_text(text).wait_for()
+    tab.get_by_alt_text("5 queried, k = 8").wait_for()
+
+
+@pytest.mark.timeout(300)
+def test_a_reader_needs_only_the_keyboard(visitor, tmp_path):
+    tab = visitor.tab
+    tab.set_default_timeout(START_MS)
+    with Lab(tmp_path) as lab:
+        lab.write("keys.ipynb", CELLS[0], CELLS[1], "print('the', 'next cell')", "")
+        notebook = Notebook(lab, tab, "keys.ipynb").open()
+        notebook.run(0)
+        tab.locator(".jp-Cell .cm-content").nth(1).click()
+
+        tab.keyboard.press("Shift+Enter")
+        tab.locator(".p2pkit-predict input:focus").wait_for()
+        tab.keyboard.type("31\n")
+        tab.get_by_text("Your guess: 31 nodes").wait_for()
+        tab.keyboard.press("Shift+Enter")
+
+        notebook.wrote(2, "the next cell")
 
 
 @pytest.fixture(scope="module")
