@@ -332,6 +332,20 @@ def test_a_store_compares_keys_and_values_as_json(name):
     assert codes == [22, 22, None]
 
 
+@pytest.mark.parametrize(("last", "outcome"), [(1, "holds"), (3, "fails")])
+def test_an_unknown_write_may_repeat_an_earlier_value(last, outcome):
+    calls = [
+        Call(0, "write", ("k", 1), 1, 1.5, "ok", began_seq=1),
+        Call(0, "write", ("k", 1), 2, began_seq=2),
+        Call(0, "cas", ("k", 4, 3), 3, began_seq=3),
+        Call(0, "read", ("k",), 4, 4.5, "ok", 1, began_seq=4),
+        Call(0, "write", ("k", 2), 5, 5.5, "ok", began_seq=5),
+        Call(0, "read", ("k",), 6, 6.5, "ok", last, began_seq=6),
+    ]
+
+    assert registers.linearizable(calls).outcome == outcome
+
+
 def test_resolving_unknown_calls_keeps_the_verdict_of_the_full_search():
     rng, outcomes = Random(7), Counter()
     for _ in range(400):

@@ -6,14 +6,16 @@ import re
 import shlex
 import signal
 import sys
+import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
+from typer.core import TyperGroup
 
-from p2pkit.cli.guard import fail, guarded, say, warn
+from p2pkit.cli.guard import FAILED, fail, guarded, say, warn
 
 if TYPE_CHECKING:
     from p2pkit.cluster import Cluster
@@ -21,7 +23,34 @@ if TYPE_CHECKING:
 EXIT_CODES = {"holds": 0, "fails": 1, "inconclusive": 2}
 """The exit status for each outcome, as in Maelstrom."""
 
+EXIT_USAGE, EXIT_INTERNAL = 254, 255
+"""The exit status if the test could not be run, and after a bug in p2pkit."""
+
+
+@contextmanager
+def _error_statuses() -> Iterator[None]:
+    """Give errors their own exit statuses; the usual 1 and 2 are verdicts here."""
+    try:
+        yield
+    except SystemExit as error:
+        raise SystemExit(EXIT_USAGE if error.code == FAILED else error.code) from None
+    except (typer.Exit, typer.Abort):
+        raise
+    except Exception as error:
+        if "exit_code" not in dir(error):  # else it is typer's, which prints it
+            traceback.print_exc()
+            raise SystemExit(EXIT_INTERNAL) from None
+        vars(error)["exit_code"] = EXIT_USAGE
+        raise
+
+
+class _Group(TyperGroup):
+    parse_args = _error_statuses()(TyperGroup.parse_args)
+    invoke = _error_statuses()(TyperGroup.invoke)
+
+
 maelstrom = typer.Typer(
+    cls=_Group,
     name="maelstrom",
     help="Test a Maelstrom node, written in any language.",
     no_args_is_help=True,
@@ -116,6 +145,7 @@ def run_tests(
     """Run a workload against a program, and check the history.
 
     The exit status is 0 if the run is valid, 1 if not, and 2 if it is inconclusive.
+    It is 254 if the test could not be run, as after a wrong option.
     """
     if sys.platform == "win32":
         fail("p2pkit maelstrom needs Linux or macOS; on Windows, use WSL")
@@ -152,7 +182,7 @@ def run_tests(
         )
         say(f"\n{result.summary()}")
         if status := EXIT_CODES[result.played.outcome]:
-            raise SystemExit(status)
+            raise typer.Exit(status)
 
 
 def _split_values(lists: list[str] | None) -> tuple[str, ...]:

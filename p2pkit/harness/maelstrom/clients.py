@@ -128,6 +128,7 @@ class Clients:
 
     def _on_reply(self, line: Line) -> None:
         reply_to = line.body.get("in_reply_to")
+        reply_to = reply_to if type(reply_to) is int else 0  # 1.0 and true are not 1
         if line.dest in self._pending and self._pending[line.dest][0] == reply_to:
             _, then, timer = self._pending.pop(line.dest)
             timer.cancel()
@@ -173,6 +174,10 @@ class Clients:
             elif reply.get("type") != f"{request.verb}_ok":
                 problem = f'Expected the type "{request.verb}_ok"'
                 self._reject(name, request, reply, problem)
+            elif request.verb != "init" and (  # Maelstrom checks only the type of that
+                problem := wire.reply_problem(reply, request.verb, None, None)
+            ):
+                self._reject(name, request, reply, problem)
             else:
                 self._prepare(process, rest)
 
@@ -210,9 +215,11 @@ class Clients:
             self._on_due()
 
     def finish(self, final: Callable[[], Script]) -> None:
-        """Have a new client of each node run a final script."""
+        """Have a client of each node run a final script; one that it knows, if any."""
+        known = {one.node: one for one in self._idle}
         for node in range(len(self._options.nodes)):
-            self._begin_operation(Client(next(self._names), node), final())
+            client = known.get(node) or Client(next(self._names), node)
+            self._begin_operation(client, final())
 
     def _on_due(self) -> None:
         """Start an operation on an idle client, or on the next to become idle."""

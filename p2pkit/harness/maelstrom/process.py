@@ -36,7 +36,10 @@ def find_program(name: str) -> str:
     if problem := _why_not_runnable(path):
         reason = f"cannot run --bin {name}: {problem}"
         raise SpawnFailed(reason)
-    return str(path.absolute())
+    with path.open("rb") as file:
+        is_script = file.read(2) == b"#!"
+    # A script finds its files by its path. Python needs the link into its environment.
+    return str(path.resolve() if is_script else path.absolute())
 
 
 def _why_not_runnable(path: Path) -> str:

@@ -1,9 +1,10 @@
-"""Linearizability of the lin-kv workload, in which no value is written twice.
+"""Linearizability of the lin-kv workload.
 
 The search for a linearization is exponential in the calls with an unknown outcome, and
-a partition leaves many. Unique values tell which of them took effect.
+a partition leaves many. Where values are unique, reads tell which of them took effect.
 """
 
+from collections import Counter
 from collections.abc import Hashable, Sequence
 from math import inf
 from operator import attrgetter
@@ -20,23 +21,35 @@ from p2pkit.observe.verdict import Verdict
 PROPERTY = "the history is linearizable"
 
 
+def _key(call: Call) -> Hashable:
+    key: Hashable = call.args[0]
+    return key
+
+
+_LAST_WRITE, _LINEARIZABLE = (
+    history.last_write(key=_key),
+    history.linearizable(key=_key),
+)
+_MONOTONIC = history.monotonic_reads(key=_key, client=history.whole)
+
+
 def linearizable(calls: Sequence[Call]) -> Verdict:
     """Check ``read(key)``, ``write(key, value)`` and ``cas(key, old, new)``."""
     originals = {one.began_seq: one for one in calls}
-    run = SimpleNamespace(history=_resolve_unknown(calls))
-    kept = {one.began_seq for one in run.history}
+    written = Counter((x.args[0], x.args[-1]) for x in calls if x.verb != "read")
+    repeating = {key for (key, _), times in written.items() if times > 1}
+    unique = _resolve_unknown([one for one in calls if _key(one) not in repeating])
+    every = unique + [one for one in calls if _key(one) in repeating]
+    kept = {one.began_seq for one in every}
     unchecked = sum(x.outcome == "ok" and x.began_seq not in kept for x in calls)
     found = Verdict(PROPERTY, 0, 0)
     # A stale read has a shorter proof than the search gives, and needs no search.
-    for what, claim in (
-        ("A read misses a write that had taken effect:", history.last_write(key=_key)),
-        (
-            "A read returns an older value than an earlier read:",
-            history.monotonic_reads(key=_key, client=history.whole),
-        ),
-        ("No order explains the last of these calls:", history.linearizable(key=_key)),
+    for what, claim, some in (
+        ("A read misses a write that had taken effect:", _LAST_WRITE, unique),
+        ("A read returns an older value than an earlier read:", _MONOTONIC, unique),
+        ("No order explains the last of these calls:", _LINEARIZABLE, every),
     ):
-        found = claim(run)
+        found = claim(SimpleNamespace(history=some))
         if proof := found.evidence.get("calls"):
             shown = {x.began_seq: originals.get(x.began_seq, x) for x in proof}
             return violation(PROPERTY, found.exact, found.total, what, *shown.values())
@@ -47,11 +60,6 @@ def linearizable(calls: Sequence[Call]) -> Verdict:
         )
         return Verdict(PROPERTY, found.exact, found.total, detail, found.evidence)
     return found
-
-
-def _key(call: Call) -> Hashable:
-    key: Hashable = call.args[0]
-    return key
 
 
 def _resolve_unknown(calls: Sequence[Call]) -> list[Call]:

@@ -4,7 +4,6 @@ from functools import cache
 from typing import Any
 
 import msgspec
-from msgspec import UNSET, UnsetType
 
 from p2pkit.core import RemoteProtocolError
 
@@ -25,7 +24,7 @@ Body = dict[str, Any]
 class Line(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """One message; the network numbers it with `id`."""
 
-    id: Any = None
+    id: int = 0
     src: str
     dest: str
     body: Body
@@ -85,7 +84,7 @@ class LineCodec:
 def _reply_class(field: str | None, form: Any) -> Any:
     fields: list[Any] = [("type", str), ("in_reply_to", int)]
     fields += [(field, form)] if field else []
-    fields += [("msg_id", int | UnsetType | None, UNSET)]
+    fields += [("msg_id", int, 0)]
     return msgspec.defstruct("Reply", fields, forbid_unknown_fields=True)
 
 

@@ -35,9 +35,9 @@ POLL_PAUSE_S = 0.05
 MAX_POLLED_KEYS = 25
 """Maximum number of keys in one final request of kafka."""
 
-MAX_KEY_CALLS, MAX_KEY_UNKNOWN = 500, 12
-"""Maximum calls, and writes with an unknown outcome, before lin-kv moves to a new key.
-They bound the search for a linearization."""
+MAX_KEY_CALLS, MAX_KEY_UNKNOWN = (500, 40), (12, 6)
+"""Maximum calls, and changes without an outcome, before lin-kv replaces its key with
+unique values, and the one with repeated values. They bound the checker's search."""
 
 
 class Request(NamedTuple):
@@ -88,7 +88,8 @@ class Echo(Workload):
     """The echo workload: every reply must repeat the payload of its request."""
 
     def operation(self, client: str) -> Script:
-        yield Request("echo", {"echo": f"Please echo {next(self.numbers)}"}, "echo")
+        payload = f"Please echo {self.rng.randrange(128)}"  # so some repeat
+        yield Request("echo", {"echo": payload}, "echo")
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
         claim = "every echo returns its payload"
@@ -187,37 +188,55 @@ class Counter(Workload):
         return [eventual.counter_adds_up(calls, settled_s)]
 
 
-class LinKv(Workload):
-    """Linearizable registers, one key after the other.
+class _Register:
+    """A key of lin-kv: the values to write to it, and what is known of its use."""
 
-    Values are unique, so that every stale read shows. The errors "no such key" and
-    "precondition failed" are results, because they reveal the state.
+    def __init__(self, key: int, values: list[int]) -> None:
+        self.key, self.values, self.unknown = key, values, 0
+        self.recent = deque(values[:1], 2)  # its likely values
+
+
+class LinKv(Workload):
+    """Linearizable registers, two at a time; a new key replaces an exhausted one.
+
+    The values of one are unique, so that every stale read shows. Those of the other are
+    0 to 4, as in Maelstrom, so they repeat. The errors "no such key" and "precondition
+    failed" are results, because they reveal the state.
     """
 
     def __init__(self, options: Options, rng: Rng) -> None:
         super().__init__(options, rng)
-        self._key = self._calls = self._unknown = 0
-        self._recent = deque([next(self.numbers)], 2)  # the likely values of the key
+        self._registers = [self._new_register(0), self._new_register(1)]
+        # Pending calls count as unknown, and must not end the races on unique values.
+        self._max_unknown = max(MAX_KEY_UNKNOWN[0], options.clients), MAX_KEY_UNKNOWN[1]
         self._timeout_s = max(1.0, 10 * options.latency_s)  # as in Maelstrom
 
-    def operation(self, client: str) -> Script:
-        if self._calls >= MAX_KEY_CALLS or self._unknown >= MAX_KEY_UNKNOWN:
-            self._key, self._calls, self._unknown = self._key + 1, 0, 0
-        self._calls += 1
-        call = yield self._request()._replace(timeout_s=self._timeout_s)
-        if call.verb != "read" and call.args[0] == self._key:
-            self._unknown += call.outcome == "unknown"
-            if call.outcome == "ok" and call.result is not False:
-                self._recent.append(call.args[-1])
+    def _new_register(self, slot: int) -> _Register:
+        size, rng = MAX_KEY_CALLS[slot], self.rng
+        values = (
+            rng.choices(range(5), k=size) if slot else rng.sample(range(size), size)
+        )
+        return _Register(next(self.numbers), values)
 
-    def _request(self) -> Request:
-        key, draw = {"key": self._key}, self.rng.random()
+    def operation(self, client: str) -> Script:
+        one = self._registers[slot := self.rng.randrange(2)]
+        if not one.values or one.unknown >= self._max_unknown[slot]:
+            one = self._registers[slot] = self._new_register(slot)
+        request = self._request(one)._replace(timeout_s=self._timeout_s)
+        one.unknown += (is_change := request.verb != "read")
+        call = yield request
+        one.unknown -= is_change and call.outcome != "unknown"
+        if is_change and call.outcome == "ok" and call.result is not False:
+            one.recent.append(call.args[-1])
+
+    def _request(self, one: _Register) -> Request:
+        key, value, draw = {"key": one.key}, one.values.pop(), self.rng.random()
         if draw < 1 / 2:
             unset = {wire.NO_SUCH_KEY: None}
             return Request("read", key, "value", int | None, answers=unset)
-        if draw < 3 / 4:
-            return Request("write", key | {"value": next(self.numbers)})
-        values = {"from": self.rng.choice(self._recent), "to": next(self.numbers)}
+        if draw < 2 / 3:
+            return Request("write", key | {"value": value})
+        values = {"from": self.rng.choice(one.recent), "to": value}
         answers = {wire.NO_SUCH_KEY: False, wire.PRECONDITION_FAILED: False}
         return Request("cas", key | values, default=True, answers=answers)
 
@@ -294,6 +313,8 @@ class Kafka(Workload):
             if call.outcome == "ok":
                 self._ends[key] = max(call.result, self._ends.get(key, call.result))
         elif draw < 9 / 16 or not offsets:
+            if not offsets:  # Maelstrom's clients also poll before they have keys
+                yield _poll({})
             keys = sorted({str(self._keys.read()) for _ in range(3)})
             call = yield _list_offsets(keys)
             listed = call.result if call.outcome == "ok" else {}
@@ -332,13 +353,12 @@ class Kafka(Workload):
 
 
 def _poll(offsets: dict[str, int]) -> Request:
-    form = dict[str, list[tuple[int, int]] | None] | None
-    return Request("poll", {"offsets": dict(offsets)}, "msgs", form, {})
+    form = dict[str, list[tuple[int, int]] | None]
+    return Request("poll", {"offsets": dict(offsets)}, "msgs", form)
 
 
 def _list_offsets(keys: list[str]) -> Request:
-    form = dict[str, int] | None
-    return Request("list_committed_offsets", {"keys": keys}, "offsets", form, {})
+    return Request("list_committed_offsets", {"keys": keys}, "offsets", dict[str, int])
 
 
 def _advance_offsets(offsets: dict[str, int], poll: Call) -> dict[str, int]:

@@ -271,4 +271,104 @@ class Available(Node):
         self.state = execute(steps, self.state)
 
 
+class Memory(Node):
+    """One node that serves every workload from memory, with the planted bug BUG."""
+
+    def __init__(self):
+        super().__init__()
+        self.state, self.values, self.seen, self.commits = {}, [], set(), {}
+
+    def handle(self, message):
+        self.client, body = message["src"], message["body"]
+        if body["type"] == "send":
+            self.reply(message, self.append(body["key"], body["msg"]))
+        else:
+            super().handle(message)
+
+    def is_repeat(self, bug, *what):
+        is_seen = what in self.seen
+        self.seen.add(what)
+        return bug == BUG and is_seen
+
+    def place(self, key):
+        return {"one-key": 0, "two-keys": int(key) % 2}.get(BUG, key)
+
+    def echo(self, echo):
+        self.values.append(echo)
+        if self.is_repeat("no-repeats", echo):
+            return {"echo": None}
+        return {"echo": self.values[0] if BUG == "cached" else echo}
+
+    def generate(self):
+        self.values.append(self.client)
+        count = (
+            self.values.count(self.client) if BUG == "per-client" else len(self.values)
+        )
+        return {"id": count % 100 if BUG == "wraps" else count}
+
+    def topology(self, topology):
+        return {"topology": topology} if BUG == "extra-field" else None
+
+    def broadcast(self, message):
+        self.add(message)
+
+    def add(self, element=None, delta=None):
+        value = element if delta is None else abs(delta) if BUG == "unsigned" else delta
+        if not self.is_repeat("no-repeats", value) and (value or BUG != "no-zero"):
+            self.values.append(value)
+
+    def read(self, key=None):
+        if key is not None:
+            value = self.state.get(self.place(key))
+            return {"value": (value or None) if BUG == "no-zero" else value}
+        values = self.values[-20:] if BUG == "forgets" else self.values
+        if BUG == "news-only":
+            values = [x for x in values if not self.is_repeat(BUG, self.client, x)]
+        workload = os.environ["WORKLOAD"]
+        field = "messages" if workload == "broadcast" else "value"
+        return {field: sum(values) if "counter" in workload else values}
+
+    def write(self, key, value):
+        if BUG == "maximum":
+            value = max(value, self.state.get(key, 0))
+        if not self.is_repeat("no-repeats", key, value):
+            self.state[self.place(key)] = value
+
+    def cas(self, key, old, to):
+        now = self.state.get(self.place(key), old if BUG == "cas-creates" else None)
+        if now != old or (BUG == "cas-must-change" and old == to):
+            return {"type": "error", "code": 20 if now is None else 22}
+        return self.write(key, to)
+
+    def append(self, key, msg):
+        log = self.state.setdefault(self.place(key), [])
+        if not self.is_repeat("no-repeats", msg):
+            log.append(msg)
+        return {"offset": len(log) - 1}
+
+    def poll(self, offsets):
+        msgs = {}
+        for key, start in offsets.items():
+            log = list(enumerate(self.state.get(self.place(key), [])))
+            msgs[key] = log[{"from-zero": 0, "exclusive": start + 1}.get(BUG, start) :]
+        return {"msgs": (msgs or None) if BUG == "null-map" else msgs}
+
+    def commit_offsets(self, offsets):
+        self.commits |= offsets
+
+    def list_committed_offsets(self, keys):
+        return {"offsets": {x: self.commits[x] for x in keys if x in self.commits}}
+
+    def txn(self, txn):
+        before = self.state
+        for step in txn:
+            own = [step[0], self.place(step[1]), step[2]]
+            if step[0] == "r":
+                execute([own], before if BUG == "no-own-writes" else self.state)
+                step[2] = own[2]
+            elif not self.is_repeat("no-repeats", step[2]):
+                self.state = execute([own], self.state)
+        return {"txn": [x for x in txn if x[0] == "r" or BUG != "reads-only"]}
+
+
 globals()[sys.argv[1]]().run()

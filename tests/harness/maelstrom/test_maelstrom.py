@@ -15,7 +15,9 @@ from random import Random
 from time import monotonic
 
 import pytest
+from typer.testing import CliRunner
 
+from p2pkit.cli.app import build
 from p2pkit.core import LabError, SpawnFailed
 from p2pkit.faults import Packet, Plan
 from p2pkit.harness.maelstrom import Options, clients, network, process, run_test
@@ -108,6 +110,38 @@ def test_correct_node_passes_and_broken_node_fails(run, workload, name, claim):
     saved = json.loads((broken.folder / "results.json").read_text())
     assert saved["outcome"] == "fails"
     assert claim in (broken.folder / "report.html").read_text()
+
+
+TXN_BUGS = "one-key no-repeats no-own-writes reads-only"
+PLANTED_BUGS = {  # the requests of Maelstrom's own generators reveal each of them
+    "echo": "cached no-repeats",
+    "unique-ids": "per-client wraps",
+    "broadcast": "extra-field no-zero forgets news-only",
+    "g-set": "no-zero forgets news-only",
+    "g-counter": "no-repeats forgets",
+    "pn-counter": "no-repeats unsigned",
+    "lin-kv": "one-key two-keys no-zero no-repeats maximum cas-creates cas-must-change",
+    "kafka": "one-key no-repeats from-zero exclusive null-map",
+    "txn-list-append": TXN_BUGS,
+    "txn-rw-register": TXN_BUGS,
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workload", PLANTED_BUGS)
+def test_every_workload_finds_its_planted_bugs(run, monkeypatch, workload):
+    monkeypatch.setenv("WORKLOAD", workload)
+
+    def outcome(bug):
+        return run(
+            workload, *NODES, "Memory", bug, driver=SequentialClients, nodes=("n0",),
+            max_operations=300,
+        ).played.outcome  # fmt: skip
+
+    bugs = PLANTED_BUGS[workload].split()
+
+    assert outcome("") == "holds"
+    assert {one: outcome(one) for one in bugs} == dict.fromkeys(bugs, "fails")
 
 
 @pytest.mark.parametrize(
@@ -288,6 +322,11 @@ def reply(body):
             reply('{"type":"echo_ok","in_reply_to":1,"echo":1,"x":1}'),
             "unknown field `x`",
         ),
+        (
+            reply('{"type":"echo_ok","in_reply_to":1,"echo":1,"msg_id":null}'),
+            r"got `null` - at `\$.msg_id`",
+        ),
+        ("""echo '{"id":null,"src":"n0","dest":"c0","body":{}}'""", r"at `\$.id`"),
     ],
 )
 def test_misbehaving_maelstrom_node_fails_with_a_clear_message(run, text, said):
@@ -306,6 +345,9 @@ def test_misbehaving_maelstrom_node_fails_with_a_clear_message(run, text, said):
         pytest.param(f"printf %s '{INIT_OK}'; cat >&2", "a newline", marks=thorough),
         pytest.param(
             f"echo '{INIT_OK.replace(':1', ':0')}'; cat >&2", "whose in", marks=thorough
+        ),
+        pytest.param(
+            f"echo '{INIT_OK.replace(':1', ':1.0')}'; cat >&2", "whose", marks=thorough
         ),
     ],
 )
@@ -435,6 +477,31 @@ def test_manually_injected_faults_are_reported(run):
 
 def command_line(*words):
     return [sys.executable, "-m", "p2pkit", "maelstrom", "test", *map(str, words)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "words",
+    [
+        "test", "tset", "--bin x", "test --bin /bin/sh --rate fast",
+        "test --bin /bin/sh -w ecko", "test --bin missing",
+        "test --bin /bin/sh --concurrency many",
+    ],
+)  # fmt: skip
+def test_a_usage_error_has_an_exit_status_that_no_verdict_has(words, monkeypatch):
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    result = CliRunner().invoke(build("maelstrom"), ["maelstrom", *words.split()])
+
+    assert result.exit_code == 254
+
+
+def test_a_link_is_resolved_for_a_script_but_not_for_an_interpreter(tmp_path):
+    (tmp_path / "link").symlink_to(script(tmp_path, "#!/bin/sh\n"))
+    (tmp_path / "python").symlink_to(sys.executable)
+
+    found = [process.find_program(str(tmp_path / one)) for one in ("link", "python")]
+
+    assert found == [str(tmp_path.resolve() / "node"), str(tmp_path / "python")]
 
 
 @pytest.mark.slow
