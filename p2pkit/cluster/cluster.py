@@ -608,14 +608,14 @@ class Cluster:
         """Crash nodes without notice; a node with its own process gets SIGKILL.
 
         The result of the protocol's `save`, called just before, is kept as the node's
-        disk.
+        disk. A node that is already dead stays as it is.
         """
-        self._apply(index, Run.kill)
+        self._apply(index, Run.kill, unless="dead")
 
     @record_calls
     def stop(self, index: NodeSelector) -> None:
         """Stop nodes gracefully; their disks are kept."""
-        self._apply(index, Run.stop)
+        self._apply(index, Run.stop, unless="dead")
 
     @record_calls
     def restart(self, index: NodeSelector, keep_state: bool = True) -> None:
@@ -1333,7 +1333,10 @@ class Cluster:
             gc.collect()  # deferred during joining; it would stall a later call
 
     def _apply(
-        self, which: NodeSelector, do: Callable[[Run, NodeRecord], None]
+        self,
+        which: NodeSelector,
+        do: Callable[[Run, NodeRecord], None],
+        unless: str = "",
     ) -> list[NodeRecord]:
         run = self.run
         is_many = isinstance(which, Iterable) and not isinstance(which, str)
@@ -1341,7 +1344,8 @@ class Cluster:
         seats = list(dict.fromkeys(run.record_of(key) for key in keys))
         for seat in seats:
             with run.carrier.lock:
-                do(run, seat)
+                if seat.state != unless:
+                    do(run, seat)
         return seats
 
     def _timeout_s(self, timeout_s: float | None) -> float:

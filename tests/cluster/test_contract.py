@@ -254,6 +254,18 @@ def test_errors_of_many_calls_are_raised_or_returned(cluster: Cluster) -> None:
         cluster.call_many(calls)
 
 
+def test_killing_or_stopping_a_dead_node_does_nothing(cluster: Cluster) -> None:
+    cluster.kill(1)
+
+    cluster.kill([1, 2])
+    cluster.stop(1)
+
+    assert {node.name for node in cluster} - {n.name for n in cluster.alive} == {
+        "n01",
+        "n02",
+    }
+
+
 def test_more_nodes_can_join(cluster: Cluster) -> None:
     added = cluster.add(3)
 
