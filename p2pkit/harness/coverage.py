@@ -2,18 +2,86 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.nemesis import FAULTS, Step
 from p2pkit.core import Event, Protocol
 from p2pkit.harness.aiming import Aim
 from p2pkit.harness.signals import simulation_of
+from p2pkit.observe.calls import Operations
 
 CoverageSet = frozenset[tuple[str, str]]
 """Pairs of a group, such as ``events``, and a name."""
 
 GROUPS = "events", "messages", "faults", "aims"
+
+MIN_KILL_SEEDS = 10
+"""Number of seeds from which a search for crash bugs must have killed a node."""
+
+MIN_SUCCESS_SHARE = 0.1
+"""Minimum share of successful calls, times the nodes: perhaps only a leader serves."""
+
+
+class Exposure(NamedTuple):
+    """How hard one run was."""
+
+    killed: frozenset[int] = frozenset()
+    outage_s: float = 0.0  # the longest time that a node was down or cut off
+    max_down: int = 0  # the most nodes that were down at once
+    notes: tuple[str, ...] = ()  # caveats, each to follow "in 3 seeds, "
+
+
+def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exposure:
+    """Measure the faults of a run that ended at `ends_s`."""
+    restarts = [one for one in faults if one.do == "restart"]
+    down: dict[int, float] = {}  # until when each node is down
+    outage_s, max_down = 0.0, 0
+    for one in faults:
+        until_s = min(one.ends_s, ends_s)
+        if stops_node := FAULTS[one.do].stops_node:
+            later = (x for x in restarts if x.nodes == one.nodes and x.at_s >= one.at_s)
+            down[one.args[0]] = until_s = min([until_s, *(x.at_s for x in later)])
+            max_down = max(max_down, sum(x >= one.at_s for x in down.values()))
+        if stops_node or one.do.startswith(("cut", "mute", "sever")):
+            outage_s = max(outage_s, until_s - one.at_s)
+    killed = frozenset(one.args[0] for one in faults if one.do in ("kill", "wipe"))
+    return Exposure(killed, outage_s, max_down, tuple(notes))
+
+
+def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> str:
+    """Say what some runs did not exercise."""
+    spared = [n for n in range(nodes) if all(n not in one.killed for one in runs)]
+    names = ", ".join(f"n{one:02}" for one in spared[:5])
+    names += f" and {len(spared) - 5:,} more" if spared[5:] else ""
+    parts = [f"a crash of {'any node' if len(spared) == nodes else names}"][
+        : len(spared)
+    ]
+    outage_s, down = max(x.outage_s for x in runs), max(x.max_down for x in runs)
+    parts.append(
+        f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"
+    )
+    parts += [f"{down + 1} nodes down at once"] if 0 < down < nodes else []
+    share = calls.ok * 100 // max(1, sum(calls))
+    notes = Counter(note for one in runs for note in one.notes)
+    lines = [f"In {n:,} of {len(runs):,} seeds, {note}." for note, n in notes.items()]
+    last = f"Not exercised: {'; '.join(parts)}. {share}% of calls succeeded."
+    return "\n".join([*lines, last])
+
+
+def describe_too_little(
+    runs: Sequence[Exposure], nodes: int, calls: Operations, min_killed: int
+) -> str:
+    """Say why some runs show too little to pass; return "" if they show enough."""
+    if calls.ok * nodes < MIN_SUCCESS_SHARE * sum(calls):
+        return f"Only {calls.ok:,} of {sum(calls):,} calls succeeded."
+    killed = {node for one in runs for node in one.killed}
+    if len(killed) < min_killed:
+        return (
+            f"The trial asks for crashes, but only {len(killed)} of {nodes} nodes were "
+            "ever killed: run more seeds, or put kills into the plan."
+        )
+    return ""
 
 
 def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> CoverageSet:

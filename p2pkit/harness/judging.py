@@ -20,6 +20,7 @@ Claim = Callable[[Any], Verdict | float | None]
 """A property: takes the `Cluster`; returns a `Verdict`, bool or number, or asserts."""
 
 NO_STORM_CLAIM = "no message storm or timer loop"
+NOT_STUCK_CLAIM = "every handler returns"
 RESPONSIVE_CLAIM = "the system answers its clients"
 
 MIN_ATTEMPTS = 10
@@ -27,6 +28,9 @@ MIN_ATTEMPTS = 10
 
 SAMPLE_S = 0.05
 """Time between two checks of the invariants on real sockets."""
+
+CONVERGENCE_MODULES = "p2pkit.observe.check", "p2pkit.observe.ring"
+"""The checks of `p2pkit.check`, which compare an overlay with its converged state."""
 
 Attempts = Counter[tuple[str, str]]
 """Numbers of calls, by method and outcome."""
@@ -67,6 +71,15 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
     raise LabError(reason)
 
 
+def judge_at_end(claim: Claim, cluster: Cluster) -> Verdict:
+    """Evaluate a property, and note in a failure whether more time may mend it."""
+    found, function = judge(claim, cluster), getattr(claim, "func", claim)
+    is_built_in = getattr(function, "__module__", "") in CONVERGENCE_MODULES
+    if not found and (is_built_in or hasattr(function, "is_eventual")):
+        return replace(found, evidence={**found.evidence, "is_eventual": True})
+    return found
+
+
 def _fix_hint(found: Any) -> str:
     if iscoroutine(found):
         return "define it with def, not async def"
@@ -77,7 +90,7 @@ def _fix_hint(found: Any) -> str:
     return "return a comparison, or use assert"
 
 
-def no_crash(cluster: Cluster, error: Exception | None = None) -> Verdict:
+def no_crash(cluster: Cluster, error: BaseException | None = None) -> Verdict:
     """Return whether every node ran without an unhandled exception.
 
     `error` is what the start raised: a node that fails in ``__init__`` has no trace.

@@ -16,6 +16,7 @@ from typing import TypeVar
 
 from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
 from p2pkit.core.driver import infrequent_gc
+from p2pkit.harness.watchdog import report_stalls
 
 YIELD_S = 0.001
 """Pause that lets the threads of the pool run; a busy main thread starves them."""
@@ -98,8 +99,11 @@ def _init_worker(pipe: Connection) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
     def watch_parent() -> None:
-        pipe.poll(None)
-        os._exit(1)
+        try:
+            pipe.poll(None)
+            report_stalls()
+        finally:
+            os._exit(1)
 
     Thread(target=watch_parent, daemon=True).start()
 

@@ -13,8 +13,9 @@ import msgspec
 from p2pkit.cluster.nemesis import FAULTS, Step
 from p2pkit.core import Address, Counters, Finished, LabError, Tally, format_address
 from p2pkit.harness.asserts import Failure
+from p2pkit.harness.coverage import Exposure
 from p2pkit.harness.fates import DeliveryLog, DeliveryOverride
-from p2pkit.harness.judging import NO_STORM_CLAIM
+from p2pkit.harness.judging import NO_STORM_CLAIM, NOT_STUCK_CLAIM
 from p2pkit.harness.recording import State
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.calls import Call, Operations
@@ -143,6 +144,8 @@ class Played(NamedTuple):
         Each state that a node went through, if the run was watched in virtual time.
     crash : Failure, optional
         The statement at which a node crashed, with its values, in such a run.
+    exposure : Exposure
+        The nodes that were killed, the longest outage, and the caveats of a pass.
     """
 
     case: Case
@@ -158,6 +161,7 @@ class Played(NamedTuple):
     reached: frozenset[tuple[str, str]] = frozenset()
     states: tuple[State, ...] = ()
     crash: Failure | None = None
+    exposure: Exposure = Exposure()
 
     @property
     def wrong(self) -> list[Verdict]:
@@ -181,8 +185,10 @@ class Played(NamedTuple):
 
     @property
     def is_storm(self) -> bool:
-        """Whether the run was stopped because it exceeded its event limit."""
-        return any(one.claim == NO_STORM_CLAIM for one in self.verdicts)
+        """Whether the run was stopped because it exceeded an event or time limit."""
+        return any(
+            one.claim in (NO_STORM_CLAIM, NOT_STUCK_CLAIM) for one in self.verdicts
+        )
 
     @property
     def operations(self) -> Operations:
@@ -274,6 +280,8 @@ class Seeds(NamedTuple):
         For ``events``, ``messages``, ``faults`` and ``aims``: the number of seeds in
         which each occurred, which is 0 for one that the protocol or the plan only
         defines.
+    limits : str
+        What the seeds did not exercise, and how many needed more time.
     """
 
     planned: int
@@ -282,6 +290,7 @@ class Seeds(NamedTuple):
     reason: str = ""
     is_interrupted: bool = False
     reached: Mapping[str, Mapping[str, int]] = {}
+    limits: str = ""
 
     @property
     def is_cut_short(self) -> bool:
@@ -328,7 +337,7 @@ class Seeds(NamedTuple):
             return f"{unknown:,} of {tried} are inconclusive {counts}\n{self.reason}"
         if self.is_cut_short:
             return f"inconclusive: {tried} ran without a failure {counts}"
-        return f"all {tried} hold every property {counts}"
+        return f"all {tried} hold every property {counts}\n{self.limits}".rstrip()
 
 
 class Both(NamedTuple):

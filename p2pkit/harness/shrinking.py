@@ -13,6 +13,7 @@ from functools import partial
 from itertools import islice, permutations, takewhile
 from math import inf
 from statistics import median
+from time import process_time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
@@ -53,15 +54,19 @@ T = TypeVar("T")
 class Shrinker:
     """Minimizes a failing run; `played` is the smallest so far."""
 
-    def __init__(self, trial: Trial, played: Played) -> None:
+    def __init__(self, trial: Trial, played: Played, within_s: float = inf) -> None:
         self.trial, self.played = trial, played
         self.failure_keys = self._failure_keys(played)
-        self._budget = inf
+        self._budget, self._until_s = inf, process_time() + within_s
         self._play: Callable[[Case], Played] = trial.play
+
+    def _may_go_on(self, _: object = None) -> bool:
+        return self._budget > 0 and process_time() < self._until_s
 
     def minimize(self) -> Case:
         """Run every shrinking pass, and return the smallest failing case."""
-        if isinstance(self.trial.chaos, Nemesis) and not self.played.is_storm:
+        is_aimed = isinstance(self.trial.chaos, Nemesis) and self.played.case.ends_s
+        if is_aimed and not self.played.is_storm:
             first, self._play = self.played, self.trial._replay
             if self._is_same_failure(self.trial.play(case := self._minimize_aimed())):
                 return case
@@ -140,7 +145,7 @@ class Shrinker:
     ) -> Played | None:
         """Search for a run with this fault mix that shows the original failure."""
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
-        for luck in takewhile(lambda _: self._budget > 0, range(tries)):
+        for luck in takewhile(self._may_go_on, range(tries)):
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
             if self._is_same_failure(played):
                 ends_s = mix.lasts_s + mix.settles_s
@@ -156,7 +161,7 @@ class Shrinker:
 
     def fails(self, lucks: Iterable[int], **changes: Any) -> bool:
         """Return whether the case still fails with these changes; if so, keep it."""
-        for luck in dict.fromkeys(lucks) if self._budget > 0 else ():
+        for luck in takewhile(self._may_go_on, dict.fromkeys(lucks)):
             case = msgspec.structs.replace(self.played.case, luck=luck, **changes)
             again = self._play(case)
             if self._is_same_failure(again):
@@ -219,7 +224,7 @@ class Shrinker:
             if len(found) < MAX_CANDIDATES and self.fails([luck]):
                 self._equalize_delays()
                 found.append(self.played)
-        self.played = min(found, key=_size)
+        self.played = min(found, key=_size, default=first)
 
     def _equalize_delays(self) -> None:
         case, fates = self.played.case, self.played.book.fates()

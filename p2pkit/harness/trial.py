@@ -8,6 +8,7 @@ run can be replayed and shrunk. The consistency checkers are in
 import gc
 import os
 import re
+import sys
 import warnings
 from bisect import bisect
 from collections import Counter
@@ -33,7 +34,15 @@ from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.faults import Link
 from p2pkit.faults.link import MAX_LATENCY_S, Constant, Pareto
-from p2pkit.harness import arguments, coverage, judging, unmodified
+from p2pkit.harness import (
+    arguments,
+    coverage,
+    judging,
+    recovery,
+    unmodified,
+    unsound,
+    watchdog,
+)
 from p2pkit.harness.aiming import Aim, Injector
 from p2pkit.harness.arguments import require
 from p2pkit.harness.chaos import Chaos
@@ -76,13 +85,19 @@ FAVORITE_WEIGHT = 4
 """Relative weight of the method that a seed picks to be called most often."""
 
 OVERTIME_FACTORS = 4, 16, 64, 256
-"""Multiples of the settling time by which a `Nemesis` extends a failing run."""
+"""Multiples of the settling time that a `Nemesis` grants an eventual property."""
 
 MAX_OVERTIME_MESSAGES = 2_500
 """Number of extra messages in an extended run beyond which no longer one is tried."""
 
 MAX_FINAL_CALLS = 40
 """Maximum calls per method and node that probe for recovery after a `Nemesis`."""
+
+CALM_EVERY = 4
+"""One in this many seeds of a `Nemesis` is also run briefly and without faults."""
+
+SHRINK_S = 30.0
+"""Default processor time after which shrinking returns the smallest run so far."""
 
 T = TypeVar("T")
 
@@ -99,6 +114,7 @@ class _Summary(NamedTuple):
     reason: str  # why it is inconclusive
     is_storm: bool
     reached: frozenset[tuple[str, str]]
+    exposure: coverage.Exposure
 
 
 class Trial:
@@ -143,6 +159,10 @@ class Trial:
         A run fails as a message storm or timer loop if more events than this happen in
         one virtual second, or are pending. By default 50,000 plus, for each node, 100
         times the number of nodes but at most 2,000.
+    recovers : bool
+        Whether each method must succeed again once all faults have ended.
+    max_handler_s : float
+        A run fails if one handler of a node takes this many seconds of real time.
     **settings
         Settings of the protocol, and options of `Cluster`. If a setting is named like
         an option, say which you mean: ``protocol_patience_s``, ``trial_patience_s``,
@@ -178,6 +198,8 @@ class Trial:
         link: Link | None = None,
         always: Sequence[Claim] = (),
         max_events_hz: int | None = None,
+        recovers: bool = True,
+        max_handler_s: float = 10.0,
         **settings: Any,
     ) -> None:
         arguments.require_workload(calls)
@@ -189,6 +211,9 @@ class Trial:
         arguments.require_positive(
             rate_hz=rate_hz, lasts_s=lasts_s, patience_s=patience_s
         )
+        arguments.require_positive(max_handler_s=max_handler_s)
+        require(isinstance(recovers, bool), "recovers must be True or False", recovers)
+        self.recovers, self.max_handler_s = recovers, max_handler_s
         if max_events_hz is None:
             max_events_hz = 50_000 + nodes * min(100 * nodes, 2_000)
         arguments.require_counts(max_events_hz=max_events_hz)
@@ -236,6 +261,8 @@ class Trial:
         claims = self.claims if isinstance(self.chaos, Nemesis) else ()
         self._writes = {x.verbs[1] for x in claims if hasattr(x, "verbs")}
         self._survey: ProtocolProfile | None = None
+        self._served_everywhere: set[str] | None = None
+        self._was_stuck = list[str]()  # shared with the copies that survey it
 
     def of(self, protocol: type[Any], **settings: Any) -> Self:
         """Return the same trial for another protocol, or with other settings."""
@@ -306,6 +333,7 @@ class Trial:
                 return args
         return first
 
+    @watchdog.running()
     def play(
         self, case: Case | int, carrier: str = "virtual", *, watched: bool = False
     ) -> Played:
@@ -327,18 +355,38 @@ class Trial:
             case = self._case(Case(int(case), self.nodes, ()), mix)
         played = self._run(case, mix, carrier, watched)
         is_open = isinstance(self.chaos, Nemesis) and "lasts_s" in self.unset
-        if played.holds or not is_open or carrier != "virtual":
+        if not is_open or carrier != "virtual":
             return played
         # The settling time is an estimate, and a slow recovery is no violation.
-        if mix and not played.wrong and _lacks_success(played.history):
+        if mix and played.outcome == "inconclusive" and _lacks_success(played.history):
             mix = mix._replace(settles_s=OVERTIME_FACTORS[0] * mix.settles_s)
             case = msgspec.structs.replace(case, ends_s=mix.lasts_s + mix.settles_s)
-            played = self._run(case, mix, carrier, watched)
+            played = _note_overtime(self._run(case, mix, carrier, watched))
         over_s = played.began_s + (case.ends_s or 2 * self.lasts_s)
         is_early = played.broke_s is not None and played.broke_s < over_s
-        if played.wrong and not (is_early or played.is_storm):
-            return self._with_overtime(played, watched)
+        if played.wrong and not is_early and all(map(_is_eventual, played.wrong)):
+            played = self._with_overtime(played, watched)
+        if mix and not played.wrong and case.seed % CALM_EVERY == 0:
+            return self._early_violation(case, watched) or played
         return played
+
+    def _calm(self) -> Self:
+        """Return this trial without its faults."""
+        calm = copy(self)
+        calm.chaos, calm.aims, calm._writes = Chaos(), (), set()
+        calm.plan = tuple(one for one in self.plan if one.do == "call")
+        return calm
+
+    def _early_violation(self, case: Case, watched: bool) -> Played | None:
+        """Return the seed's short run without faults, if it violates a safety property.
+
+        The longer run of a `Nemesis` may end after the nodes have dropped the evidence.
+        """
+        is_planned = any(x.do != "call" or x.at_s > self.lasts_s for x in self.plan)
+        if is_planned or self.aims or (case.ends_s or 0.0) <= 2 * self.lasts_s:
+            return None
+        played = self._calm().play(case.seed, watched=watched)
+        return None if all(map(_is_eventual, played.wrong)) else played
 
     def _replay(self, case: Case, watched: bool = False) -> Played:
         """Replay a case in virtual time, without extending its settling time."""
@@ -352,7 +400,8 @@ class Trial:
             ends_s = (case.ends_s or 2 * self.lasts_s) + (factor - 1) * settles_s
             again = self._replay(msgspec.structs.replace(case, ends_s=ends_s))
             if not again.is_storm and claims.isdisjoint(x.claim for x in again.wrong):
-                return self._replay(again.case, watched) if watched else again
+                again = self._replay(again.case, watched) if watched else again
+                return _note_overtime(again)
             if again.book.count() - played.book.count() > MAX_OVERTIME_MESSAGES:
                 break
         return played
@@ -374,6 +423,7 @@ class Trial:
         if probe is not None:
             trial = copy(self)
             trial.claims, trial.always, trial.plan, trial.aims = (), (), (), ()
+            trial.recovers = False
         case = trial._case(Case(seed, self.nodes, (), luck, usual_s), mix)
         return trial._run(case, mix, "virtual", watched=False, probe=probe)
 
@@ -386,6 +436,8 @@ class Trial:
         probe: Callable[[Run], object] | None = None,
     ) -> Played:
         """Run a case; with a `mix`, add client calls and targeted faults to it."""
+        if self.recovers and self.is_repeatable and self._served_everywhere is None:
+            self._survey_service(case, mix)
         link, usual_s = self.link, case.usual_s
         if case.ends_s and usual_s is not None and not case.odd:
             # Unlike fixed per-message delays, a link lets faults such as `slow` act.
@@ -397,21 +449,48 @@ class Trial:
         options |= {"seed": case.seed, **self.settings}
         options = unambiguous(Cluster.__init__, self.protocol, options)
         cluster = Cluster(self.protocol, case.nodes, **options)
-        with warnings.catch_warnings(), event_limit(self.max_events_hz):
+        # The report of a stuck handler takes several replays, which need not all wait.
+        limit_s = self.max_handler_s / (10 if self._was_stuck else 1)
+        with (
+            warnings.catch_warnings(),
+            event_limit(self.max_events_hz),
+            watchdog.running() as guard,
+            guard.watch(case.seed, cluster, limit_s if carrier == "virtual" else inf),
+        ):
             warnings.simplefilter("ignore", CrashWarning)  # it becomes a verdict
+            before, is_started = unsound.class_state(self.protocol), False
             try:
                 cluster.start()
-            except (Storm, ClusterError) as error:
+                with cluster:
+                    is_started = True
+                    if probe is not None:
+                        probe(cluster.run)
+                    played = self._play(cluster, case, book, mix, watched)
+            except (Storm, watchdog.Stuck, ClusterError) as error:
                 verdicts: tuple[Verdict, ...] = (judging.no_crash(cluster, error),)
-                if isinstance(error, Storm):
-                    verdicts += (_storm_verdict(error),)
-                elif carrier != "virtual" or verdicts[0]:
+                if not isinstance(error, ClusterError):
+                    verdicts += (self._runaway_verdict(error),)
+                elif is_started or carrier != "virtual" or verdicts[0]:
                     raise
                 return Played(case, (), cluster.trace, verdicts, book, {}, Counters())
-            with cluster:
-                if probe is not None:
-                    probe(cluster.run)
-                return self._play(cluster, case, book, mix, watched)
+        shared = unsound.shared_state(self.protocol, before)
+        return played._replace(verdicts=(*played.verdicts, *shared))
+
+    def _survey_service(self, case: Case, mix: FaultMix | None) -> None:
+        """Learn which methods every node serves, if this run has faults."""
+        if self.aims or (mix and mix.aims) or any(x.do != "call" for x in case.steps):
+            calm = self._calm()
+            calm.claims, calm.always, calm.recovers = (), (), False
+            self._served_everywhere = recovery.served_everywhere(calm.play(0).history)
+
+    def _runaway_verdict(self, error: BaseException) -> Verdict:
+        """Return the verdict of a run that a storm or the watchdog has ended."""
+        if isinstance(error, Storm):
+            detail = f"{error} If this load is intended, raise max_events_hz."
+            return Verdict(judging.NO_STORM_CLAIM, 0, 1, detail)
+        self._was_stuck[:] = [watchdog.acknowledge()]
+        detail = f"{self._was_stuck[0]}. If it is only slow, raise max_handler_s."
+        return Verdict(judging.NOT_STUCK_CLAIM, 0, 1, detail)
 
     def _play(
         self,
@@ -421,7 +500,7 @@ class Trial:
         mix: FaultMix | None,
         watched: bool,
     ) -> Played:
-        began_s = cluster.now()
+        began_s, rules = cluster.now(), cluster.run.rules
         invariants = judging.Invariants(self.always, cluster)
         follow(cluster.run, case.steps)  # the cluster's journal need not copy them
         if self.plan:
@@ -444,9 +523,9 @@ class Trial:
                     raise one.error
             overlay = cluster.snapshot() if watched else None
             verdicts = invariants.verdicts()
-            verdicts += [judging.judge(one, cluster) for one in self.claims]
-        except Storm as storm:
-            verdicts = [_storm_verdict(storm)]
+            verdicts += [judging.judge_at_end(one, cluster) for one in self.claims]
+        except (Storm, watchdog.Stuck) as error:
+            verdicts = [self._runaway_verdict(error)]
         verdicts.insert(0, judging.no_crash(cluster))  # properties call nodes too
         history = relative_to(began_s, cluster.history)
         if began_s:
@@ -456,6 +535,25 @@ class Trial:
         if all(verdicts):
             verdicts += judging.unanswered(history, steps)
         hit = compress(self.aims, aiming.hits if aiming else ())
+        reached, counters = coverage.reached(cluster, steps, hit), cluster.counters
+        ends_s, notes = cluster.now() - began_s, []
+        faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
+        is_whole = all(one.state == "alive" for one in cluster.run.records)
+        if faults and not (self.recovers and is_whole and cluster.run.rules == rules):
+            why = "a node or link was still down" if self.recovers else "it is off"
+            notes.append(f"recovery was not checked, as {why}")
+        elif faults and all(verdicts):
+            try:
+                recovered = self._check_recovery(cluster, case, began_s, faults)
+            except (Storm, watchdog.Stuck) as error:
+                recovered = self._runaway_verdict(error)
+            verdicts[0] = judging.no_crash(cluster)
+            verdicts += [] if recovered else [recovered]
+        if unmodified.is_asyncio(self.protocol):
+            errors = unsound.task_errors(cluster.trace)
+            calm_s = began_s + (faults[0].at_s if faults else inf)
+            verdicts += unsound.dead_tasks(self.protocol, errors, case.nodes, calm_s)
+            notes += (f"a task died of {name}" for name in errors)
         return Played(
             msgspec.structs.replace(case, steps=steps),
             history,
@@ -463,14 +561,41 @@ class Trial:
             tuple(verdicts),
             book,
             {one.address: one.name for one in cluster.run.records},
-            cluster.counters,
+            counters,
             relative_to(began_s, () if window is None else window.flights),
             overlay,
             began_s,
-            coverage.reached(cluster, steps, hit),
+            reached,
             tuple(recording.states) if recording else (),
             recording.failure if recording else None,
+            coverage.exposure(faults, ends_s, notes),
         )
+
+    def _check_recovery(
+        self, cluster: Cluster, case: Case, began_s: float, faults: list[Step]
+    ) -> Verdict:
+        """Continue the workload until each method has succeeded after the faults."""
+        rng, clients = _rng(case, "probes"), list[ClosedLoopClient]()
+        everywhere = self._served_everywhere
+        if everywhere is None:  # a run of servers is too slow to make another
+            calm = [x for x in cluster.history if x.began_s < began_s + faults[0].at_s]
+            everywhere = recovery.served_everywhere(calm)
+        rate_hz = case.nodes / recovery.FIRST_PAUSE_S
+
+        def call(needs: list[recovery.Need], pause_s: float) -> None:
+            nonlocal rate_hz
+            rate_hz, nodes = case.nodes / pause_s, range(case.nodes)
+            if self.client is None:
+                for verb, node in needs:
+                    for one in nodes if node is None else [node]:
+                        args = one, verb, *_draw_args(self.calls[verb], rng)
+                        Step(0.0, "call", args).begin(cluster.run)
+            elif not clients:
+                pace = ClientPacing(lambda _: rate_hz, self.patience_s, lambda _: True)
+                start = partial(ClosedLoopClient, pace, cluster)
+                clients.extend(start(one, self.client, rng) for one in nodes)
+
+        return recovery.check(cluster, began_s, faults, self.calls, everywhere, call)
 
     def _start_clients(
         self, cluster: Cluster, case: Case, mix: FaultMix, added: list[Step]
@@ -533,6 +658,7 @@ class Trial:
         case = self.play(seed).case
         return Both(self.play(case), self.play(case, carrier="real"))
 
+    @watchdog.running()
     def seeds(
         self,
         seeds: int | Iterable[int],
@@ -599,6 +725,7 @@ class Trial:
             shared = map_parallel(self._run_seeds, parts, workers, here_too=True)
             yield from (found for _, found in shared)
 
+    @watchdog.running()
     def _run_seeds(self, seeds: list[int]) -> list[_Summary]:
         found = []
         for seed in seeds:
@@ -608,30 +735,35 @@ class Trial:
             reason = (
                 f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
             )
-            found.append(
-                _Summary(seed, holds, attempts, reason, played.is_storm, played.reached)
-            )
+            rest = played.is_storm, played.reached, played.exposure
+            found.append(_Summary(seed, holds, attempts, reason, *rest))
+            if played.is_storm:  # it ends the search
+                break
             del played
             # A closed cluster is cyclic garbage: cheapest to free while it is cached.
             gc.collect(1)
         return found
 
-    def shrink(self, played: Played) -> Played:
+    @watchdog.running()
+    def shrink(self, played: Played, within_s: float = SHRINK_S) -> Played:
         """Return a minimal run that fails in the same way as `played`.
 
         Removes steps, then nodes, and then gives all but a few messages one delay.
+        After `within_s` seconds of processor time it returns the smallest run so far.
         """
         wanted = "shrink takes a run that fails, such as trial.play(seeds.failed[0])"
         require(isinstance(played, Played), wanted, played)
         if not played.wrong:
             reason = f"{wanted}, but the outcome of this one is {played.outcome!r}"
             raise LabError(reason)
-        return self.play(Shrinker(self, played).minimize(), watched=True)
+        require(arguments.is_number(within_s), "within_s must be seconds", within_s)
+        return self.play(Shrinker(self, played, within_s).minimize(), watched=True)
 
     def check(self, seeds: int | Iterable[int] | None = None) -> None:
         """Run many seeds as a test, which passes only if every seed holds.
 
-        By default it runs 100 seeds, or 3 of an external server.
+        By default it runs 100 seeds, or 3 of an external server. A pass prints what
+        the seeds did not exercise.
 
         Raises
         ------
@@ -648,6 +780,7 @@ class Trial:
             raise KeyboardInterrupt(repr(found))
         if found.unknown:
             raise Inconclusive(repr(found), self, self.example(found))
+        _say(repr(found))
 
     def example(self, found: Seeds) -> Played:
         """Return the run to show for seeds that do not all hold.
@@ -656,6 +789,7 @@ class Trial:
         """
         if not found.failed:
             return self.play(found.unknown[0], watched=True)
+        _say(f"Seed {found.failed[0]} fails; shrinking it for up to {SHRINK_S:g} s.")
         played = self.play(found.failed[0])
         if not played.wrong:
             reason = (
@@ -663,7 +797,8 @@ class Trial:
                 "protocol or a property is not deterministic; try p2pkit test --twice"
             )
             raise LabError(reason)
-        return self.shrink(played)
+        is_stuck = any(one.claim == judging.NOT_STUCK_CLAIM for one in played.wrong)
+        return self.shrink(played, 0.0 if is_stuck else SHRINK_S)
 
     def check_often(self, odds: float, seeds: int | None = None) -> Rate:
         """Test, with 95% confidence, that a run holds with at least some probability.
@@ -716,7 +851,13 @@ class Trial:
                 f"{odds:g}, even if all hold: pass seeds={enough} or more {counts}"
             )
             raise Inconclusive(reason, self)
+        _say(f"the properties held in {rate}\n{found.limits}")
         return rate
+
+    def _min_killed(self, seeds: int) -> int:
+        """Return how many nodes so many seeds must have killed to pass."""
+        is_search = isinstance(self.chaos, Nemesis) and self.chaos.kill
+        return int(is_search and seeds >= coverage.MIN_KILL_SEEDS)
 
 
 class Broken(AssertionError):
@@ -743,24 +884,42 @@ class Inconclusive(AssertionError):
 
 
 def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
-    """Combine run results; none passes if a method or a targeted fault never works."""
+    """Combine run results; none passes if together they exercised too little."""
     done = sorted(done, key=attrgetter("seed"))
     attempts: Attempts = Counter()
     for one in done:
         attempts.update(one.attempts)
     reached = coverage.count(trial.protocol, trial.aims, [x.reached for x in done])
-    never = judging.describe_no_success(attempts) or coverage.describe_missed_aim(
-        reached
-    )
-    tried = {x.seed: None if never and x.holds else x.holds for x in done}
     operations = Operations(
         *(
             sum(calls for (_, outcome), calls in attempts.items() if outcome == wanted)
             for wanted in Operations._fields
         )
     )
+    runs = [one.exposure for one in done], trial.nodes, operations
+    never = (
+        judging.describe_no_success(attempts)
+        or coverage.describe_missed_aim(reached)
+        or coverage.describe_too_little(*runs, trial._min_killed(len(done)))
+    )
+    tried = {x.seed: None if never and x.holds else x.holds for x in done}
     reason = never or next((one.reason for one in done if one.reason), "")
-    return Seeds(planned, tried, operations, reason, reached=reached)
+    limits = coverage.describe_limits(*runs) if done else ""
+    return Seeds(planned, tried, operations, reason, reached=reached, limits=limits)
+
+
+def _say(text: str) -> None:
+    sys.stdout.write(f"{text}\n")
+    sys.stdout.flush()
+
+
+def _is_eventual(verdict: Verdict) -> bool:
+    return "is_eventual" in verdict.evidence
+
+
+def _note_overtime(played: Played) -> Played:
+    notes = *played.exposure.notes, "the run needed more time to settle"
+    return played._replace(exposure=played.exposure._replace(notes=notes))
 
 
 def _rng(case: Case, *purpose: object) -> Rng:
@@ -785,11 +944,6 @@ def _lacks_success(calls: Sequence[Call], since_s: float = -inf) -> bool:
     """Return whether any method has had no successful call since `since_s`."""
     done = {x.verb for x in calls if x.outcome == "ok" and x.began_s >= since_s}
     return not done or done != {one.verb for one in calls}
-
-
-def _storm_verdict(storm: Storm) -> Verdict:
-    detail = f"{storm} If this load is intended, raise max_events_hz."
-    return Verdict(judging.NO_STORM_CLAIM, 0, 1, detail)
 
 
 def relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:

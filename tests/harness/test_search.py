@@ -22,6 +22,7 @@ from p2pkit.harness import (
     Step,
     Trial,
     converges,
+    eventual,
     evidence,
     last_write,
 )
@@ -286,7 +287,7 @@ def test_slow_convergence_fails_only_if_the_trial_has_a_fixed_duration():
     assert growing(NeverRepairs).play(case_losing(1)).wrong
 
 
-def test_final_reads_wait_for_a_slow_repair():
+def test_final_reads_wait_for_a_slow_repair_only_if_declared_eventual():
     class Largest(GrowingSet):
         def write(self, value):
             self.add(value)
@@ -294,11 +295,15 @@ def test_final_reads_wait_for_a_slow_repair():
         def value(self):
             return max(self.items, default=0)
 
-    claims = [last_write(Register(0, read="value"))]
-    trial = Trial(Largest, {"add": lambda _: 1}, claims, chaos=Nemesis(), rate_hz=5)
+    def play(claim):
+        trial = Trial(Largest, {"add": lambda _: 1}, claim, chaos=Nemesis(), rate_hz=5)
+        return trial.play(Case(0, 3, steps, ends_s=3.0))
+
+    claim = last_write(Register(0, read="value"))
     steps = Step(0.0, "cut", (0,), 1.0), Step(0.1, "call", (0, "write", 7))
 
-    assert trial.play(Case(0, 3, steps, ends_s=3.0)).holds
+    assert play(claim).wrong
+    assert play(eventual(claim)).holds
 
 
 def test_shrinking_does_not_end_at_a_run_that_is_only_slow(monkeypatch):

@@ -44,7 +44,8 @@ def test_passing_trial_prints_a_summary(tmp_path, capsys):
         r"trial: all 3 seeds hold every property "
         r"\(operations: \d+ ok, 0 failed, 0 unknown\)\n"
         r"Seeds that reached\n  events: Joined 3\n  messages: Word 3\n"
-        r"No faults were injected: pass chaos=Nemesis\(\) to the Trial.\n",
+        r"No faults were injected: pass chaos=Nemesis\(\) to the Trial.\n"
+        r"Not exercised: a crash of any node; an outage. 100% of calls succeeded.\n",
         capsys.readouterr().out,
     )
 

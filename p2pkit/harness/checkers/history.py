@@ -7,7 +7,7 @@ the history contains nothing that could have violated the property.
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
-from functools import partial
+from functools import partial, wraps
 from math import inf
 from numbers import Real
 from typing import Any
@@ -23,8 +23,8 @@ from p2pkit.observe.verdict import Verdict
 
 __all__ = [
     "Call", "History", "Model", "Operations", "Register", "Single", "Undecided",
-    "brief", "budget", "converges", "last_write", "linearizable", "monotonic_reads",
-    "read_your_writes", "whole",
+    "brief", "budget", "converges", "eventual", "last_write", "linearizable",
+    "monotonic_reads", "read_your_writes", "whole",
 ]  # fmt: skip
 
 Claim = Callable[[Any], Verdict]
@@ -274,6 +274,18 @@ def _register(name: str, given: Any, *functions: Any) -> Register:
     return model
 
 
+def eventual(claim: Callable[[Any], Any]) -> Claim:
+    """Declare that a property need only hold in the end, as `converges` does.
+
+    A `Nemesis` gives such a property, and no other, more time if it fails. Never
+    declare a safety property eventual: its evidence may expire in that time.
+    """
+    _require(callable(claim), "eventual takes a function of the cluster", claim)
+    declared = wraps(getattr(claim, "func", claim))(lambda run: claim(run))
+    vars(declared).update(is_eventual=True, __wrapped__=claim)
+    return declared
+
+
 def converges(look: Callable[[Any], Any]) -> Claim:
     """Return the property that all live nodes agree at the end.
 
@@ -302,7 +314,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
         )
         return Verdict(name, len(seen) - len(others), len(seen), detail, seen)
 
-    return claim
+    return eventual(claim)
 
 
 def budget(
@@ -351,5 +363,6 @@ def budget(
 
 PROPERTY_FACTORIES: tuple[object, ...] = (
     linearizable, last_write, read_your_writes, monotonic_reads, converges, budget,
+    eventual,
 )  # fmt: skip
 """Functions that return a property, and are not properties themselves."""

@@ -70,6 +70,8 @@ class Action(NamedTuple):
     apply: Callable[[Any], tuple[Any, Hashable] | None]
     is_read: bool  # whether it leaves every state unchanged
     kind: Hashable  # equal for unknown calls that are interchangeable
+    # Takes a state; returns the further ones that an unknown call may lead to
+    guess: Callable[[Any], Iterable[tuple[Any, Hashable]]] = lambda _: ()
 
 
 def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
@@ -138,7 +140,7 @@ class _PartialOrder:
         while left:
             at = (left & -left).bit_length() - 1
             left &= left - 1
-            interval, apply, is_read, _ = actions[at]
+            interval, apply, is_read, _, _ = actions[at]
             if interval.begin > deadline:
                 break
             deadline = min(deadline, interval.end)
@@ -156,4 +158,6 @@ class _PartialOrder:
         ]
         for at in candidates:
             if after := actions[at].apply(state):
+                yield done | 1 << at, *after
+            for after in actions[at].guess(state):
                 yield done | 1 << at, *after

@@ -9,10 +9,9 @@ replicated data", PDIS 1994.
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Hashable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
-from itertools import pairwise
+from itertools import islice, pairwise
 from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, Protocol
@@ -32,6 +31,12 @@ from p2pkit.observe.values import copied, frozen
 
 Key = Callable[[Call], Hashable]
 """Maps a call to its key, or to its client."""
+
+MAX_GUESSES = 8
+"""Maximum results of other calls that are tried for a call with an unknown outcome."""
+
+_RESULT_ERRORS = TypeError, AttributeError, LookupError, ValueError, AssertionError
+"""What a step function raises for a result that its method never returns."""
 
 _begin_of, _end_of = attrgetter("begin"), attrgetter("end")
 
@@ -53,6 +58,11 @@ class _Wildcard:
     def __hash__(self) -> int:
         return 0
 
+    def __getitem__(self, key: object) -> "_Wildcard":
+        return self
+
+    __iter__ = None  # or Python would iterate by index, forever
+
 
 _ANY_RESULT, _ANY_STATE = _Wildcard(), object()
 
@@ -66,8 +76,9 @@ class Model(NamedTuple):
         The state before any call.
     step : callable
         Takes a state and a `Call`. Returns whether the call can have its result in
-        that state, and the state after it. A call with an unknown outcome is also
-        tried with a result that equals every value.
+        that state, and the state after it. A call with an unknown outcome is tried
+        with None, True, False, results of other calls of its method, and a result
+        that equals every value.
     looks : sequence of str
         Methods that never change the state. Naming them speeds up the search.
 
@@ -97,21 +108,41 @@ class Model(NamedTuple):
         Raises `Undecided` if there are too many orders to try.
         """
         actions, reads = [], self.reads
+        results: dict[str, dict[Hashable, Any]] = {one.verb: {} for one in calls}
+        for call in calls:
+            if call.outcome == "ok" and call.verb not in reads:
+                results[call.verb][frozen(call.result)] = call.result
         for one in intervals(calls):
             call = one.call
             kind = call.node, call.verb, frozen(call.args)
-            actions.append(
-                Action(one, partial(self._apply, call), call.verb in reads, kind)
-            )
+            action = Action(one, partial(self._apply, call), call.verb in reads, kind)
+            if call.outcome != "ok":
+                seen = islice(results[call.verb].values(), MAX_GUESSES)
+                guesses = [replace(call, result=x) for x in (*seen, None, True, False)]
+                guess = partial(self._guess, guesses)
+                action = action._replace(apply=lambda _: None, guess=guess)
+            actions.append(action)
         return search(actions, self.first, frozen(self.first))
 
     def _apply(self, call: Call, state: Any) -> tuple[Any, Hashable] | None:
         fits, after = self._step(state, call)
-        if not fits and call.outcome == "unknown":
-            # The step indexed into the result
-            with suppress(TypeError, AttributeError):
-                fits, after = self._step(state, replace(call, result=_ANY_RESULT))
         return (after, frozen(after)) if fits else None
+
+    def _guess(self, calls: list[Call], state: Any) -> Iterator[tuple[Any, Hashable]]:
+        """Yield the state after each result that an unknown call may have had."""
+        errors = []
+        for call in *calls, replace(calls[0], result=_ANY_RESULT):
+            try:
+                if after := self._apply(call, state):
+                    yield after
+            except _RESULT_ERRORS as error:
+                errors.append(error)
+        if len(errors) > len(calls):
+            reason = (
+                f"The step function of a Model raised {errors[0]!r} for {call.said()}, "
+                'whatever its result: handle call.outcome == "unknown" there.'
+            )
+            raise Undecided(reason)
 
     def _step(self, state: Any, call: Call) -> tuple[bool, Any]:
         # The search returns to this state, and `step` may change it in place.

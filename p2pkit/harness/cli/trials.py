@@ -32,11 +32,13 @@ def run_trials(
             say(f"{name}: trying up to {SEARCH_SEEDS:,} seeds, for {SEARCH_S:g} s")
             planned, limits["within_s"] = SEARCH_SEEDS, SEARCH_S
         result = trial.seeds(planned, **limits)
-        say(f"{name}: {result!r}")
-        if not result.failed and result.reached:
+        say(f"{name}: {result._replace(limits='')!r}")
+        if result.tried and not result.failed and result.reached:
             say(result.coverage())
             if "faults" not in result.reached:
                 say("No faults were injected: pass chaos=Nemesis() to the Trial.")
+        if not result.failed and result.limits:
+            say(result.limits)
         failed |= result.outcome != "holds"
         if (result.failed or result.unknown) and not (
             played := trial.example(result)

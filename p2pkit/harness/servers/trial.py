@@ -1,12 +1,13 @@
 """Trials of external servers, which run in real time and cannot be repeated exactly."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from math import inf
 from typing import Any
 
 import msgspec
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import ControlLost, LabError
 from p2pkit.faults import Link
 from p2pkit.harness.aiming import Aim
@@ -24,6 +25,12 @@ RECOVERY_PERIODS = 6
 
 LATENCY_S = 0.002
 """Latency that a `Nemesis` assumes: about that of a packet through two hosts."""
+
+RESTART_SHARE = 0.4
+"""The last part of the workload, in which a `Nemesis` restarts each node in turn."""
+
+READ_SHARE = 0.4
+"""The first part of the settling time, in which the restarted nodes are only read."""
 
 SOCKET_SUBSTITUTES = {"delay": "reordering", "repeat": "duplication"}
 """The closest real-socket substitute for each fault that needs virtual time."""
@@ -56,11 +63,34 @@ class ServerTrial(Trial):
         """Return a seed's fault mix; a `Nemesis` scales its timing by `lasts_s`."""
         if not isinstance(self.chaos, Nemesis):
             return super().mix(seed)
-        calm = FaultMix(self.lasts_s, self.lasts_s, self.rate_hz)
+        random_s = self._random_faults_s()
+        calm = FaultMix(random_s, self.lasts_s, self.rate_hz)
         recovery_s, sets_rate = self.lasts_s / RECOVERY_PERIODS, "rate_hz" in self.unset
         survey = ProtocolProfile(calm, recovery_s, LATENCY_S, {}, sets_rate)
         mix = self.chaos.mix(seed, survey, self.nodes)
-        return mix._replace(aims=tuple(map(_adapt_to_sockets, mix.aims)))
+        aims = list(map(_adapt_to_sockets, mix.aims))
+        # So few seeds would otherwise spare a node, and never read its disk.
+        turn_s = (self.lasts_s - random_s) / self.nodes
+        for turn in range(self.nodes if self.chaos.kill else 0):
+            node, at_s = (seed + turn) % self.nodes, random_s + (turn + 0.2) * turn_s
+            aims.append(Aim("kill", node=node, at_s=at_s, lasts_s=0.0))
+        return mix._replace(lasts_s=self.lasts_s, aims=tuple(aims))
+
+    def _random_faults_s(self) -> float:
+        """Return the part of the workload that precedes the restart of each node."""
+        restarts = isinstance(self.chaos, Nemesis) and self.chaos.kill
+        return self.lasts_s * (1 - RESTART_SHARE * restarts)
+
+    def _draw_calls(self, *args: Any) -> Iterator[Step]:
+        """Leave out the writes around the restarts, which would mask a lost one."""
+        from_s, until_s = self._random_faults_s(), self.lasts_s * (1 + READ_SHARE)
+        masks = self._writes if from_s < self.lasts_s else set()
+        for one in super()._draw_calls(*args):
+            if not (from_s <= one.at_s < until_s and one.args[1] in masks):
+                yield one
+
+    def _min_killed(self, seeds: int) -> int:
+        return self.nodes if getattr(self.chaos, "kill", False) else 0
 
     def play(
         self, case: Case | int, carrier: str = "real", *, watched: bool = True
@@ -109,7 +139,7 @@ class ServerTrial(Trial):
         seed = (found.failed or found.unknown)[0]
         return self._failed_runs.get(seed) or self.play(seed)
 
-    def shrink(self, played: Played) -> Played:
+    def shrink(self, played: Played, within_s: float = inf) -> Played:
         """Raise `LabError`: shrinking needs deterministic runs."""
         reason = (
             f"runs of {self.protocol.__name__} cannot be shrunk, because an external "

@@ -1,0 +1,96 @@
+"""Runs in which the properties hold for the wrong reason, and so show nothing."""
+
+import inspect
+import re
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from p2pkit.core import Record
+from p2pkit.harness.states import SKIP_PACKAGES, _data_attrs
+from p2pkit.observe.verdict import Verdict
+
+NETWORK_ERROR = re.compile(r"Connect|Timeout|BrokenPipe|EOF|IncompleteRead|gaierror")
+"""Matches the classes of error with which a fault may end a task of a right program."""
+
+TaskErrors = dict[str, list[Record]]
+"""The `BackgroundError` records of a run, by the error's class and line."""
+
+_SHARED = WeakKeyDictionary[type, str]()
+"""An attribute that a run changed, by protocol; a replay would leave it as it is."""
+
+
+def class_state(protocol: type[Any]) -> dict[str, str]:
+    """Return the data in the attributes of the user's classes, as text by name."""
+    return {
+        name: repr(value)
+        for one in _user_classes(protocol)
+        for name, value in _data_attrs(one, f"{one.__name__}:", [])
+        if ":__" not in name
+    }
+
+
+@lru_cache(maxsize=8)
+def _user_classes(protocol: type[Any]) -> list[type[Any]]:
+    """Return a protocol's own classes, and those that their methods refer to."""
+    found, todo = list[type[Any]](), list(protocol.__mro__)
+    for one in todo:
+        if one in found or one.__module__.partition(".")[0] in SKIP_PACKAGES:
+            continue
+        found.append(one)
+        for method in map(
+            inspect.unwrap, filter(inspect.isfunction, vars(one).values())
+        ):
+            for name in method.__code__.co_names if inspect.isfunction(method) else ():
+                if isinstance(used := method.__globals__.get(name), type):
+                    todo += used.__mro__ if used.__module__ == one.__module__ else ()
+    return found
+
+
+def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdict]:
+    """Yield an inconclusive verdict if a class attribute differs from `before`."""
+    for name, value in class_state(protocol).items():
+        if before.get(name) != value:
+            _SHARED.setdefault(protocol, name.replace(":", "."))
+    if protocol in _SHARED:
+        detail = (
+            f"The class attribute {_SHARED[protocol]} changed. All nodes share it "
+            "without a message, and it survives crashes: set it on self in __init__."
+        )
+        yield Verdict("each node has its own state", 0, 0, detail)
+
+
+def task_errors(trace: Iterable[Record]) -> TaskErrors:
+    """Return the expected errors that ended tasks of an asyncio program."""
+    found: TaskErrors = {}
+    for one in trace:
+        event: Any = one.event
+        if type(event).__name__ == "BackgroundError":
+            name = f"{event.error.partition(':')[0]} {event.where}".strip()
+            found.setdefault(name, []).append(one)
+    return found
+
+
+def dead_tasks(
+    protocol: type[Any], errors: TaskErrors, nodes: int, calm_until_s: float
+) -> Iterator[Verdict]:
+    """Yield an inconclusive verdict for each task that died on every node.
+
+    Network errors count only if they came once on each node and before any fault, as
+    a task per connection or per message may die of them often.
+    """
+    for name, records in errors.items():
+        kind = name.partition(" ")[0]
+        is_excused = kind != "OSError" and any(
+            one.__name__ == kind for one in protocol.expected_errors
+        )
+        if NETWORK_ERROR.search(kind):
+            is_excused |= "Timeout" in kind or len(records) > nodes
+            is_excused |= records[-1].at_s >= calm_until_s
+        if not is_excused and len({one.node for one in records}) >= nodes:
+            detail = (
+                f"A task died on every node, of {name}. If that is harmless, name the "
+                "error's own class in the adapter's expected_errors."
+            )
+            yield Verdict("background tasks keep running", 0, 0, detail)

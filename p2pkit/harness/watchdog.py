@@ -1,0 +1,151 @@
+"""The watchdog: interrupt a handler that never returns, and say where a run was.
+
+A thread samples the virtual clock, so a run pays nothing for each event.
+"""
+
+import ctypes
+import linecache
+import os
+import signal
+import sys
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from traceback import walk_stack, walk_tb
+from types import FrameType
+from typing import Any
+
+from p2pkit.core import Node, Protocol
+from p2pkit.core.events import LIBRARY_DIRS
+
+TICK_S = 0.25
+"""Time between two samples."""
+
+DEBUGGERS = "bdb", "pydevd"
+"""Modules whose frames show that a person, not a bug, has stopped the run."""
+
+
+class Stuck(KeyboardInterrupt):  # which neither drivers nor asyncio tasks catch
+    """A handler exceeded its time limit."""
+
+
+class Watchdog(threading.Thread):
+    """Watches the runs of the thread that created it."""
+
+    def __init__(self) -> None:
+        super().__init__(name="p2pkit watchdog", daemon=True)
+        self.owner, self.is_over = threading.get_ident(), threading.Event()
+        self.current: tuple[int, Any, float] | None = None  # seed, cluster, limit
+        self.stall = self.timed_out = ""  # where the clock stands still, and stood
+        self.has_signal = self.is_terminated = False
+
+    def run(self) -> None:
+        """Sample the current run, and interrupt a node that keeps its clock still."""
+        before, stuck_node, stuck_s = None, "", 0.0
+        while not self.is_over.wait(TICK_S):
+            current, now, node = self.current, None, ""
+            with suppress(AttributeError):  # the cluster is starting
+                now = current and current[1]._run.carrier.now()  # `run` would start it
+            if current and (current, now) == before:
+                frame = sys._current_frames()[self.owner]
+                node, place = _locate(reversed(list(walk_stack(frame))), current[1])
+            stuck_s = stuck_s + TICK_S if node and node == stuck_node else 0.0
+            before, stuck_node, self.stall = (current, now), node, ""
+            if current and node:
+                self.stall = f"seed {current[0]}: {node} is at {place}"
+                if stuck_s >= current[2]:
+                    self._interrupt(f"In seed {current[0]}, {node} is stuck at {place}")
+
+    def _interrupt(self, message: str) -> None:
+        if not self.timed_out:  # at once, as native code may ignore the exception
+            _warn(message)
+        self.timed_out = message
+        if self.has_signal:  # unlike an exception, a signal ends a blocking call
+            signal.pthread_kill(self.owner, signal.SIGTERM)
+        else:
+            owner, error = ctypes.c_ulong(self.owner), ctypes.py_object(Stuck)
+            ctypes.pythonapi.PyThreadState_SetAsyncExc(owner, error)
+
+    def on_signal(self, *_: object) -> None:
+        """Unwind the run after SIGTERM, whether from this thread or from outside."""
+        self.is_terminated |= not self.timed_out
+        raise KeyboardInterrupt if self.is_terminated else Stuck
+
+    @contextmanager
+    def watch(self, seed: int, cluster: Any, limit_s: float) -> Iterator[None]:
+        """Watch one run, and say where it was if the user interrupts it."""
+        outer, self.current, self.timed_out = self.current, (seed, cluster, limit_s), ""
+        try:
+            yield
+        except KeyboardInterrupt as error:
+            if not isinstance(error, Stuck):
+                node, place = _locate(walk_tb(error.__traceback__), cluster)
+                _warn(f"Interrupted in seed {seed}: {node or 'the run'} is at {place}")
+            raise
+        finally:
+            self.current, self.timed_out = outer, ""
+
+
+_BY_THREAD: dict[int, Watchdog] = {}
+
+
+@contextmanager
+def running() -> Iterator[Watchdog]:
+    """Start the watchdog of this thread, unless an outer block has."""
+    if watchdog := _BY_THREAD.get(threading.get_ident()):
+        yield watchdog
+        return
+    watchdog = _BY_THREAD[threading.get_ident()] = Watchdog()
+    is_main = threading.current_thread() is threading.main_thread()
+    is_free = signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    try:
+        if is_main and is_free and sys.platform != "win32":
+            signal.signal(signal.SIGTERM, watchdog.on_signal)
+            watchdog.has_signal = True
+        watchdog.start()
+        yield watchdog
+    finally:
+        _BY_THREAD.pop(watchdog.owner).is_over.set()
+        if watchdog.is_alive():
+            watchdog.join()
+        if watchdog.has_signal:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        if watchdog.is_terminated:
+            signal.raise_signal(signal.SIGTERM)
+
+
+def acknowledge() -> str:
+    """Return where the handler was that this thread's watchdog has interrupted."""
+    return _BY_THREAD[threading.get_ident()].timed_out
+
+
+def report_stalls() -> None:
+    """Name the handlers that are not returning, in a process that is about to exit."""
+    for stall in filter(None, [one.stall for one in _BY_THREAD.values()]):
+        _warn(f"Interrupted in {stall}")
+
+
+def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, str]:
+    """Return the node that runs in a stack ("" if none), and the user's last line."""
+    node, frames = "", list[tuple[FrameType, int]]()
+    for frame, line in stack:
+        if frame.f_globals.get("__name__", "").lstrip("_").startswith(DEBUGGERS):
+            return "", "a breakpoint"
+        if not node and frame.f_code.co_varnames[:1] == ("self",):
+            owner = frame.f_locals.get("self")
+            if issubclass(type(owner), Protocol | Node):
+                node, frames = "a node", []
+                with suppress(AttributeError, KeyError):  # it is starting
+                    names = {one.address: one.name for one in cluster._run.records}
+                    node = names[getattr(owner, "ctx", owner).me.address]
+        frames.append((frame, line))
+    own = [x for x in frames if not x[0].f_code.co_filename.startswith(LIBRARY_DIRS)]
+    frame, line = (own or frames)[-1]
+    file, line = frame.f_code.co_filename, line or frame.f_code.co_firstlineno
+    place = f"{os.path.basename(file)}, line {line}, in {frame.f_code.co_name}"
+    return node, f"{place}: {linecache.getline(file, line).strip()}"
+
+
+def _warn(message: str) -> None:
+    sys.stderr.write(f"p2pkit: {message}\n")
+    sys.stderr.flush()

@@ -1,0 +1,378 @@
+"""A pass means something: no fault hides a bug, and a hang or a gap is reported."""
+
+import asyncio
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from copy import copy
+from types import SimpleNamespace
+
+import pytest
+
+from p2pkit.aio import AsyncioNode
+from p2pkit.core import LocalProtocolError, Operation
+from p2pkit.harness import (
+    Broken,
+    Call,
+    Case,
+    Chaos,
+    Model,
+    Nemesis,
+    Step,
+    Trial,
+    eventual,
+    linearizable,
+    recovery,
+)
+from p2pkit.harness.survey import FaultMix, ProtocolProfile
+from p2pkit.harness.zoo import BUGS as SAFEGUARDS
+from p2pkit.harness.zoo import without
+from tests.harness import paxos, raft
+from tests.harness.test_search import BUGS, GrowingSet, growing
+from tests.harness.test_verdicts import CALLS, Local
+from tests.repository import tree
+
+
+def surveyed(trial, lasts_s=2.0):
+    """Skip the survey, and give the runs of a Nemesis this duration."""
+    trial._survey = ProtocolProfile(FaultMix(lasts_s, lasts_s, 5), 0.1, 0.01, {}, False)
+    return trial
+
+
+class Forgets(Local):
+    """Shows a violation from its first write until 5 s later."""
+
+    def write(self, value):
+        if self.ctx.now() < 1:
+            self.value = value
+            self.ctx.after(5, lambda: setattr(self, "value", 0))
+
+
+def forgetful(*claims):
+    plan = [Step(0.0, "call", (0, "write", 1))]
+    return Trial(Forgets, CALLS, claims, chaos=Nemesis(kill=False), plan=plan)
+
+
+def nothing_written(cluster):
+    return not any(node.read() for node in cluster.alive)
+
+
+@pytest.mark.parametrize("lasts_s", [2.0, 10.0])
+def test_more_time_does_not_erase_a_safety_violation(lasts_s):
+    trial = forgetful(nothing_written)
+
+    played = surveyed(trial, lasts_s).play(0)
+
+    assert [one.claim for one in played.wrong] == ["nothing written"]
+    assert trial.play(Case.read(played.case.text())).wrong
+
+
+def test_an_eventual_property_gets_more_time_which_the_summary_counts():
+    def seeds(*claims):
+        return surveyed(forgetful(*claims)).seeds(1, 1)
+
+    found = seeds(eventual(nothing_written))
+
+    assert found.outcome == "holds"
+    assert "In 1 of 1 seeds, the run needed more time" in repr(found)
+    assert seeds(eventual(nothing_written), nothing_written).outcome == "fails"
+
+
+class Locked(Local):
+    """Refuses writes after a restart, for `locked_s`."""
+
+    locked_s, until_s = 1e9, 0.0
+
+    def write(self, value):
+        if self.ctx.now() < self.until_s:
+            reason = "the lock file exists"
+            raise LocalProtocolError(reason)
+
+    def save(self):
+        return b"lock"
+
+    def restore(self, saved):
+        self.until_s = self.ctx.now() + self.locked_s
+
+
+class Unanswered(Locked):
+    def write(self, value):
+        return Operation("write") if self.until_s else None
+
+
+class Unlocks(Locked):
+    locked_s = 60.0
+
+
+def client(rng):
+    while True:
+        yield "write", 1
+        yield "read"
+
+
+RESTART = [Step(1.0, "kill", (0,), lasts_s=0.1)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("calls", [CALLS, client])
+@pytest.mark.parametrize("protocol", [Locked, Unanswered])
+def test_a_node_that_never_recovers_fails(protocol, calls, nodes):
+    trial = Trial(protocol, calls, [], nodes=nodes, plan=RESTART)
+
+    played = trial.play(0)
+
+    assert [one.claim for one in played.wrong] == [recovery.CLAIM]
+    assert trial.play(Case.read(played.case.text())).wrong
+    assert trial.of(Unlocks).play(0).holds
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"plan": RESTART, "recovers": False}, "it is off"),
+        ({"plan": [Step(1.0, "cut", (0,))]}, "a node or link was still down"),
+    ],
+)
+def test_a_pass_says_when_recovery_was_not_checked(options, said):
+    found = Trial(Locked, CALLS, [], **options).seeds(1, 1)
+
+    assert found.outcome == "holds"
+    assert f"recovery was not checked, as {said}" in repr(found)
+
+
+def test_a_pass_ends_with_what_it_did_not_exercise(capsys):
+    plan = [Step(0.5, "kill", (1,)), Step(1.25, "restart", (1,))]
+
+    Trial(Local, CALLS, [], plan=plan).check(2)
+
+    last = capsys.readouterr().out.splitlines()[-1]
+    assert last.startswith("Not exercised: a crash of n00, n02; an outage of more than")
+    assert " 0.75 s; 2 nodes down at once. " in last
+    assert last.endswith("% of calls succeeded.")
+
+
+def test_too_few_successful_calls_are_inconclusive():
+    class Rarely(Local):
+        def write(self, value):
+            self.value += 1
+            if self.value > 1:
+                reason = "busy"
+                raise LocalProtocolError(reason)
+
+    found = Trial(Rarely, {"write": CALLS["write"]}, [], nodes=1).seeds(2, 1)
+
+    assert found.outcome == "inconclusive"
+    assert "Only 2 of" in found.reason
+
+
+class Log:
+    entries = []  # noqa: RUF012  # the bug
+
+
+class SharesHelper(Local):
+    def write(self, value):
+        Log().entries.append(value)
+
+
+class SharesDict(Local):
+    data = {}  # noqa: RUF012  # the bug
+
+    def write(self, value):
+        self.data["x"] = value
+
+
+class Rebinds(Local):
+    def write(self, value):
+        type(self).value = value
+
+
+@pytest.mark.parametrize(
+    ("protocol", "name"),
+    [(SharesHelper, "Log.entries"), (SharesDict, ".data"), (Rebinds, ".value")],
+)
+def test_state_in_a_class_attribute_is_inconclusive_also_in_a_replay(protocol, name):
+    for _ in range(2):
+        [verdict] = Trial(protocol, CALLS, []).play(0).undecided
+
+        assert f"{name} changed" in verdict.detail
+
+
+@pytest.mark.parametrize(
+    ("error", "expected", "outcome"),
+    [
+        (FileNotFoundError, OSError, "inconclusive"),
+        (ConnectionRefusedError, OSError, "inconclusive"),
+        (FileNotFoundError, FileNotFoundError, "holds"),
+        (TimeoutError, OSError, "holds"),
+    ],
+)
+def test_a_task_that_died_on_every_node_is_named(error, expected, outcome):
+    class Replica(AsyncioNode):
+        expected_errors = (expected,)
+
+        async def start(self, peers):
+            self.task = asyncio.create_task(self._replicate())
+
+        async def _replicate(self):
+            raise error
+
+        async def read(self):
+            return 0
+
+    found = Trial(Replica, {"read": None}, []).seeds(1, 1)
+
+    assert found.outcome == outcome
+    assert error.__name__ in repr(found)
+
+
+@pytest.mark.parametrize(
+    ("committed", "is_committed"),
+    [
+        (True, bool),
+        (True, lambda result: result is True),
+        ("ok", lambda result: result == "ok"),
+        ({"done": True}, lambda result: result["done"]),
+        (1, lambda result: result > 0),
+    ],
+)
+@pytest.mark.parametrize(
+    ("read", "outcome"), [(5, "holds"), (12, "holds"), (7, "fails")]
+)
+def test_unknown_call_may_have_committed_or_not(committed, is_committed, read, outcome):
+    def step(balance, call):
+        if call.verb == "read":
+            return call.result == balance, balance
+        return True, balance + call.args[0] * bool(is_committed(call.result))
+
+    history = [
+        Call(0, "deposit", (5,), 0.0, 0.1, "ok", committed),
+        Call(1, "deposit", (7,), 0.2),
+        Call(0, "read", (), 1.0, 1.1, "ok", read),
+    ]
+
+    verdict = linearizable(Model(0, step))(SimpleNamespace(history=history))
+
+    assert verdict.outcome == outcome
+
+
+class Spins(Local):
+    def write(self, value):
+        while value: pass  # fmt: skip  # noqa: E701
+
+
+class Blocks(Local):
+    def write(self, value):
+        threading.Event().wait()
+
+
+class SpinsInTask(AsyncioNode):
+    async def start(self, peers):
+        pass
+
+    async def write(self, value):
+        while value: pass  # fmt: skip  # noqa: E701
+
+
+def stuck(protocol):
+    plan = [Step(0.0, "call", (1, "write", 1))]
+    calls = {"write": lambda _: 1}
+    return Trial(protocol, calls, [], plan=plan, max_handler_s=0.3, rate_hz=0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", [Spins, Blocks, SpinsInTask])
+def test_a_stuck_handler_fails_with_its_seed_node_and_line(protocol):
+    said = r"In seed 3, n01 is stuck at test_false_passes.py, line \d+, in write: "
+
+    with pytest.raises(Broken, match=said):
+        stuck(protocol).check([3, 4])
+
+    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+@pytest.mark.slow
+def test_a_stuck_handler_is_found_in_another_thread():
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(stuck(Spins).seeds, 5, 1).result().tried == {0: False}
+
+
+SCRIPT = """
+import os, sys
+from p2pkit.harness import Trial, trial as module
+from tests.harness.test_verdicts import Local
+
+class Spins(Local):
+    def write(self, parent):
+        if (os.getpid() != parent) == (sys.argv[1] == "2"):
+            from p2pkit.harness.watchdog import _BY_THREAD as watchdogs
+            while parent: [x.stall and print(flush=True) for x in watchdogs.values()]
+
+module.MIN_PARALLEL_S, parent = 0, os.getpid()
+trial = Trial(Spins, {"write": lambda _: parent}, [], nodes=1, max_handler_s=1000)
+trial.seeds(8, int(sys.argv[1]))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("processes", ["1", "2"])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_an_interrupt_names_the_seed_node_and_line(number, processes):
+    start = "import signal; signal.signal(2, signal.default_int_handler)"
+    command = [sys.executable, "-c", start + SCRIPT, processes]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, cwd=tree.ROOT, text=True, **pipes) as child:
+        child.stdout.readline()  # the watchdog has seen the stall
+        child.send_signal(number)
+        _, said = child.communicate()
+
+    assert "Interrupted in seed" in said
+    assert "n00 is at <string>, line 10" in said
+    assert child.returncode == (-number if number == signal.SIGTERM else 0)
+
+
+def test_a_failing_seed_is_printed_before_shrinking(capsys, monkeypatch):
+    trial = Trial(Local, CALLS, [nothing_written])
+    monkeypatch.setattr(trial, "shrink", lambda *_: capsys.readouterr().out)
+
+    assert "Seed 7 fails" in trial.example(trial.seeds([7]))
+
+
+@pytest.mark.parametrize("chaos", [None, Nemesis()])
+def test_shrinking_stops_at_its_time_limit(chaos):
+    trial = surveyed(Trial(Local, CALLS, [nothing_written], chaos=chaos))
+    played = trial.play(1)
+
+    assert trial.shrink(played, within_s=0).case == played.case
+
+
+PLANTED = BUGS | {
+    f"{protocol} {name}": without(protocol, name)
+    for protocol, names in SAFEGUARDS.items()
+    for name in names
+}
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("name", PLANTED)
+def test_no_violation_found_without_faults_disappears_with_a_nemesis(name):
+    calm, searched = (copy(PLANTED[name]) for _ in range(2))
+    calm.chaos, searched.chaos = Chaos(), Nemesis()
+    calm, searched = (one.of(one.protocol) for one in (calm, searched))
+
+    if calm.seeds(10, 1, stops=True).failed:
+        assert searched.seeds(100, 1, stops=True).failed
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    "trial",
+    [raft.right, paxos.right, growing(GrowingSet)],
+    ids=["raft", "paxos", "set"],
+)
+def test_right_protocols_hold_300_seeds(trial):
+    trial.check(300)
