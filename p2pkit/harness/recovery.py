@@ -57,6 +57,8 @@ def check(
         for node in None, *one.nodes:
             healed_s[node] = max(at_s, healed_s.get(node, 0.0))
 
+    first_s = min(healed_s.values())
+
     def unmet() -> dict[Need, list[Call]]:
         calls = list(cluster.history)
         worked = {one.verb for one in calls if one.outcome == "ok"}
@@ -66,6 +68,8 @@ def check(
             for node in (healed_s if verb in everywhere else [None])
         }
         for one in calls:
+            if one.began_s < first_s:
+                continue
             for node in None, one.node:
                 if (need := (one.verb, node)) in tried and one.began_s >= healed_s[
                     node

@@ -4,6 +4,7 @@ import inspect
 import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
+from types import SimpleNamespace
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -23,12 +24,13 @@ _SHARED = WeakKeyDictionary[type, str]()
 
 def class_state(protocol: type[Any]) -> dict[str, str]:
     """Return the data in the attributes of the user's classes, as text by name."""
-    return {
-        name: repr(value)
+    data = {
+        f"{one.__name__}:{name}": value
         for one in _user_classes(protocol)
-        for name, value in _data_attrs(one, f"{one.__name__}:", [])
-        if ":__" not in name
+        for name, value in vars(one).items()
+        if not (callable(value) or name[:2] == "__")
     }
+    return {x: repr(value) for x, value in _data_attrs(SimpleNamespace(**data), "", [])}
 
 
 @lru_cache(maxsize=8)
