@@ -393,7 +393,7 @@ class Population:
 
     def _fail_pending(self, name: str, error: ClusterError) -> None:
         self._held_calls.pop(name, None)
-        for operation in self._waiting.pop(name, {}):
+        for operation in list(self._waiting.pop(name, {})):  # one may end another
             operation.fail(error)
 
     # Telemetry for the live view.
