@@ -344,15 +344,12 @@ def _findings(
                 f"{student} ({one.late})" for student, one in of_lab.items() if one.late
             ],
             "no submission time, so counted as on time: {}; enter late_days for late "
-            "work, or on Moodle set the lab's gradebook to its worksheet": [
-                student for student, one in entries.items()
-                if due and one.label.text and not one.submitted
-                and one.label.platform != "canvas" and not of_lab[student].late
-            ],
-            "the worksheet has no time for {}; download the worksheet again": [
-                student for student, one in entries.items()
-                if due and one.label.platform == "moodle" and not one.submitted
-                and slug in group.sheets
+            "work, or on Moodle set the lab's gradebook to a new worksheet": [
+                student for student, one in of_lab.items()
+                if due and not (one.late or one.result.refused) and (
+                    one.may_be_late or (one.entry.label.text and not one.entry.time
+                                        and one.entry.label.platform != "canvas")
+                )
             ],
             "partners with different submissions, each graded separately: {}": [
                 student for student, one in entries.items()

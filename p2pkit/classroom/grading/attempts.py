@@ -10,8 +10,8 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
 from enum import IntEnum
+from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -22,12 +22,27 @@ from p2pkit.classroom.grading.notebooks import Submission, digest
 from p2pkit.classroom.grading.platforms import COLUMNS, Label
 from p2pkit.classroom.grading.register import Register, Unassigned, key_of
 from p2pkit.classroom.grading.settings import Pairs, Settings
-from p2pkit.classroom.grading.times import AFTER_FILE, Timeline, unix_time
+from p2pkit.classroom.grading.times import Timeline, Upload, first_upload, unix_time
 from p2pkit.classroom.lab_files.tables import plain_word
 
 T = TypeVar("T")
 
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
+
+UNTIMED = (
+    "it is unknown which attempt is the latest, since the newest file has no time of "
+    "its own; download the worksheet again, or choose one under [attempts]"
+)
+
+OTHER_ASSIGNMENT = (
+    "the latest attempt's download may not be of this lab's assignment; grade a full "
+    "download of that assignment, or choose an attempt under [attempts]"
+)
+
+REGROUPED = (
+    "the lab's gradebook first gave the team {}, and now gives {}; restore its groups, "
+    'or to confirm, mark the attempt "counts" under [attempts]'
+)
 
 SEVERAL_MARKED = 'several attempts are marked "counts" under [attempts]; keep one mark'
 
@@ -81,6 +96,9 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     submitters: int = 0  # of its download; the more, the more certain is `fit`
     is_zipped: bool = False  # then `file_time` has no zone, and is stored as if UTC
     dated: str = ""  # a date from the download that no student's archive set
+    download: str = ""  # a hash of the names in its download
+    download_s: float = 0.0  # when Moodle's zip file was saved, if it came in one
+    is_stale: bool = False  # whether `when` is from a worksheet older than the download
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -94,6 +112,7 @@ class Attempt(msgspec.Struct, frozen=True):
     problem: str = ""  # why it has no students, or others than the roster gives
     is_group: bool = False  # whether its label names a group
     disputed: tuple[str, ...] = ()  # students whom only some of the newest exports name
+    first_team: tuple[str, ...] = ()  # as the lab's own gradebook first gave it
 
     @property
     def is_own(self) -> bool:
@@ -121,16 +140,11 @@ class History(NamedTuple):
 
     attempts: tuple[Attempt, ...]  # oldest first
     counts: Attempt | None  # None if all are left out, or the latest is unknown
-    submitted: datetime | None = None
+    upload: Upload | None = None  # whose time holds; None if it went to another lab
     doubt: str = ""  # what the teacher should check
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if it counts through a partner or a group
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
-    earliest: datetime | None = None  # an earlier time that may be the right one
-    is_file_date: bool = False  # whether that is only a bound: it may be earlier still
-    original: Attempt | None = None  # an earlier upload of the file, whose time holds
-    is_late: bool = False  # whether Canvas marked the upload whose time holds
-    is_stray: bool = False  # whether what counts came with another lab's assignment
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
@@ -145,6 +159,7 @@ def merged(old: Attempt | None, new: Attempt) -> Attempt:
         "file_time": first.file_time,
         "is_zipped": first.is_zipped,
         "path": str(new.path),
+        "dated": first.dated,
     }
     known = [
         one if one.path else structs.replace(one, **found) for one in old.sightings
@@ -219,7 +234,11 @@ def assigned(
             why = KEPT.format(f"it matches {' and '.join(students)}")
             return structs.replace(one, problem=why)
         is_group = register.is_group(label, one.lab)
-        return Attempt(one.lab, one.content, one.sightings, students, is_group=is_group)
+        team = students if is_group and register.has_groups(one.lab) else ()
+        return Attempt(
+            one.lab, one.content, one.sightings, students, is_group=is_group,
+            first_team=one.first_team or team,
+        )  # fmt: skip
 
     return [assign(one) for one in attempts]
 
@@ -230,37 +249,49 @@ class Chooser:
     `histories` has the decisions, and `unsettled` says by id why an attempt counts for
     nobody although no later one replaces it. `unassigned` has the labs with work of
     an unknown student, and `ignored` the attempts marked so, by student and lab.
-    `pairs` has the partners by lab; see `Timeline` for `undecided_times`.
+    `stamped` has the attempts with the times of today's worksheets, and `uploads`
+    each one's uploads by id, oldest first. `pairs` has the partners by lab.
     """
 
     def __init__(
         self,
-        attempts: Iterable[Attempt],
+        attempts: Sequence[Attempt],
         register: Register,
         settings: Settings,
         pairs: Mapping[str, Pairs],
-        undecided_times: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         self.register, self.settings = register, settings
-        self.timeline = Timeline(register, settings, undecided_times or {})
+        self.timeline = Timeline(register, settings)
         self.ignored: dict[tuple[str, str], list[Attempt]] = {}
         self.unsettled: dict[str, str] = {}
         self.unassigned: set[str] = set()
         self._spellings: dict[str, str] = {}
-        self._attempts = [self.timeline.in_zone(one) for one in attempts]
         self._submitters: dict[str, dict[str, set[str]]] = defaultdict(dict)
-        for one in self._attempts:
-            for label in (it.label for it in one.sightings):
-                by_lab = self._submitters[_assignment(label)]
-                by_lab.setdefault(one.lab, set()).add(label.text)
+        self._downloads: dict[tuple[int, str], set[Label]] = defaultdict(set)
+        self._downloads_of: dict[str, set[tuple[int, str]]] = defaultdict(set)
+        for one in attempts:
+            for seen in one.sightings:
+                by_lab = self._submitters[_assignment(seen.label)]
+                by_lab.setdefault(one.lab, set()).add(seen.label.text)
+                if seen.label.attempt and seen.path:
+                    self._downloads[seen.submitters, seen.download].add(seen.label)
+                    if seen.fit == Fit.YES:
+                        self._downloads_of[one.lab].add(
+                            (seen.submitters, seen.download)
+                        )
         self._strays: dict[str, set[str]] = {}  # by id, uploads to other assignments
         groups: dict[tuple[str, str], list[Attempt]] = {}
         by_submitter = defaultdict(list)
-        for one in map(self._fitting, self._attempts):
-            by_submitter[one.lab, one.label.text, self._fit(one) == Fit.NO].append(one)
-        timed = [
-            it for one in by_submitter.values() for it in self.timeline.own_times(one)
-        ]
+        for one in map(self._fitting, attempts):
+            is_apart = self._fit(one) == Fit.NO and not _is_numbered(one)
+            by_submitter[one.lab, one.label[:2], is_apart].append(one)
+        self.stamped: list[Attempt] = []
+        self.uploads: dict[str, list[Upload]] = defaultdict(list)
+        for stamped in map(self.timeline.stamped, by_submitter.values()):
+            self.stamped += stamped
+            for it in self.timeline.uploads([*map(self.timeline.in_zone, stamped)]):
+                self.uploads[it.attempt.id].append(it)
+        timed = [one[0].attempt for one in self.uploads.values()]
         self._exported: dict[str, float] = defaultdict(float)  # the newest, by lab
         for one in sorted(timed, key=self._age):
             is_ignored = settings.attempts.get(one.id) == "ignore"
@@ -288,7 +319,7 @@ class Chooser:
 
         A file's date may come from a student's clock, so one in the future is ignored.
         """
-        seen = [one for attempt in self._attempts for one in attempt.sightings]
+        seen = [one for attempt in self.stamped for one in attempt.sightings]
         dates = [unix_time(one.dated, self.settings) for one in seen]
         times = [unix_time(one.when, self.settings) for one in seen]
         return max([0.0, *times, *(one for one in dates if one <= time.time())])
@@ -301,12 +332,14 @@ class Chooser:
         return structs.replace(attempt, sightings=kept)
 
     def _age(self, one: Attempt) -> tuple[Any, ...]:
-        return (
-            self.timeline.times(one)[:1],
-            _upload(one),
-            self.timeline.date(one),
-            one.id,
-        )
+        first = self.uploads[one.id][0]
+        return first.time[::-1] if first.time else (), _upload(one), first.date, one.id
+
+    def _last(self, attempt: Attempt) -> Upload:
+        return self.uploads[attempt.id][-1]
+
+    def _uploads(self, attempts: Iterable[Attempt]) -> list[Upload]:
+        return [it for one in attempts for it in self.uploads[one.id]]
 
     def _fit(self, attempt: Attempt) -> Fit:
         return max(self._fits(attempt).values())
@@ -359,14 +392,31 @@ class Chooser:
                 name != _assignment(one.label) for one in others
             )
         newest = _highest([*counts.sightings], lambda it: int(it.label.attempt or 0))
-        number, size = _upload(counts), max(one.submitters for one in newest)
-        # A later download of one assignment has no fewer submitters.
-        return (bool(others) and size == 1) or any(
-            0 < int(it.label.attempt or 0) < number and it.submitters > size
-            for one in self._attempts
-            if one.lab == counts.lab
-            for it in one.sightings
-        )
+        is_alone = max(one.submitters for one in newest) == 1
+        if _is_numbered(counts):
+            others = [it for it in others if it.label.text != counts.label.text]
+        return (bool(others) and is_alone) or self._is_unrelated(counts)
+
+    def _is_unrelated(self, attempt: Attempt, margin: int = 0) -> bool:
+        """Return whether a Canvas download contradicts one larger by `margin` or more.
+
+        Downloads that share an upload are of one assignment. Otherwise the later one
+        must have all submitters of the earlier.
+        """
+        size, name = max(
+            (it.submitters, it.download) for it in attempt.sightings
+            if int(it.label.attempt or 0) == _upload(attempt)
+        )  # fmt: skip
+        ours = self._downloads.get((size, name))
+        for key in self._downloads_of[attempt.lab] if ours else ():
+            theirs = self._downloads[key]
+            if ours and key[0] >= size + margin and ours.isdisjoint(theirs):
+                earlier, later = sorted(
+                    (ours, theirs), key=lambda it: max(int(one.attempt) for one in it)
+                )
+                if {it.name for it in earlier} - {it.name for it in later}:
+                    return True
+        return False
 
     def _assumptions(
         self, counts: Attempt, left: list[Attempt], fitting: list[Attempt]
@@ -379,7 +429,7 @@ class Chooser:
         others = [one for one in fitting if one.content != counts.content]
         rivals = [one for one in others if one in left]
         if any(
-            self.timeline.is_before(counts, one)
+            (self._last(counts).time and self._last(counts).precedes(self._last(one)))
             or (one not in left and self._latest([one, counts])[0] != (counts,))
             for one in others
         ):
@@ -394,7 +444,7 @@ class Chooser:
             yield from (
                 f"{one.id} was seen again later, and may have been resubmitted"
                 for one in rivals
-                if one.sightings[-1].file_time > self.timeline.date(counts)
+                if one.sightings[-1].file_time > self._last(counts).date
             )
         yield from (
             f"{one.id} has an earlier upload number, but is in a newer download"
@@ -409,7 +459,8 @@ class Chooser:
             yield "exports of one date have different submissions; the latest counts"
         if 0 < exported < self._exported[counts.lab]:
             yield "it counts although Gradescope's newest export does not have it"
-        if len(_late_marks(counts, rivals)) > 1:
+        marks = {(it.label.attempt, it.label.is_late) for it in counts.sightings}
+        if len(marks) > len(dict(marks)):
             yield "only some downloads mark it LATE, so it is on time without late_days"
 
     def _history(self, student: str, group: list[Attempt]) -> History | None:
@@ -434,26 +485,40 @@ class Chooser:
         history = History(tuple(group), counts=None, candidates=candidates)
         if len({one.content for one in candidates}) > 1:
             doubt = SEVERAL_MARKED if marked else UNDECIDED
-            if not (marked or all(map(self.timeline.date, candidates))):
+            if not marked and any(it.label.platform == "moodle" for it in candidates):
+                doubt = UNTIMED
+            if not (marked or all(self._last(it).date for it in candidates)):
                 doubt += ", or grade the earlier download again"
             return history._replace(doubt=doubt)
         counts = candidates[-1]
         if student in map(self.spelling, counts.disputed):
             return history._replace(doubt=DISPUTED)
+        replaced = [
+            one for one in compared
+            if one.content != counts.content and one.label.name == counts.label.name
+        ]  # fmt: skip
+        if replaced and not marked and self._is_unrelated(counts, margin=1):
+            candidates = (*replaced, counts)
+            return history._replace(doubt=OTHER_ASSIGNMENT, candidates=candidates)
         team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
-        history, time_doubts = self._timed(
-            history._replace(counts=counts, team=team, is_own=counts.is_own),
-            self.ignored.get((student, counts.lab), []),
-        )
-        doubts = [counts.problem, STRAY if history.is_stray else ""]
-        if history.is_stray and not counts.is_own:
+        history = history._replace(counts=counts, team=team, is_own=counts.is_own)
+        evidence = self._evidence(student, counts.lab)
+        uploads = self._uploads(evidence)
+        if counts in evidence:
+            history = history._replace(upload=first_upload(self._last(counts), uploads))
+        doubts = [counts.problem, "" if history.upload else STRAY]
+        if not history.upload and not counts.is_own:
             doubts.append(f"check that its team is {', '.join(counts.students)}")
         if any(one.content != counts.content for one in marked):
             doubts.append("of the marked attempts, the student's own counts")
         if not marked:
             if assumed := [*self._assumptions(counts, compared, fitting)]:
                 doubts += [*assumed, SETTLE]
-            doubts += time_doubts
+            doubts.append(self.timeline.remark(counts, uploads))
+            doubts += sorted({
+                REGROUPED.format(" and ".join(it.first_team), " and ".join(it.students))
+                for it in fitting if it.first_team not in ((), it.students)
+            })  # fmt: skip
             doubts += [
                 f"left out: {entry} repeats {one.id} in a download for another lab"
                 for one in group for entry in sorted(self._strays[one.id])
@@ -470,73 +535,37 @@ class Chooser:
         # Gradescope exports only the active submission, which may be an earlier one.
         return _own_first(_highest(attempts, self._export_date))
 
-    def _timed(
-        self, history: History, ignored: list[Attempt]
-    ) -> tuple[History, list[str]]:
-        """Return a history with its attempt's time, and the doubts about that time.
+    def _evidence(self, student: str, slug: str) -> list[Attempt]:
+        """Return a student's attempts at a lab's own assignment, whatever their marks.
 
-        All uploads are evidence, whatever their marks: a mark only chooses a file.
+        A mark only chooses a file, so it must not change any time.
         """
-        line, counts = self.timeline, history.counts
-        assert counts is not None
-        fitting = self._best_fitting(
-            sorted([*history.attempts, *ignored], key=self._age)
-        )
-        # A student's number on Moodle is of one assignment, whatever else they sent.
-        is_numbered = counts.is_own and counts.label.platform == "moodle"
-        if counts not in fitting and not (
-            is_numbered and any(it.label.text == counts.label.text for it in fitting)
-        ):
-            return history._replace(is_stray=True), []
-        compared, everything = self._comparable(fitting), fitting
-        latest = self._latest(compared)[0] if compared else ()
-        is_latest = {one.content for one in latest} == {counts.content}
-        if not is_latest:  # it keeps the time that it had before it was replaced
-            fitting = line.until(counts, fitting)
-            compared = self._comparable([*fitting, counts])
-        others = [line.uploads(it) for it in compared if it.content != counts.content]
-        submitted, mismatch = line.submitted(counts, others, ignored)
-        if submitted and not is_latest:  # the worksheet's time may be a later file's
-            submitted = min([submitted, *line.times(line.uploads(counts))[-1:]])
-        file_date = line.earlier_date(counts, others, submitted)
-        history = history._replace(
-            submitted=submitted,
-            earliest=file_date,
-            is_file_date=file_date is not None,
-            is_late=all(_late_marks(counts, compared)),
-        )
-        history = line.widened(history, everything)
-        history = _first_upload(history, self._repeats(counts, fitting))
-        return history, [mismatch, AFTER_FILE if file_date else ""]
-
-    def _repeats(self, counts: Attempt, attempts: list[Attempt]) -> list[History]:
-        """Return the uploads of a file under other labels, since any other file."""
-        others = [one for one in attempts if one.content != counts.content]
-        before = [when for one in others for when in self.timeline.times(one)]
-        return [
-            History((), one, when, is_late=all(_late_marks(one, others)))
-            for one in attempts
-            if one.content == counts.content and one != counts
-            and all(_upload(one) >= _upload(it) for it in others)
-            for when in [*self.timeline.times(one)] or (None,)
-            if when is None or all(when > it for it in before)
-        ]  # fmt: skip
+        key = student, slug
+        attempts = [*self._groups.get(key, ()), *self.ignored.get(key, ())]
+        attempts.sort(key=self._age)
+        fitting = self._best_fitting(attempts) if attempts else []
+        numbers = {one.label.text for one in fitting if _is_numbered(one)}
+        return [it for it in attempts if it in fitting or it.label.text in numbers]
 
     def _latest(self, attempts: list[Attempt]) -> tuple[tuple[Attempt, ...], bool]:
         """Return what may be the latest, and whether file dates had to decide.
 
-        The submission time decides first, and then Canvas's upload number.
+        Intervals decide first, and then Canvas's upload numbers. File dates decide only
+        between attempts that have the same time, or none.
         """
-        line = self.timeline
-        left = _highest(attempts, lambda it: line.times(line.uploads(it))[-1:])
-        left = _highest(left, _upload)
-        if by_date := len({one.content for one in left}) > 1:
-            left = _highest(left, line.date)
-        rivals = [
-            one for one in attempts
-            if one not in left and line.contradicts(left[-1], one)
-        ]  # fmt: skip
-        return (*rivals, *left), by_date
+        lasts = [*map(self._last, attempts)]
+        left = [one for one in lasts if not any(map(one.precedes, lasts))]
+        by_date = len({one.attempt.content for one in left}) > 1
+        moodle = [one for one in left if one.attempt.label.platform == "moodle"]
+        # Beside a timed file, or for a known one, a new date may be that of a copy.
+        is_open = len(moodle) > 1 and any(
+            (one.time and one.time.earliest > -inf)
+            or len(self.uploads[one.attempt.id]) > 1
+            for one in moodle
+        )
+        if by_date and not is_open:
+            left = _highest(left, lambda it: it.date)
+        return tuple(one.attempt for one in left), by_date
 
     def _share(self, slug: str, pair: Sequence[str]) -> None:
         """Give a pair's work to each partner who submitted none."""
@@ -553,30 +582,11 @@ class Chooser:
                     "the pair counts; to change this, reorder the lab's pairs"
                 ))  # fmt: skip
             team = tuple(sorted({*pair, *history.team}))
-            same = [it for one in pair for it in self._same_file(history, one, slug)]
-            found[student, slug] = _first_upload(history, same)._replace(team=team)
-
-    def _same_file(self, history: History, partner: str, slug: str) -> list[History]:
-        """Return a partner's upload of the file that counts, whatever is marked.
-
-        It is left out if the partner replaced it before the upload that counts.
-        """
-        key, counts, line = (partner, slug), history.counts, self.timeline
-        attempts = [*self._groups.get(key, ()), *self.ignored.get(key, ())]
-        if not (counts and attempts) or counts in attempts:
-            return []
-        attempts = self._best_fitting(sorted(attempts, key=self._age))
-        same = [one for one in attempts if one.content == counts.content]
-        if not same:
-            return []
-        theirs, _ = self._timed(History(tuple(attempts), same[-1]), [])
-        first, last = theirs.submitted, history.submitted
-        is_replaced = any(
-            _upload(same[-1]) < _upload(one) < _upload(counts)
-            or (first and last and any(first < it < last for it in line.times(one)))
-            for one in attempts if one not in same
-        )  # fmt: skip
-        return [] if is_replaced else [theirs]
+            upload = history.upload
+            for evidence in (self._evidence(one, slug) for one in pair):
+                if upload and history.counts not in evidence:
+                    upload = first_upload(upload, self._uploads(evidence))
+            found[student, slug] = history._replace(team=team, upload=upload)
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.unassigned.add(attempt.lab)
@@ -586,40 +596,9 @@ class Chooser:
         self.unsettled[attempt.id] = f"unassigned: {why}; add to --names: {text},ID"
 
 
-def _first_upload(history: History, others: Iterable[History]) -> History:
-    """Return a history with the time of the first upload of its file among others."""
-    for other in others:
-        ours, theirs = (it.original or it.counts for it in (history, other))
-        if not (ours and theirs and ours.content == theirs.content):
-            continue
-        if history.submitted and other.submitted:
-            submitted = min(history.submitted, other.submitted)
-            doubtful = filter(None, (history.earliest, other.earliest))
-            # A file's date is only a bound, so it casts doubt on an earlier time too.
-            is_bound = history.is_file_date or other.is_file_date
-            history = history._replace(
-                submitted=submitted,
-                earliest=min(
-                    (it for it in doubtful if is_bound or it < submitted),
-                    default=None,
-                ),
-                is_file_date=is_bound,
-                original=theirs if submitted < history.submitted else history.original,
-            )
-        elif history.is_late and not other.is_late:
-            on_time = history._replace(original=theirs, is_late=False)
-            is_marked = theirs.label.platform == ours.label.platform
-            history = on_time if is_marked else history
-    return history
-
-
-def _late_marks(attempt: Attempt, others: Iterable[Attempt]) -> set[bool]:
-    """Return Canvas's marks of a file's first upload since any other file."""
-    uploads = [_upload(one) for one in others if one.content != attempt.content]
-    since = max(uploads, default=0)
-    labels = [one.label for one in attempt.sightings]
-    labels = [one for one in labels if int(one.attempt or 0) > since] or labels
-    return {one.is_late for one in _highest(labels, lambda it: -int(it.attempt or 0))}
+def _is_numbered(attempt: Attempt) -> bool:
+    """Return whether it has a student's Moodle number, which is of one assignment."""
+    return attempt.is_own and attempt.label.platform == "moodle"
 
 
 def _is_inferred(attempt: Attempt) -> bool:

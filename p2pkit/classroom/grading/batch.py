@@ -148,7 +148,13 @@ class Batch:
         self._context.set_forkserver_preload([__name__, *SLOW_TO_LOAD])
 
     def run(self, on_begin: Callable[[Submission], None]) -> Iterator[Outcome]:
-        """Yield an outcome for each task, in order of completion."""
+        """Yield an outcome for each task, in order of completion.
+
+        Raises `LabError` before the first if a lab's source does not fit its checks.
+        """
+        # An invalid lab would crash each process and replace the stored results.
+        for task in {it.submission.slug: it for it in self.todo}.values():
+            Grader(Course(task.course), task.submission.slug, task.policy)
         with _interrupt_socket() as self._interrupt:
             try:
                 while self.todo or self._running:

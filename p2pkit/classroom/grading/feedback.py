@@ -119,7 +119,8 @@ def _result_html(
         yield from _run_html(visible)
     for one in (it for it in result.checks if it.group != WRITTEN):
         yield f'<h2 id="check-{escape(one.id)}">Check {escape(one.id)}</h2>'
-        yield from _check_html(lab[one.id], one)
+        if any(it.id == one.id for it in lab):  # the lab may have changed since
+            yield from _check_html(lab[one.id], one)
 
 
 def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
@@ -147,7 +148,7 @@ def _check_html(check: Check, result: CheckResult) -> Iterator[str]:
         if case.hidden:
             yield _hidden_html(case)
         else:
-            points = round(check.points * case.verdict.share, 2)
+            points = round(result.points * case.verdict.share, 2)
             yield verdict_html(check, _limit_pictures(case.verdict), points)
     if len(result.cases) > 1:
         points = earned(result.points, *(one.verdict for one in result.cases))

@@ -24,6 +24,7 @@ from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.results import Record, Result, encode_result, replace_file
 from p2pkit.classroom.grading.review import review_html
 from p2pkit.classroom.grading.settings import Pairs, Settings
+from p2pkit.classroom.grading.times import UNKNOWN
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import in_order
@@ -98,7 +99,10 @@ class GradesFolder:
         for one in chosen:
             if not one.is_listed:  # so that removing its row undoes the assignment
                 ledger.put(one)
-        self._store_times()
+        for one in self.chooser.stamped:  # a later worksheet may lack today's times
+            stored = ledger.attempts[one.id]
+            seen = tuple(sorted({*stored.sightings, *one.sightings}))
+            ledger.put(structs.replace(stored, sightings=seen))
         graded = {slug for _, slug in self.histories}
         pairs = {it: one for it, one in self._pairs().items() if it in graded}
         ledger.save_index(pairs=pairs)
@@ -194,15 +198,13 @@ class GradesFolder:
         )
         blank = Result(student, slug, "", self._points(slug), refused=why)
         entry = Entry(
-            record or Record("", blank),
-            submitted=history.submitted, team=history.team, is_own=history.is_own,
-            earliest=history.earliest, is_stray=history.is_stray,
-            is_file_date=history.is_file_date,
+            record or Record("", blank), team=history.team, is_own=history.is_own,
+            attempt=counts.id if counts else "",
+            is_stray=bool(counts and not history.upload),
         )  # fmt: skip
-        if counts:
-            label = counts.label._replace(is_late=history.is_late)
-            label = entry.label if history.is_stray else label
-            entry = structs.replace(entry, label=label, attempt=counts.id)
+        if counts and history.upload:
+            label = counts.label._replace(is_late=history.upload.is_late)
+            entry = structs.replace(entry, label=label, time=history.upload.time)
         found = [self._lapse(at, rows, entry, history) for at in range(len(rows))]
         valid = [row for row, lapse in zip(rows, found, strict=True) if not lapse]
         grade = grade_of(entry, self.settings, valid, self.course.written(slug))
@@ -283,26 +285,13 @@ class GradesFolder:
         attempts = assigned(
             list(self.ledger.attempts.values()), self.register, self.settings
         )
-        self.chooser = Chooser(
-            attempts, self.register, self.settings, self._pairs(),
-            self.ledger.index.undecided_times,
-        )  # fmt: skip
+        self.chooser = Chooser(attempts, self.register, self.settings, self._pairs())
         self.histories = self.chooser.histories
         self.overrides: dict[tuple[str, str], list[Override]] = {}
         for (student, slug), rows in sorted(self._rows.items()):
             key = self.chooser.spelling(student), slug
             self.overrides.setdefault(key, []).extend(rows)
         return attempts
-
-    def _store_times(self) -> None:
-        """Keep today's time of each attempt that may count: it may not stay listed."""
-        ledger, timeline = self.ledger, self.chooser.timeline
-        before = dict(ledger.attempts)
-        ledger.save_index(undecided_times=timeline.undecided(self.histories.values()))
-        for counts in filter(None, (one.counts for one in self.histories.values())):
-            ledger.put(timeline.stamped(ledger.attempts[counts.id], counts))
-        if self.ledger.attempts != before:
-            self._choose()
 
     def _unconfirmed(self, grade: Grade) -> Iterator[str]:
         """Yield notes on applied rows whose effect depends on when they were added."""
@@ -334,8 +323,8 @@ class GradesFolder:
         """Return the hash of the first attempt that is not left out, if any."""
 
         def age(one: Attempt) -> tuple[object, ...]:  # a file may be uploaded again
-            first_upload = min(int(it.label.attempt or 0) for it in one.sightings)
-            return self.chooser.timeline.times(one)[:1], first_upload
+            first = self.chooser.uploads[one.id][0]
+            return first.time[::-1] if first.time else (), first.number
 
         attempts, unsettled = sorted(history.attempts, key=age), self.chooser.unsettled
         return [one.content for one in attempts if one.id not in unsettled][:1]
@@ -398,11 +387,11 @@ class GradesFolder:
 
     def _describe(self, attempt: Attempt, history: History) -> str:
         counts = attempt == history.counts
-        times = [history.submitted] if counts else self.chooser.timeline.times(attempt)
-        when = f"at {times[0]:%Y-%m-%d %H:%M}" if any(times) else "at an unknown time"
+        upload = history.upload if counts else self.chooser.uploads[attempt.id][0]
+        when = ((upload and upload.time) or UNKNOWN).text(self.settings)
         state = "it counts" if counts else "it does not count"
-        if counts and history.original:
-            first = history.original.id
+        if upload and upload.attempt.id != attempt.id:
+            first = upload.attempt.id
             state += f", with the time of {first}, an earlier upload of the same file"
         if attempt.id in self.chooser.unsettled:
             state += ", since it came with another assignment"
@@ -415,14 +404,11 @@ class GradesFolder:
 
     def _uploads(self, attempt: Attempt) -> list[str]:
         """Describe each upload of an attempt's file, if there were several."""
-        timeline = self.chooser.timeline
-        times = sorted({*timeline.times(timeline.uploads(attempt))})
-        labels = [one.label for one in attempt.sightings if one.label.attempt]
-        late = {int(one.attempt) for one in labels if one.is_late}
-        found = [f"at {one:%Y-%m-%d %H:%M}" for one in times] or [
-            f"as number {one}{' (LATE)' if one in late else ''}"
-            for one in sorted({int(it.attempt) for it in labels})
-        ]
+        found = [
+            one.time.text(self.settings) if one.time
+            else f"as number {one.number}{' (LATE)' * one.is_late}"
+            for one in self.chooser.uploads[attempt.id] if one.time or one.number
+        ]  # fmt: skip
         return found if len(found) > 1 else []
 
     def _write_lab(self, slug: str, grades: Sequence[Grade]) -> None:

@@ -6,7 +6,7 @@ written, so a regrade never loses an override and an override needs no regrade.
 
 import math
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import NamedTuple
 
 import msgspec
@@ -15,10 +15,13 @@ from msgspec import structs
 from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.platforms import Label
 from p2pkit.classroom.grading.results import CheckResult, Record, Result
-from p2pkit.classroom.grading.settings import Settings
+from p2pkit.classroom.grading.settings import Late, Settings
+from p2pkit.classroom.grading.times import Interval
 
 WRITTEN = "written answer"
 """The category of the points that a teacher gives for a manually graded cell."""
+
+DAY_S = 86_400
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -26,12 +29,11 @@ class Entry(msgspec.Struct, frozen=True):
 
     record: Record
     label: Label = Label("", "")
-    submitted: datetime | None = None
+    submitted: datetime | None = None  # only in the entries of earlier releases
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if the work came through a partner or a group
     attempt: str = ""  # its id
-    earliest: datetime | None = None  # an earlier time that may be the right one
-    is_file_date: bool = False  # whether that is only a bound: it may be earlier still
+    time: Interval | None = None  # when it may have been submitted
     is_stray: bool = False  # it came with another assignment, so has no label or time
 
     @property
@@ -59,6 +61,7 @@ class Grade(msgspec.Struct, frozen=True):
     attempts: tuple[str, ...] = ()  # a sentence on each
     lapsed: tuple[Lapse, ...] = ()
     is_joint: bool = True  # false if the partners submitted different files
+    may_be_late: bool = False  # whether its time is too uncertain to tell
 
 
 def grade_of(
@@ -95,44 +98,25 @@ def grade_of(
             f"pending: the written answers {', '.join(pending)} have no points yet"
         )
     days = next((one.late_days for one in rows if one.late_days is not None), None)
-    policy, late = settings.lab(result.lab).late or settings.late, ""
+    policy = settings.lab(result.lab).late or settings.late
     if days is None:
-        days = _days_late(entry, settings, policy.grace_minutes, steps)
-        if entry.is_stray and policy.costs:
-            refused = refused or (
-                "the points are withheld: the work came with another assignment, so it "
-                "may be late; enter late_days in the overrides"
-            )
-        if days and entry.earliest and policy.costs:
-            earlier = structs.replace(entry, submitted=entry.earliest)
-            if entry.is_file_date:
-                days, refused = 0, refused or (
-                    "the points are withheld: the file is older than the worksheet's "
-                    "time, so it may be on time; enter late_days in the overrides"
-                )  # fmt: skip
-            elif days != _days_late(earlier, settings, policy.grace_minutes, []):
-                days, refused = 0, refused or (
-                    "the points are withheld: it may have been submitted at "
-                    f"{settings.local(entry.earliest):%Y-%m-%d %H:%M} or "
-                    f"{entry.submitted:%Y-%m-%d %H:%M}, which give different "
-                    "penalties; enter late_days in the overrides"
-                )  # fmt: skip
+        least, most, why = _days_late(entry, settings, policy.grace_minutes, steps)
     else:
+        least, most, why = days, days, ""
         steps.append(f"days late set by the teacher: {days}")
-    if days is None:
-        late = "yes"
-        if policy.costs and not refused:
-            refused = (
-                "the points are withheld: the work is marked late, but its time is "
-                "unknown; enter late_days in the overrides"
-            )
-    elif days:
-        late = f"{days} day{'s' * (days > 1)}"
-        lost = min(earned, result.points * policy.percent_per_day * days / 100)
-        if policy.max_days is not None and days > policy.max_days:
-            lost = earned
+    late = f"{least} day{'s' * (least > 1)}" if least else ""
+    if late and most > least:
+        late = f"at least {late}"
+    lost = min(earned, result.points * _penalty(policy, least))
+    if _penalty(policy, least) != _penalty(policy, most):
+        refused = refused or (
+            f"the points are withheld: {why} enter late_days in the overrides"
+        )
+    elif late:
         earned -= lost
         steps.append(f"{late} late: {-lost:+g} points" if lost else f"{late} late")
+    if days is None and entry.label.is_late and not entry.time:
+        late = "yes"
     for one in rows:
         if one.adjust:
             earned += one.adjust
@@ -145,7 +129,10 @@ def grade_of(
     if len(values) > len({*values}):
         refused = "two overrides set the same value; remove one of them"
     result = structs.replace(result, earned=round(max(0.0, earned), 2), refused=refused)
-    return Grade(entry, result, late, tuple(steps), comments, pending)
+    return Grade(
+        entry, result, late, tuple(steps), comments, pending,
+        may_be_late=most > 0 and not late,
+    )  # fmt: skip
 
 
 def _with_checks(
@@ -164,17 +151,33 @@ def _with_checks(
     return structs.replace(result, checks=tuple(checks), earned=result.earned + change)
 
 
+def _penalty(policy: Late, days: float) -> float:
+    """Return the share of a lab's points that some days of lateness cost."""
+    if policy.max_days is not None and days > policy.max_days:
+        return 1.0
+    return policy.percent_per_day and min(1.0, policy.percent_per_day * days / 100)
+
+
 def _days_late(
     entry: Entry, settings: Settings, grace_minutes: float, steps: list[str]
-) -> int | None:
-    """Return the days late, rounded up; None if late by an unknown time."""
+) -> tuple[float, float, str]:
+    """Return the fewest and the most days late, and why they may differ."""
     student, slug = entry.key
     due = settings.due(slug, entry.team or [student])
-    if due is None or entry.submitted is None:
-        return None if entry.label.is_late else 0
-    over_s = math.floor(entry.submitted.timestamp()) - due.timestamp()
-    if over_s <= grace_minutes * 60:
-        return 0
-    submitted = settings.local(entry.submitted)
-    steps.append(f"submitted {submitted:%Y-%m-%d %H:%M}, due {due:%Y-%m-%d %H:%M}")
-    return math.ceil(over_s / timedelta(days=1).total_seconds())
+    if entry.is_stray:
+        return 0, math.inf, "the work came with another assignment, so it may be late;"
+    if due is None or entry.time is None:
+        most = math.inf if entry.label.is_late else 0
+        return 0, most, "the work is marked late, but its time is unknown;"
+
+    def days(at: float) -> float:
+        if math.isinf(at):
+            return max(0, at)
+        over_s = math.floor(at) - due.timestamp()
+        return math.ceil(over_s / DAY_S) if over_s > grace_minutes * 60 else 0
+
+    least, most = map(days, entry.time)
+    when = f"submitted {entry.time.text(settings)}, due {due:%Y-%m-%d %H:%M}"
+    if least:
+        steps.append(when.replace("submitted at", "submitted"))
+    return least, most, f"{when}; set the lab's gradebook to a new worksheet, or"

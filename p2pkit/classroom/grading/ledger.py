@@ -28,7 +28,10 @@ from p2pkit.core import LabError
 
 VERSION = 1
 
-RESTORE = "restore it from a backup, or grade all downloads into a new folder"
+RESTORE = (
+    "restore it from a backup, with the output folder's *-path.txt and other text "
+    "files, or grade all downloads into a new folder"
+)
 
 
 class Index(msgspec.Struct):
@@ -38,7 +41,7 @@ class Index(msgspec.Struct):
     # By `Override.key`, the hashes of the files that could count when the row was added
     overrides: dict[str, tuple[str, ...]] = {}
     pairs: dict[str, Pairs] = {}  # by lab, as they were when it was first graded
-    # By id, the worksheet's times while it was unknown whether that attempt counts
+    # By id, worksheets' times that earlier releases kept apart from the sightings
     undecided_times: dict[str, tuple[str, ...]] = {}
     remarks: dict[str, list[str]] = {}  # by download, the files that are no attempts
 
@@ -64,7 +67,10 @@ class Ledger:
             if not attempt.sightings or attempt.id != path.stem:
                 reason = f"{path} is damaged (it does not match its id): {RESTORE}"
                 raise LabError(reason)
-            self.attempts[attempt.id] = attempt
+            times = self.index.undecided_times.get(attempt.id, ())
+            seen = {structs.replace(attempt.sightings[-1], when=it) for it in times}
+            sightings = tuple(sorted({*attempt.sightings, *seen}))
+            self.attempts[attempt.id] = structs.replace(attempt, sightings=sightings)
 
     def add(self, attempt: Attempt) -> None:
         """Store an attempt from a download, with its file; repair a damaged copy."""

@@ -179,6 +179,9 @@ class Register:
 
         It is empty if the worksheet lists no submission, and None if it cannot tell.
         """
+        # The time is the uploader's, whoever gets the grade.
+        uploader = self._numbered(label, slug) & self._by_name(label.name)
+        students = [*uploader] or students
         is_group = len(students) > 1 or self._groups_named(label, label.name, slug)
         is_theirs = bool(self._numbered(label, slug) & {*students})
         if is_group:  # only a participant's number ties the roster to an assignment

@@ -31,11 +31,6 @@ class Late(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     grace_minutes: Annotated[float, Meta(ge=0, le=525_600)] = 0
     max_days: Annotated[int, Meta(ge=0)] | None = None  # later work earns nothing
 
-    @property
-    def costs(self) -> bool:
-        """Whether lateness can change a grade."""
-        return self.percent_per_day > 0 or self.max_days is not None
-
 
 class LabSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The settings of one lab."""

@@ -159,10 +159,12 @@ class Collection:
         """Yield an attempt for each submission, and remark on its other files."""
         labs: dict[Path, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
         submissions, places = defaultdict(list), defaultdict(set)
+        names: dict[Path, list[str]] = defaultdict(list)
         for _, one in sorted(self._candidates.items()):
             label = one.label
             if label.platform:
                 labs[one.folder][one.slug].add(label.text)
+                names[one.folder].append(label.entry)
             elif one.rank[0]:
                 places[one.download, one.slug, label.text.casefold()].add(one.folder)
             submissions[one.folder, one.slug, label.text, label.when].append(one)
@@ -176,9 +178,9 @@ class Collection:
             if len(places[best.download, best.slug, label.text.casefold()]) > 1:
                 why = f"several different submitters match {label.text}"
                 best = best._replace(problem=why)
-            attempt = self._attempt(
-                best, fit, len(set().union(*labs[best.folder].values()))
-            )
+            submitters = len(set().union(*labs[best.folder].values()))
+            download = digest(ascii(names[best.folder]).encode())[:12]
+            attempt = self._attempt(best, fit, submitters, download)
             yield attempt
             for one in (it for it in files if it.file != best.file):
                 how = "submitted twice" if one.rank == best.rank else "superseded"
@@ -188,21 +190,23 @@ class Collection:
                 self._remark(one.file, f"{how}; {best.file} counts for {who}")
                 self.remarks_of[one.download].append(self.remarks[-1])
 
-    def _attempt(self, one: _Candidate, fit: Fit, submitters: int) -> Attempt:
+    def _attempt(
+        self, one: _Candidate, fit: Fit, submitters: int, download: str
+    ) -> Attempt:
         label, students, problem = one.label, list[str](), one.problem
         try:
             students = [] if problem else self.register.students(label, one.slug)
         except Unassigned as error:
             problem = str(error)
-        owners = self.register.listed(label, one.slug) or students
-        when = label.when or self.register.time_of(label, owners, one.slug) or ""
         try:
             hashed = digest(content(one.file))
         except Unreadable:
             hashed = ""  # grading it reports why
+        is_saved = label.platform == "moodle" and is_archive(one.download)
         seen = Sighting(
-            one.file.lstat().st_mtime, when, label, str(one.file), fit, submitters,
-            self._files.is_unpacked(one.file), one.dated,
+            one.file.lstat().st_mtime, label.when, label, str(one.file), fit,
+            submitters, self._files.is_unpacked(one.file), one.dated, download,
+            one.download.stat().st_mtime if is_saved else 0.0,
         )  # fmt: skip
         # With a roster, `assigned` decides: it sees the labels of the whole lab.
         kept = () if self.register.roster else tuple(students)

@@ -83,12 +83,12 @@ class Term:
                 archive.writestr(zipfile.ZipInfo(path, (2026, 12, day, 0, 0, 0)), text)
         return name
 
-    def grade(self, *words: str, status: int = 0) -> str:
+    def grade(self, *words: str, status: int | None = 0) -> str:
         environment = {"P2PKIT_COURSE_SECRET": "words"}
         run = CliRunner().invoke(
             app, ["grade", "--trust", *words], env=environment, catch_exceptions=False
         )
-        assert run.exit_code == status, run.output
+        assert status in (run.exit_code, None), run.output
         return run.output
 
     def read(self, name: str, out: str = "grades") -> str:

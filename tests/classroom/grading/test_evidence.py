@@ -72,7 +72,9 @@ def test_a_ledger_with_part_of_a_download_keeps_its_fit(term: Term) -> None:
 def test_final_grades_are_never_migrated(term: Term, lost: str) -> None:
     term.grade(upload(term, blackboard(day=7), 100))
     shutil.move(f"grades/{lost}", "lost")
-    assert "index.json is missing" in term.grade(status=1)
+    said = term.grade(status=1)
+    assert "index.json is missing" in said
+    assert "*-path.txt" in said
     shutil.move("lost", f"grades/{lost}")
     term.grade()
     assert term.points() == {"ada": 80}

@@ -53,3 +53,11 @@ def test_number_and_size_of_rendered_charts_are_limited() -> None:
     )
 
     assert page.count("<img") == MAX_PICTURES - 1
+
+
+def test_a_stored_result_may_have_a_check_that_the_lab_lost() -> None:
+    lab, check = find("lab1_gossip"), CheckResult("9.9", "it is gone", "cost", 6.0, 6.0)
+
+    assert "it is gone" in feedback_html(
+        lab, Result("ada", lab.slug, "", 6, 6, (check,))
+    )

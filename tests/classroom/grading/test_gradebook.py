@@ -8,9 +8,10 @@ import pytest
 
 from p2pkit.classroom.grading.gradebook import Entry, grade_of
 from p2pkit.classroom.grading.overrides import Override, overrides_in
-from p2pkit.classroom.grading.platforms import Label, parse_time
+from p2pkit.classroom.grading.platforms import Label
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import Settings, settings_in
+from p2pkit.classroom.grading.times import Interval, unix_time
 from p2pkit.core import LabError
 
 SLUG = "lab0_wire"
@@ -51,7 +52,8 @@ def record(student: str = "ada", earned: float = 90) -> Record:
 def test_late_policy_determines_the_final_points(
     tmp_path: Path, submitted, team, rows, expected
 ) -> None:
-    entry = Entry(record(), submitted=parse_time(submitted), team=team)
+    at = unix_time(submitted, Settings())
+    entry = Entry(record(), time=Interval(at, at), team=team)
 
     assert grade_of(entry, settings(tmp_path), rows).result.earned == expected
 

@@ -35,6 +35,7 @@ column = "ID number"
 late.percent_per_day = 10
 labs.{SLUG}.due = 2026-11-05
 """
+NOT_DUE = SETTINGS.replace("11-05", "12-24")  # for files that have only their dates
 
 
 @pytest.fixture
@@ -72,11 +73,20 @@ def test_attempts_without_an_order_wait_for_the_teacher(term: Term) -> None:
 
     found = set()
     for one in re.findall(r"a[0-9a-f]{11}\b", term.read("report.txt").split("(")[-1]):
-        term.write("course.toml", f'{SETTINGS}attempts.{one} = "counts"')
+        term.write("course.toml", f'{NOT_DUE}attempts.{one} = "counts"')
         term.grade()
         found.add(term.points()["ada"])
         assert "unknown" not in term.read("report.txt")
     assert found == {10, 20}
+
+
+@pytest.mark.slow
+def test_files_without_an_order_share_no_time(term: Term) -> None:
+    term.download("a.zip", {ADA: notebook(10)})
+    term.grade("a.zip", term.download("b.zip", {ADA: notebook(20)}), status=1)
+    for one in ledger.Ledger(Path("grades")).attempts:
+        term.write("course.toml", f'{SETTINGS}attempts.{one} = "counts"')
+        assert "enter late_days" in term.grade()
 
 
 def test_a_worksheet_that_is_newer_than_the_download_is_reported(term: Term) -> None:
@@ -124,7 +134,7 @@ def test_a_download_with_several_labs_replaces_no_grade(term: Term) -> None:
     assert term.points() == {"ada": 10}
 
     choice = re.findall(r'set (\w+ = "counts")', term.read("report.txt"))[0]
-    term.write("course.toml", f"{SETTINGS}attempts.{choice}")
+    term.write("course.toml", f"{NOT_DUE}attempts.{choice}")
     term.grade()
     assert term.points() == {"ada": 100}
 
@@ -143,6 +153,7 @@ def test_a_file_in_another_assignment_replaces_no_grade(term: Term) -> None:
 @pytest.mark.parametrize("group", ["G_01", "A/B: it's", "Rot & Blau"])
 @pytest.mark.parametrize("partner", [True, False])
 def test_a_team_stays_when_groups_are_mixed_anew(term: Term, group, partner) -> None:
+    term.write("course.toml", NOT_DUE)
     rows = {"ada": group, "ben": group * partner, "cem": "other"}
     term.worksheet("sheet.csv", 11, {it: (one, ON_TIME) for it, one in rows.items()})
     term.grade(
@@ -212,9 +223,9 @@ def test_a_time_zone_that_is_set_later_changes_no_grade(term: Term, zone: str) -
 def test_moodle_takes_every_row_or_the_teacher_is_warned(term: Term) -> None:
     term.table("sheet.csv", [
         ["ID", "Vollständiger Name", "ID number", "Bewertung", "Bestwertung",
-         "Zuletzt geändert (Bewertung)"],
+         "Zuletzt geändert (Abgabe)", "Zuletzt geändert (Bewertung)"],
         ["Teilnehmer/in11", "Ada Li", "ada", "", "20,00",
-         "Montag, 26. Oktober 2026, 09:00"],
+         "Donnerstag, 5. November 2026, 10:22", "Montag, 26. Oktober 2026, 09:00"],
     ])  # fmt: skip
     term.write("hand.csv", f"student,lab,adjust\nada,{SLUG},5\n")
 
@@ -365,8 +376,8 @@ def test_options_for_tables_are_remembered(term: Term) -> None:
 
 @pytest.mark.parametrize(
     ("when", "day", "points"),
-    [(LATE, 9, 90), (datetime(2026, 12, 8), 9, None), (datetime(2026, 12, 9), 9, 10)],
-    ids=["copy", "copy or upload", "upload"],
+    [(LATE, 9, None), (datetime(2026, 12, 8), 9, 10), (datetime(2026, 12, 9), 9, 10)],
+    ids=["copy or upload", "upload before the download", "upload"],
 )
 def test_a_known_file_is_newer_only_with_proof(term: Term, when, day, points) -> None:
     term.write("course.toml", SETTINGS.replace("= 10", "= 0"))
@@ -382,8 +393,9 @@ def test_a_known_file_is_newer_only_with_proof(term: Term, when, day, points) ->
 
 def test_a_stale_worksheet_is_reported(term: Term) -> None:
     term.grade(term.download("old.zip", {ADA: notebook(10)}))
-    said = term.grade(term.download("new.zip", {ADA: notebook(100)}, 2))
+    said = term.grade(term.download("new.zip", {ADA: notebook(100)}, 2), status=1)
     assert "download the worksheet again" in said
+    assert term.points() == {"ada": None}
 
     resubmit(term)
     assert "download the worksheet again" not in term.grade()
@@ -402,7 +414,8 @@ def test_a_migrated_attempt_has_no_file_date(term: Term, day: int, points: int) 
 
 
 def test_a_missing_submission_is_zero_only_when_that_is_certain(term: Term) -> None:
-    term.write("course.toml", f"{SETTINGS}labs.{NEXT}.due = 2026-12-05")
+    settings = SETTINGS.replace("= 10", "= 0")
+    term.write("course.toml", f"{settings}labs.{NEXT}.due = 2026-12-05")
     stranger = f"{moodle_prefix('Bo Other', 13)}/{FILE}"
     term.grade(term.download("a.zip", {ADA: notebook(80), stranger: notebook(60)}))
     assert totals(term) == {"ada": "80", "ben": ""}
@@ -426,7 +439,9 @@ def test_a_final_grade_applies_while_the_attempt_is_undecided(term: Term) -> Non
     assert "(adjust 1) waits until" in term.grade("--overrides", "hand.csv")
     assert term.points() == {"ada": 7}
 
-    assert "(points 7) was made for another" in term.grade(resubmit(term))
+    sheet_of(term, 7)
+    said = term.grade(term.download("c.zip", {ADA: notebook(100)}, 7))
+    assert "(points 7) was made for another" in said
     assert term.points() == {"ada": 90}
 
 
@@ -475,7 +490,8 @@ def test_every_stale_worksheet_is_reported(term: Term, rereads: bool) -> None:
     term.grade(term.download("3.zip", {ADA: notebook(100)}, 3))
     for day, points in (5, 100), (8, 80), (9, 70):
         name = term.download(f"{day}.zip", {ADA: notebook(100, day)}, day)
-        assert "download the worksheet again" in term.grade(name)
+        assert "download the worksheet again" in term.grade(name, status=1)
+        assert term.points() == {"ada": None}
 
         sheet_of(term, day)
         said = term.grade(*["3.zip", "5.zip", name] * rereads)
@@ -501,7 +517,7 @@ def test_a_run_without_downloads_stores_the_time(term: Term) -> None:
 def test_a_time_after_the_files_date_is_reported(term: Term, day, points) -> None:
     sheet_of(term, day)
     files = {ADA: notebook(100), BEN: notebook(1)}
-    assert "later than the file's date" in term.grade(term.download("a.zip", files, 4))
+    assert "has a later submission" in term.grade(term.download("a.zip", files, 4))
     assert term.points()["ada"] == points
 
     term.write("hand.csv", f"student,lab,late_days\nada,{SLUG},1\n")
@@ -582,18 +598,19 @@ def test_a_formula_with_a_placeholder_is_refused(term, properties, status) -> No
 
 @pytest.mark.parametrize(
     ("days", "points"),
-    [((None, 4, 9), 50), ((None, 8, None), 30), ((4, 8, None), None), ((4, 8), None)],
+    [((None, 8, None), 30), ((None, 4, 9), 50), ((4, 8, None), None), ((4, 8), None)],
 )
 def test_times_are_kept_while_the_attempt_is_undecided(term, days, points) -> None:
     sheet_of(term, days[0])
-    names = [term.download(f"{it}.zip", {ADA: notebook(50, it)}, 8) for it in "ab"]
-    term.grade(*names, status=1)
+    term.grade(term.download("a.zip", {ADA: notebook(50)}, 8))
+    (marked,) = ledger.Ledger(Path("grades")).attempts
+    term.grade(term.download("b.zip", {f"ada/{FILE}": notebook(9)}, 8), status=1)
     for day in days[1:-1]:
         sheet_of(term, day)
         term.grade()
 
     sheet_of(term, days[-1])
-    choice = f'attempts.{min(ledger.Ledger(Path("grades")).attempts)} = "counts"'
+    choice = f'attempts.{marked} = "counts"'
     term.write("course.toml", f"{choice}\n{Path('course.toml').read_text()}")
 
     assert ("enter late_days" in term.grade()) == (points is None)

@@ -139,9 +139,9 @@ def test_a_group_gets_no_time_from_the_roster(term, day, other_day, points) -> N
     term.write("course.toml", SETTINGS + DUE)
     files = {f"red_11_assignsubmission_file/{SLUG}.ipynb": notebook(90)}
     said = term.grade(term.download("a.zip", files))
-    assert "counted as on time: ada, ben; enter late_days" in said
+    assert "set the lab's gradebook to a new worksheet, or enter late_days" in said
     assert "the teams are the roster's groups" in said
-    assert term.points() == {"ada": 90, "ben": 90}
+    assert term.points() == {"ada": None, "ben": None}
 
     worksheet("a.csv", 100, day)
     term.write("course.toml", f'{SETTINGS}{DUE}labs.{SLUG}.gradebook = "a.csv"')
@@ -179,6 +179,56 @@ def test_a_later_download_with_fewer_submitters_is_reported(term: Term) -> None:
     assert term.points() == {"ada": 11, "ben": 12, "di": 14}
 
 
+def canvas(term: Term, name: str, **uploads: int) -> str:
+    """Write a download from upload numbers, which are also the points."""
+    files = {
+        f"li{it}_{PEOPLE.index(it)}_{number}_{SLUG}.ipynb": notebook(number)
+        for it, number in uploads.items()
+    }
+    return term.download(name, files)
+
+
+@pytest.mark.slow
+def test_a_small_download_of_another_assignment_replaces_no_grade(term: Term) -> None:
+    term.grade(canvas(term, "a.zip", ada=11, ben=12, cy=13))
+    said = term.grade(canvas(term, "next.zip", ada=21, ben=22), status=1)
+    assert "may not be of this lab's assignment" in said
+    assert term.points() == {"ada": None, "ben": None, "cy": 13}
+
+    term.grade(canvas(term, "b.zip", ada=21, ben=22, cy=13))
+    assert term.points() == {"ada": 21, "ben": 22, "cy": 13}
+
+
+def test_a_student_who_left_casts_no_doubt_on_a_download(term: Term) -> None:
+    term.grade(canvas(term, "a.zip", ada=11, ben=12, cy=13))
+    assert "assignment" not in term.grade(canvas(term, "b.zip", ada=21, ben=12))
+    assert term.points() == {"ada": 21, "ben": 12, "cy": 13}
+
+
+@pytest.mark.slow
+def test_a_renewed_gradebook_that_changes_a_team_is_reported(term: Term) -> None:
+    settings = f'{SETTINGS}labs.{SLUG}.gradebook = "a.csv"\n'
+    groups = "ID number,Group\nada,Red\nben,{}\ncy,{}\ndi,Blue\n"
+    term.write("course.toml", settings)
+    term.write("a.csv", groups.format("Red", "Blue"))
+    term.grade(teams(term, SLUG, "{}_{}_500_"))
+
+    term.write("a.csv", groups.format("Blue", "Red"))
+    for _ in range(2):
+        assert (
+            "first gave the team ada and ben, and now gives ada and cy" in term.grade()
+        )
+    ids = {*re.findall(r"attempts: (\w+)", term.read("report.txt"))}
+    marks = "".join(f'attempts.{it} = "counts"\n' for it in ids)
+    term.write("course.toml", settings + marks)
+    assert "first gave" not in term.grade()
+
+    term.write("course.toml", settings)
+    term.write("a.csv", groups.format("Red", "Blue"))
+    assert "first gave" not in term.grade()
+    assert term.points() == {"ada": 90, "ben": 90, "cy": 10, "di": 10}
+
+
 def test_a_late_time_after_the_files_date_is_withheld(term: Term) -> None:
     late = "late.percent_per_day = 10\nlabs.{0}.due = 2026-11-30T23:59:00\n"
     sheet = 'labs.{0}.gradebook = "a.csv"\n'
@@ -187,7 +237,7 @@ def test_a_late_time_after_the_files_date_is_withheld(term: Term) -> None:
     name = term.rows("a.csv", ".")[0]["Full name"]
     files = {f"{name}_100_assignsubmission_file/{SLUG}.ipynb": notebook(90)}
 
-    assert "it may be on time" in term.grade(term.download("a.zip", files))
+    assert "submitted no later than" in term.grade(term.download("a.zip", files))
     assert term.points() == {"ada": None}
 
 

@@ -1,21 +1,27 @@
-"""Any order and batching of a term's downloads gives the grades of a short model."""
+"""Whatever a teacher does with downloads and worksheets, grades match a model."""
 
 from __future__ import annotations
 
 import math
+import os
 import random
+import re
 from datetime import datetime, timedelta
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
+from p2pkit.classroom.grading.ledger import Ledger
+from p2pkit.classroom.grading.notebooks import digest
 from tests.classroom.grading.platforms import canvas_prefix, moodle_prefix
 from tests.classroom.grading.terms import LABS, Term, notebook
+from tests.classroom.grading.test_evidence import mark
 from tests.support.sizes import large
 
 STUDENTS = ("ada", "ben", "cem", "dia", "eli", "fay")
-DUE = datetime(2026, 11, 5, 12)
+DUE = datetime(2026, 12, 2, 12)
 
 
 class Upload(NamedTuple):
@@ -97,7 +103,7 @@ def generate(term: Term, rng: random.Random) -> tuple[dict[str, Lab], list[str]]
                         notebook(one.points, number),
                     )
             name = f"{rng.random()}.zip"
-            downloads.append(term.download(name, dict(files.values()), day + 1))
+            downloads.append(term.download(name, dict(files.values()), day + 2))
     term.table("hand.csv", by_hand)
     term.write("course.toml", settings)
     return labs, downloads
@@ -145,3 +151,116 @@ def test_order_and_batching_of_downloads_do_not_matter(
     runs = term.runs
     term.grade(*downloads)
     assert term.runs == runs
+
+
+class Course:
+    """A lab on Moodle: Ada and Ben are partners, and Cem and Dia may be a group."""
+
+    def __init__(self, term: Term, rng: random.Random) -> None:
+        self.term, self.rng = term, rng
+        self.teams = [("ada",), ("ben",), ("eli",), ("fay",)]
+        self.teams += rng.choice([[("cem", "dia")], [("cem",), ("dia",)]])
+        hours = rng.sample([it for it in range(30, 8 * 24) if it % 24], 24)
+        self.uploads = [
+            Upload(
+                rng.choice(self.teams),
+                datetime(2026, 11, 30) + timedelta(hours=it),
+                rng.choice([70, 80, 90]),  # so that files are uploaded again
+            )
+            for it in sorted(hours)
+        ]
+        self.graded: set[Upload] = set()
+        self.marks: dict[tuple[str, ...], int] = {}  # the file that counts, by team
+        term.write("course.toml", (
+            'roster = "sheet.csv"\ncolumn = "ID number"\npairs = [["ada", "ben"]]\n'
+            f'late.percent_per_day = 10\nlabs.{LABS[0]}.gradebook = "sheet.csv"\n'
+            f"labs.{LABS[0]}.due = {DUE + timedelta(days=1)}\n"
+        ))  # fmt: skip
+
+    def current(self, at: datetime) -> list[Upload]:
+        return [*{it.team: it for it in self.uploads if it.when <= at}.values()]
+
+    def save_worksheet(self, at: datetime) -> None:
+        times = {it: one.when for one in self.current(at) for it in one.team}
+        groups = {it: "G" * (len(team) > 1) for team in self.teams for it in team}
+        rows = {it: (groups[it], times.get(it)) for it in STUDENTS}
+        self.term.worksheet("sheet.csv", 10, rows)
+        os.utime("sheet.csv", (at.timestamp(),) * 2)
+
+    def save_download(self, day: int) -> str:
+        at, files = datetime(2026, 12, day), {}
+        for one in self.current(at):
+            name = "G" if len(one.team) > 1 else f"{one.team[0]} Li"
+            prefix = moodle_prefix(name, 10 + STUDENTS.index(one.team[0]))
+            files[f"{prefix}/{LABS[0]}.ipynb"] = notebook(one.points)
+        os.utime(self.term.download(f"{day}.zip", files, day), (at.timestamp(),) * 2)
+        self.graded |= {*self.current(at)}
+        return f"{day}.zip"
+
+    def mark_one(self) -> None:
+        attempts = Ledger(Path("grades")).attempts
+        one = self.rng.choice(sorted(self.graded))
+        content = digest(notebook(one.points).encode())
+        self.marks = {one.team: one.points}
+        mark(self.term, {
+            id_: "counts" for id_, it in attempts.items()
+            if (it.students, it.content) == (one.team, content)
+        })  # fmt: skip
+
+    def true_points(self, student: str) -> float | None:
+        """Return the grade that the real times of the downloaded uploads give."""
+        seen = [it for it in self.uploads if it in self.graded]
+        partner = {"ada": "ben", "ben": "ada"}.get(student)
+        theirs = [it for it in seen if partner in it.team]
+        own = [it for it in seen if student in it.team] or theirs
+        if not own:
+            return None
+        points = self.marks.get(own[0].team, own[-1].points)
+        when = max(it.when for it in own if it.points == points)
+        for uploads in own, theirs:
+            before = [it for it in reversed(uploads) if it.when <= when]
+            same = takewhile(lambda it: it.points == points, before)
+            when = min([when, *(it.when for it in same)])
+        days = math.ceil((when - DUE) / timedelta(days=1)) - 1
+        return points - 10 * max(0, days)
+
+    def check(self) -> int:
+        """Compare all grades with the model, and return how many are withheld."""
+        given, report = self.term.points(), self.term.read("report.txt")
+        assert {*given} == {it for it in STUDENTS if self.true_points(it)}
+        for student, points in given.items():
+            if points is None:
+                assert re.search(
+                    f"{student}.{LABS[0]}: .*(late_days|attempts])", report
+                )
+            else:
+                assert points == self.true_points(student), student
+        return [*given.values()].count(None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_careful", [True, False])
+@pytest.mark.parametrize("seed", [*range(4), *map(large, range(4, 60))])
+def test_a_grade_is_true_or_withheld_whatever_the_worksheet(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, is_careful: bool
+) -> None:
+    term, rng = Term(tmp_path, monkeypatch), random.Random(seed)
+    course, downloads = Course(term, rng), []
+    course.save_worksheet(datetime(2026, 11, 30))
+
+    for day in sorted(rng.sample(range(3, 10), 4)):
+        # Together with the download, forgotten, or some hours earlier or later
+        hours = 0 if is_careful else rng.choice([0, None, None, -40, -9, 9, 40])
+        if hours is not None:
+            course.save_worksheet(datetime(2026, 12, day) + timedelta(hours=hours))
+        downloads.append(course.save_download(day))
+        term.grade(downloads[-1], *rng.sample(downloads, 1), status=None)
+        withheld = course.check()
+        if rng.random() < 0.4:
+            course.mark_one()
+            withheld += course.check()
+        assert not (is_careful and withheld)
+
+    course.save_worksheet(datetime(2026, 12, day))
+    term.grade()
+    course.check()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import os
 import shutil
 from datetime import datetime
 from pathlib import Path
@@ -73,9 +75,69 @@ def test_two_times_with_one_penalty_give_a_grade(term: Term) -> None:
 def test_a_second_return_to_a_file_is_not_on_time(term: Term) -> None:
     for points, day in (50, 2), (100, 4), (50, 6), (100, 8):
         worksheet(term, ada=day)
-        said = term.grade(download(term, "ada", points, day + 1), status=int(day == 6))
-    assert "enter late_days" in said
+        said = term.grade(download(term, "ada", points, day + 1))
+        assert "(attempts:" not in said
+    assert term.points() == {"ada": 90}
+
+
+@pytest.mark.slow
+def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> None:
+    worksheet(term, ada=9)
+    term.grade(download(term, "ada", 50, 9))
+    term.grade(download(term, "ada", 100, 11), status=1)
+
+    said = mark(term, {ids(term)[0]: "ignore"})
+    assert "submitted no later than 2026-12-11 00:00" in said
+    (newest, _) = ids(term)
+    assert "withheld" in mark(term, {newest: "counts"})
     assert term.points() == {"ada": None}
+    assert "no later than 2026-12-11 00:00: it counts" in term.grade("--explain", "ada")
+
+    worksheet(term, ada=11)
+    term.grade()
+    assert term.points() == {"ada": 60}
+
+
+@pytest.mark.parametrize(("minutes", "points"), [(5, 100), (600, None)])
+def test_a_worksheet_from_before_the_download_is_a_bound(term, minutes, points) -> None:
+    worksheet(term, ada=4)
+    saved_s = datetime(2026, 12, 9).timestamp() - 60 * minutes
+    os.utime("sheet.csv", (saved_s, saved_s))
+    said = term.grade(download(term, "ada", 100, 9))
+    assert term.points() == {"ada": points}
+    assert ("between 2026-12-04 00:00 and 2026-12-09 00:00" in said) == (not points)
+
+    worksheet(term, ada=4)
+    term.grade()
+    assert term.points() == {"ada": 100}
+
+
+@pytest.mark.slow
+def test_a_zip_from_another_time_zone_makes_no_worksheet_stale(term: Term) -> None:
+    worksheet(term, ada=4)
+    saved_s = datetime(2026, 12, 8, 16).timestamp()
+    for path in "sheet.csv", (name := download(term, "ada", 100, 9)):
+        os.utime(path, (saved_s, saved_s))
+    term.grade(name)
+    assert term.points() == {"ada": 100}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("day", "points"), [(6, 100), (8, None), (12, None)])
+def test_a_partners_file_date_is_only_a_bound(term: Term, day, points) -> None:
+    term.write("course.toml", SETTINGS + PAIR)
+    worksheet(term, ben=10)
+    term.grade(download(term, "ada", 100, day), download(term, "ben", 100, 10))
+    assert term.points() == {"ada": points, "ben": points}
+
+
+def test_undecided_times_of_an_earlier_release_are_evidence(term: Term) -> None:
+    worksheet(term, ada=4)
+    term.grade(download(term, "ada", 100, 9))
+    index = json.loads(term.read("ledger/index.json"))
+    index["undecided_times"] = {ids(term)[0]: ["2026-12-08 12:00"]}
+    term.write("grades/ledger/index.json", json.dumps(index))
+    assert "withheld" in term.grade()
 
 
 @pytest.mark.slow
