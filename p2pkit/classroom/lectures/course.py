@@ -15,9 +15,7 @@ PARTS = {
         "05_kademlia", "06_consistent_hashing", "07_chord", "08_dht_compared",
     ),
     "Gossip": ("09_gossip", "10_membership", "11_broadcast"),
-    "Unstructured search": (
-        "12_flooding", "13_random_walks", "14_supernodes", "14_discovery",
-    ),
+    "Unstructured search": ("12_flooding", "13_random_walks", "14_discovery"),
     "Sharing and storing data": ("15_swarm", "16_keeping_data", "17_agreeing"),
     "The open Internet": ("18_behind_routers", "19_first_attacks"),
     "Testing and design": ("20_testing_a_protocol", "21_choosing_a_design"),
