@@ -368,7 +368,7 @@ class RingSource(Recorder):
         self.interface, self.filter = LOOPBACK, ""
         self.link = interface_at(sock, self.interface)
         if wanted.network == "private":
-            self.why = "the cluster's private network is all ours"
+            self.why = "the cluster has a private network"
         else:
             self.why = "this user may capture the host's loopback"
             self.filter, program = cluster_filter(wanted.run, wanted.nodes)
