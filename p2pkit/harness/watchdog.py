@@ -138,7 +138,8 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
                 with suppress(AttributeError, KeyError):  # it is starting
                     names = {one.address: one.name for one in cluster._run.records}
                     node = names[getattr(owner, "ctx", owner).me.address]
-        frames.append((frame, line))
+        if frame.f_code is not Watchdog.on_signal.__code__:
+            frames.append((frame, line))
     own = [x for x in frames if not x[0].f_code.co_filename.startswith(LIBRARY_DIRS)]
     frame, line = (own or frames)[-1]
     file, line = frame.f_code.co_filename, line or frame.f_code.co_firstlineno
