@@ -1,5 +1,7 @@
 """The attack matrix is complete, can detect failures, and its results reproduce."""
 
+import subprocess
+import sys
 from importlib import import_module
 from pathlib import Path
 
@@ -7,12 +9,13 @@ import pytest
 
 from p2pkit.attacks.spoofing import Prober
 from p2pkit.classroom import matrix
-from p2pkit.classroom.matrix import ATTACKS
+from p2pkit.classroom.matrix import all_attacks
 from p2pkit.classroom.matrix.model import NO_ATTACK, NO_DEFENSE, Attack, Outcome
 from tests.repository import tree
 from tests.support.sizes import large
 
 PAGE = Path(__file__).parents[2] / "docs" / "attacks_reference.md"
+SYSTEMS = list(dict.fromkeys(one.system.lower() for one in all_attacks()))
 
 
 def attacker_classes():
@@ -27,14 +30,14 @@ def attacker_classes():
 
 
 def test_every_attacker_class_has_a_row():
-    listed = {kind for attack in ATTACKS for kind in attack.attackers}
+    listed = {kind for attack in all_attacks() for kind in attack.attackers}
 
     assert set(attacker_classes()) - {Prober} == listed  # it is only a base class
 
 
 def test_attack_matrix_page_lists_every_attack_and_marks_undefended_ones():
     lines = PAGE.read_text("utf-8").splitlines()
-    for attack in ATTACKS:
+    for attack in all_attacks():
         start = f"| {attack.system}: {attack.name} |"
         (line,) = (one for one in lines if one.startswith(start))
         is_covered = bool(attack.effective) or attack.is_harmless
@@ -63,7 +66,7 @@ def test_attack_must_double_the_harm_and_defense_must_undo_most_of_it(harms, ver
 
 
 def named(system, name):
-    return next(x for x in ATTACKS if (x.system, x.name) == (system, name))
+    return next(x for x in all_attacks() if (x.system, x.name) == (system, name))
 
 
 @pytest.mark.slow
@@ -94,6 +97,16 @@ def test_one_run_shows_the_attack_and_its_defense(system, name):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("system", [large(one) for one in matrix.SYSTEMS])
+@pytest.mark.parametrize("system", [large(one) for one in SYSTEMS])
 def test_attack_matrix_results_stay_within_tolerance_with_other_seeds(system):
     assert [one for one in matrix.rows(system, seed=100) if one.ok is False] == []
+
+
+@pytest.mark.slow
+def test_a_systems_attacks_can_be_imported_before_the_matrix():
+    code = (
+        "from p2pkit.systems.bitcoin.attack_matrix import ATTACKS\n"
+        "from p2pkit.classroom.matrix import all_attacks\n"
+        "assert all(one in all_attacks() for one in ATTACKS)"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True, timeout=120)

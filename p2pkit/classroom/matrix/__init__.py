@@ -6,7 +6,8 @@ runs are in virtual time, so a seed gives the same figures on any machine.
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
-from itertools import product
+from functools import cache
+from itertools import chain, product
 from statistics import fmean
 
 from p2pkit._addons import ATTACK_MATRIX, load_all
@@ -16,12 +17,19 @@ from p2pkit.classroom.matrix.model import Attack, Cell, Outcome
 from p2pkit.classroom.published import row, select_variants
 from p2pkit.harness.parallel import map_parallel
 
-__all__ = ["ATTACKS", "Cell", "heat_map", "rows"]
+__all__ = ["Cell", "all_attacks", "heat_map", "rows"]
 
-_ALL: list[Attack] = [*dht.ATTACKS, *groups.ATTACKS]
-_ALL += [one for some in load_all(ATTACK_MATRIX).values() for one in some]
-SYSTEMS = list(dict.fromkeys(one.system.lower() for one in _ALL))
-ATTACKS = sorted(_ALL, key=lambda one: SYSTEMS.index(one.system.lower()))
+
+@cache
+def all_attacks() -> list[Attack]:
+    """Return all attacks, grouped by system.
+
+    The add-ons' attacks are loaded on first use, since they import this package.
+    """
+    by_system: dict[str, list[Attack]] = {}
+    for one in chain(dht.ATTACKS, groups.ATTACKS, *load_all(ATTACK_MATRIX).values()):
+        by_system.setdefault(one.system.lower(), []).append(one)
+    return [*chain(*by_system.values())]
 
 
 def rows(variant: str | None = None, runs: int = 6, seed: int = 7) -> Iterator[Cell]:
@@ -34,14 +42,16 @@ def rows(variant: str | None = None, runs: int = 6, seed: int = 7) -> Iterator[C
     runs, seed : int
         The number of seeds behind each cell, and the first one.
     """
-    systems = select_variants(variant and variant.lower(), SYSTEMS, runs)
-    indices = [i for i, one in enumerate(ATTACKS) if one.system.lower() in systems]
+    attacks = all_attacks()
+    known = dict.fromkeys(one.system.lower() for one in attacks)
+    systems = select_variants(variant and variant.lower(), known, runs)
+    indices = [i for i, one in enumerate(attacks) if one.system.lower() in systems]
     seeds = range(seed, seed + runs)
-    jobs = [(i, *it) for i in indices for it in product(ATTACKS[i].cases, seeds)]
+    jobs = [(i, *it) for i in indices for it in product(attacks[i].cases, seeds)]
     found: dict[tuple[int, str, int], Outcome] = {}
     with closing(map_parallel(_run, jobs, here_too=True)) as results:
         for number, index in enumerate(indices, 1):
-            attack = ATTACKS[index]
+            attack = attacks[index]
             while any(job not in found for job in jobs if job[0] == index):
                 done, outcome = next(results)
                 found[jobs[done]] = outcome
@@ -51,7 +61,7 @@ def rows(variant: str | None = None, runs: int = 6, seed: int = 7) -> Iterator[C
 
 def _run(job: tuple[int, str, int]) -> Outcome:
     index, case, seed = job
-    return ATTACKS[index].measure(case, seed)
+    return all_attacks()[index].measure(case, seed)
 
 
 def cells(
