@@ -1,5 +1,6 @@
 """The checks of lab 0: one of each kind."""
 
+from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab0_wire import wire
 from p2pkit.core.driver import seeded
@@ -7,7 +8,7 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Exchange, Finding, OneNode, Run, Scenario, Subject, Verdict, ask,
-    listed, play_on_sockets, play_whole, require_whole, shown,
+    listed, play_whole, shown,
 )  # fmt: skip
 
 PINGER_DEPS = ("Pinger", "tick")
@@ -140,7 +141,7 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
         detail or f"so it is, on {len(right)} messages",
         "tick with message.clock on receiving, and tick again before sending",
     )  # fmt: skip
-    return Verdict((finding,), case.seed, run.last_events(), (_picture(run),))
+    return verdict_on(run, [finding], _picture(run))
 
 
 @check(
@@ -159,7 +160,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
         f"{run.journal.messages_sent} messages, {done} pings answered",
         "does an answer stop the timer?",
     )
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 @check(
@@ -189,7 +190,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
             f"{answered / total:.0%}", "is a lost ping sent again?",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, run.last_events(), (_picture(run),))
+    return verdict_on(run, findings, _picture(run))
 
 
 @check(
@@ -202,18 +203,17 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         acts=tuple(Act(0.05, node, "ping", (1, node)) for node in range(4)),
         lasts_s=4.0, link=Link(latency=Constant(0.001)), most_messages=2_000,
     )  # fmt: skip
-    run = play_on_sockets(
+    run = on_sockets(
         subject.protocol("Pinger", wire.SPEC), scenario,
         lambda run: len(run.events(wire.Answered)) >= len(scenario.acts),
     )  # fmt: skip
-    require_whole(run)
     answered = {node for _, node, _ in run.events(wire.Answered)}
     finding = ask(
         "over UDP all pings are answered",
         len(answered) == scenario.nodes, f"{scenario.nodes} nodes",
         f"{len(answered)} nodes", "it works in virtual time: what differs here?",
     )  # fmt: skip
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 def own_run(subject: Subject, case: Case) -> Run:

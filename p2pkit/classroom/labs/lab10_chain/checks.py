@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from itertools import pairwise
 
+from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact
 from p2pkit.classroom.labs.lab10_chain import wire
 from p2pkit.core import LabError, brief, topologies
@@ -11,12 +12,11 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Cut, Finding, OneNode, Run, Scenario, StudentError, Subject, Verdict,
-    apart, ask, play_on_sockets, play_whole, require_whole,
+    apart, ask, play_whole,
 )  # fmt: skip
 
 # Checks 1.1 and 1.2: Merkle proofs.
 
-SINGLE_LEAF_CLAIM = "each leaf of a tree of 1 has its proof"
 
 PROOF_HINTS = {
     "a valid proof is accepted": "at an odd index the sibling is on the left",
@@ -60,7 +60,7 @@ def makes_proof(subject: Subject, case: Case) -> Verdict:
         tree_of(8, "the sibling is at index ^ 1, and the parent at index // 2"),
         tree_of(case["leaves"], "the last one of an odd level is its own sibling"),
         apart(
-            SINGLE_LEAF_CLAIM,
+            "each leaf of a tree of 1 has its proof",
             lambda: tree_of(1, "a single leaf is the root: its proof is []"),
         ),
     )
@@ -94,10 +94,8 @@ def verifies_proof(subject: Subject, case: Case) -> Verdict:
     for claim, is_valid, (leaf, index, path, root) in tried:
         call = f"index {index} with {len(path)} siblings"
         try:
-            if (
-                bool(subject.call("check_proof", leaf, index, [*path], root))
-                != is_valid
-            ):
+            accepts = subject.call("check_proof", leaf, index, [*path], root)
+            if bool(accepts) != is_valid:
                 wrong[claim] = f"{not is_valid} for {call}"
         except StudentError as error:
             if claim == valid:
@@ -216,7 +214,11 @@ def _tips_agree(run: Run) -> bool:
     return is_mined and len(tips) == run.scenario.nodes and len(set(tips.values())) == 1
 
 
-def _check_agreement(run: Run, case: Case) -> Verdict:
+def _play(subject: Subject, scenario: Scenario) -> Run:
+    return play_whole(subject.protocol("Auditor", wire.SPEC), scenario, _tips_agree)
+
+
+def _check_agreement(run: Run) -> Verdict:
     """Check the nodes' tips against the blocks that were actually sent."""
     blocks = {one.message.id: one.message for one in run.journal.of("sent", wire.Block)}
 
@@ -234,7 +236,7 @@ def _check_agreement(run: Run, case: Case) -> Verdict:
         there == nodes and spent <= 1, f"{nodes} nodes there, one payment at most",
         f"{there} nodes there, payments: {spent}", "do 2.1 and 3.1 pass in full?",
     )  # fmt: skip
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 @check(
@@ -242,10 +244,7 @@ def _check_agreement(run: Run, case: Case) -> Verdict:
     kind="simulated", names=("Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def heals_partition(subject: Subject, case: Case) -> Verdict:
-    auditor = subject.protocol("Auditor", wire.SPEC)
-    return _check_agreement(
-        play_whole(auditor, split_scenario(case, case.seed), _tips_agree), case
-    )
+    return _check_agreement(_play(subject, split_scenario(case, case.seed)))
 
 
 SHORT_CHAINS = 20
@@ -295,9 +294,7 @@ def builds_locator(subject: Subject, case: Case) -> Verdict:
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.02), loss=case["loss"])
     scenario = split_scenario(case, case.seed).but(link=link)
-    return _check_agreement(
-        play_whole(subject.protocol("Auditor", wire.SPEC), scenario, _tips_agree), case
-    )
+    return _check_agreement(_play(subject, scenario))
 
 
 @check(
@@ -306,9 +303,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = split_scenario(case, case.seed, round_s=0.08)
-    run = play_on_sockets(subject.protocol("Auditor", wire.SPEC), scenario, _tips_agree)
-    require_whole(run)
-    return _check_agreement(run, case)
+    run = on_sockets(subject.protocol("Auditor", wire.SPEC), scenario, _tips_agree)
+    return _check_agreement(run)
 
 
 # Questions 6.1 and 6.2: about the student's own run, which is repeated here.
@@ -316,11 +312,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's own `Auditor` with the student's own seed."""
-    return play_whole(
-        subject.protocol("Auditor", wire.SPEC),
-        split_scenario(case, case["seed"]),
-        _tips_agree,
-    )
+    return _play(subject, split_scenario(case, case["seed"]))
 
 
 @check(
@@ -328,9 +320,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     kind="question", names=("answer_1", "Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def undone_blocks(subject: Subject, case: Case) -> Verdict:
-    truth = sum(
-        event.undone for _, _, event in own_run(subject, case).events(wire.Moved)
-    )
+    truth = sum(one.undone for _, _, one in own_run(subject, case).events(wire.Moved))
     return exact(subject, case, "answer_1", truth, "blocks were undone")
 
 

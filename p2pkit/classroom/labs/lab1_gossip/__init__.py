@@ -30,4 +30,4 @@ open = opening(__name__)
 
 def who_told_whom(run: Run) -> NotebookPicture:
     """Draw which nodes received the rumor in a run, and from which peer first."""
-    return NotebookPicture(spread_overlay(run, Tell, "The path of the rumor"))
+    return NotebookPicture(spread_overlay(run, "The path of the rumor"))

@@ -1,10 +1,10 @@
 """Checks of lab 1: push, rumor mongering, repair, and questions about your run."""
 
-from collections.abc import Iterator
+from itertools import product
 from math import ceil, exp, log
 from statistics import fmean
-from typing import Any
 
+from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab1_gossip.runs import (
     informed,
@@ -28,8 +28,7 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Chart, Curve, Cut, Fate, Finding, OneNode, Overlay, Run, Said, Scenario,
-    Subject, Verdict, apart, ask, listed, play_on_sockets, play_whole, require_whole,
-    same_again, seeds_of, share_of, try_often,
+    Subject, Verdict, apart, ask, listed, play_whole, same_again, seeds_of,
 )  # fmt: skip
 
 # Checks 1.1 to 1.4: infect and die.
@@ -40,6 +39,13 @@ NEIGHBORS = 8
 
 PUSH_DURATION_S = 0.5
 """Simulated time allowed for a push to finish: 50 hops of 10 ms."""
+TOO_FEW_REACHED = (
+    "too few nodes are reached: does every informed node send to fanout different "
+    "peers, chosen at random?"
+)
+TOO_MANY_REACHED = (
+    "too many nodes are reached: does a node send more than fanout copies?"
+)
 
 
 @check(
@@ -93,8 +99,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     names=("Push",), needs=("1.1",),
 )  # fmt: skip
 def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
-    push = subject.protocol("Push", SPEC)
-    node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
+    node = _new_node(subject, "Push", case)
     first = node.hear(0, Tell(RUMOR, 1))
     again = node.hear(1, Tell(RUMOR, 7)) + node.hear(0, Tell(RUMOR, 1))
     other = node.hear(2, Tell(RUMOR_2, 0))
@@ -125,12 +130,11 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
     kind="simulated", names=("Push",), needs=("1.1", "1.2"), runs=20,
 )  # fmt: skip
 def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
-    push = subject.protocol("Push", SPEC)
-    runs = [play_whole(push, one) for one in _push_scenarios(case)]
-    shares = [len(informed(run, Tell)) / case["nodes"] for run in runs]
+    runs = play_each(subject.protocol("Push", SPEC), case, _push_scenario)
+    shares = [len(informed(run)) / case["nodes"] for run in runs]
     mean, theory = fmean(shares), expected_coverage(case["fanout"])
     margin = margin_for(case["fanout"], case["nodes"], len(runs))
-    honest = [_knows_is_correct(run) for run in runs if len(informed(run, Tell)) > 1]
+    honest = [_knows_is_correct(run) for run in runs if len(informed(run)) > 1]
     findings = (
         Finding(
             "the share of informed nodes matches the theory",
@@ -138,7 +142,7 @@ def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
             f"1 - s with s = exp(-{case['fanout']}(1 - s)): {theory:.1%}, plus or "
             f"minus {margin:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
-            _coverage_hint(mean, theory), 2.0,
+            TOO_FEW_REACHED if mean < theory else TOO_MANY_REACHED, 2.0,
         ),
         ask(
             "exactly the nodes that received the rumor know it",
@@ -149,9 +153,7 @@ def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
             "received the rumor",
         ),
     )  # fmt: skip
-    last = runs[-1]
-    picture = (spread_overlay(last, Tell, "The path of the rumor in the last run"),)
-    return Verdict(findings, last.scenario.seed, last.last_events(), picture)
+    return verdict_on(runs[-1], findings, spread_overlay(runs[-1]))
 
 
 @check(
@@ -159,10 +161,9 @@ def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
     kind="cost", names=("Push",), needs=("1.1",), runs=5,
 )  # fmt: skip
 def push_message_cost(subject: Subject, case: Case) -> Verdict:
-    push = subject.protocol("Push", SPEC)
-    runs = [play_whole(push, one) for one in _push_scenarios(case)]
+    runs = play_each(subject.protocol("Push", SPEC), case, _push_scenario)
     spent = sum(run.journal.count("sent") for run in runs)
-    needed = sum(len(informed(run, Tell)) for run in runs) * case["fanout"]
+    needed = sum(len(informed(run)) for run in runs) * case["fanout"]
     bands = Bands(((1.0, 1.0), (1.2, 0.5), (2.0, 0.2)), floor=0.9)
     # A rumor that barely spreads is cheap, so require a minimum coverage first.
     least = expected_coverage(case["fanout"]) / 2 * case["nodes"] * len(runs)
@@ -180,8 +181,7 @@ def push_message_cost(subject: Subject, case: Case) -> Verdict:
             f"more than {int(least):,} informed nodes in {len(runs)} runs",
             f"{reached:,} informed nodes", "pass 1.3 first",
         )  # fmt: skip
-    last = runs[-1]
-    return Verdict((finding,), last.scenario.seed, last.last_events())
+    return verdict_on(runs[-1], [finding])
 
 
 def expected_coverage(fanout: int) -> float:
@@ -198,30 +198,20 @@ def expected_coverage(fanout: int) -> float:
     return share
 
 
-def _push_scenarios(case: Case) -> Iterator[Scenario]:
-    for seed in seeds_of(case.seed, case["runs"]):
-        yield Scenario(
-            nodes=case["nodes"], seed=seed, config=config_of(case),
-            acts=(Act(0.01, 0, "publish", (RUMOR,)),), lasts_s=PUSH_DURATION_S,
-            most_messages=2 * case["nodes"] ** 2 + 1000,
-        )  # fmt: skip
+def _push_scenario(case: Case, seed: int) -> Scenario:
+    return Scenario(
+        nodes=case["nodes"], seed=seed, config=config_of(case),
+        acts=(Act(0.01, 0, "publish", (RUMOR,)),), lasts_s=PUSH_DURATION_S,
+        most_messages=2 * case["nodes"] ** 2 + 1000,
+    )  # fmt: skip
 
 
 def _knows_is_correct(run: Run) -> bool:
-    heard, rumor = informed(run, Tell), rumor_id(RUMOR)
+    heard, rumor = informed(run), rumor_id(RUMOR)
     return all(
         run.ask(number, "knows", rumor) is (run.scenario.name(number) in heard)
         for number in range(run.scenario.nodes)
     )
-
-
-def _coverage_hint(mean: float, theory: float) -> str:
-    if mean < theory:
-        return (
-            "too few nodes are reached: does every informed node send to fanout "
-            "different peers, chosen at random?"
-        )
-    return "too many nodes are reached: does a node send more than fanout copies?"
 
 
 def _is_random(push: type, case: Case) -> Finding:
@@ -254,14 +244,13 @@ def _check_few_peers(push: type, case: Case) -> Finding:
 
 
 def _recipients(node: OneNode, tells: list[Said]) -> Overlay:
-    recipients = {node.name_of(one.to) for one in tells}
-    names = [node.name_of(one) for one in node.neighbors]
-    groups = {
-        name: "sent to" if name in recipients else "not sent to" for name in names
+    recipients = {one.to for one in tells}
+    nodes = {"your node": "your node"} | {
+        node.name_of(one): "sent to" if one in recipients else "not sent to"
+        for one in node.neighbors
     }
     links = tuple(("your node", node.name_of(one.to)) for one in tells)
     title = "The recipients among your node's neighbors; the rumor came from neighbor 0"
-    nodes = {"your node": "your node", **groups}
     return Overlay(title, nodes, tuple(one for one in links if one[1] in nodes))
 
 
@@ -273,6 +262,11 @@ UNKNOWN_RUMOR = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
 """Ten rounds without a message: the rumor has stopped spreading."""
+RESIDUE_TOO_HIGH = "the residue is too high: does it stop before k replies of Known?"
+RESIDUE_TOO_LOW = (
+    "the residue is too low: does it go on after k replies of Known, or send extra "
+    "copies?"
+)
 
 COST_BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
 
@@ -284,7 +278,7 @@ COST_BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
     kind="one peer", names=("Monger",),
 )  # fmt: skip
 def sends_each_round(subject: Subject, case: Case) -> Verdict:
-    node = _new_monger(subject, case)
+    node = _new_node(subject, "Monger", case)
     at_once = node.hear(0, Tell(RUMOR, 2))
     rounds = _run_rounds(node, case, ROUNDS)
     tells = [one for one in rounds if one.message == Tell(RUMOR, 3)]
@@ -334,11 +328,11 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     k, rumor = case["k"], rumor_id(RUMOR)
-    node = _new_monger(subject, case)
+    node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     for peer in range(k - 1):
         node.hear(peer, Known(rumor))
-    before = _filter_tells(_run_rounds(node, case, 3))
+    before = _texts(_run_rounds(node, case, 3))
     node.hear(5, Known(rumor))
     after = _run_rounds(node, case, ROUNDS)
     again = node.hear(6, Tell(RUMOR)) + _run_rounds(node, case, 3)
@@ -372,8 +366,10 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     kind="simulated", names=("Monger",), needs=("2.1", "2.2"), runs=20,
 )  # fmt: skip
 def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
-    runs = _monger_runs(subject, case)
-    shares = [1 - len(informed(run, Tell)) / case["nodes"] for run in runs]
+    runs = play_each(
+        subject.protocol("Monger", SPEC), case, _monger_scenario, _is_quiet
+    )
+    shares = [1 - len(informed(run)) / case["nodes"] for run in runs]
     mean, theory = fmean(shares), residue_of(case["k"])
     margin = margin_for(case["k"] + 1, case["nodes"], len(runs))
     ended = [run.journal.now() < run.scenario.lasts_s for run in runs]
@@ -384,7 +380,7 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
             f"s = exp(-{case['k'] + 1}(1 - s)): {theory:.1%}, plus or minus "
             f"{margin:.1%}",
             f"{mean:.1%} of {case['nodes']} stations in {len(runs)} runs",
-            _residue_hint(mean, theory), 2.0,
+            RESIDUE_TOO_HIGH if mean > theory else RESIDUE_TOO_LOW, 2.0,
         ),
         ask(
             "the traffic then stops",
@@ -392,9 +388,7 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
             f"in {sum(ended)} of {len(ended)} runs", "a rumor must cool, at last",
         ),
     )  # fmt: skip
-    last = runs[-1]
-    picture = (spread_overlay(last, Tell, "The path of the rumor in the last run"),)
-    return Verdict(findings, last.scenario.seed, last.last_events(), picture)
+    return verdict_on(runs[-1], findings, spread_overlay(runs[-1]))
 
 
 @check(
@@ -402,9 +396,11 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
     names=("Monger",), needs=("2.1",), runs=8,
 )  # fmt: skip
 def monger_message_cost(subject: Subject, case: Case) -> Verdict:
-    runs = _monger_runs(subject, case)
+    runs = play_each(
+        subject.protocol("Monger", SPEC), case, _monger_scenario, _is_quiet
+    )
     nodes, theory = case["nodes"], residue_of(case["k"])
-    heard = sum(len(informed(run, Tell)) for run in runs) / len(runs) / nodes
+    heard = sum(len(informed(run)) for run in runs) / len(runs) / nodes
     copies = sum(run.journal.count("sent", Tell) for run in runs) / len(runs) / nodes
     answers = sum(run.journal.count("sent", Known) for run in runs) / len(runs) / nodes
     reference = (case["k"] + 1) * (1 - theory)
@@ -425,8 +421,7 @@ def monger_message_cost(subject: Subject, case: Case) -> Verdict:
             "send Known only for a duplicate",
         ),
     )  # fmt: skip
-    last = runs[-1]
-    return Verdict(findings, last.scenario.seed, last.last_events())
+    return verdict_on(runs[-1], findings)
 
 
 def residue_of(k: int) -> float:
@@ -440,9 +435,8 @@ def residue_of(k: int) -> float:
     return 1 - expected_coverage(k + 1)
 
 
-def _new_monger(subject: Subject, case: Case) -> OneNode:
-    monger = subject.protocol("Monger", SPEC)
-    return OneNode(monger, config_of(case), NEIGHBORS, case.seed)
+def _new_node(subject: Subject, name: str, case: Case) -> OneNode:
+    return OneNode(subject.protocol(name, SPEC), config_of(case), NEIGHBORS, case.seed)
 
 
 def _run_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
@@ -450,15 +444,11 @@ def _run_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
     return node.wait(count * config_of(case).round_s)
 
 
-def _filter_tells(sent: list[Said]) -> list[Said]:
-    return [one for one in sent if isinstance(one.message, Tell)]
-
-
 def _check_two_rumors(subject: Subject, case: Case) -> Finding:
-    node = _new_monger(subject, case)
+    node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
-    told = {one.message.body for one in _filter_tells(_run_rounds(node, case, 2))}
+    told = set(_texts(_run_rounds(node, case, 2)))
     return ask(
         "two hot rumors are both sent",
         told == {RUMOR, RUMOR_2}, "both texts within two rounds",
@@ -467,12 +457,12 @@ def _check_two_rumors(subject: Subject, case: Case) -> Finding:
 
 
 def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
-    node = _new_monger(subject, case)
+    node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
     for peer in range(case["k"]):
         node.hear(peer, Known(rumor_id(RUMOR)))
-    told = {one.message.body for one in _filter_tells(_run_rounds(node, case, 2))}
+    told = set(_texts(_run_rounds(node, case, 2)))
     return ask(
         "each rumor has its own count",
         told == {RUMOR_2}, "only the other rumor is still sent",
@@ -482,7 +472,7 @@ def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
 
 
 def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
-    node = _new_monger(subject, case)
+    node = _new_node(subject, "Monger", case)
     sent = node.hear(0, Known(rumor_id(b"never heard of")))
     node.hear(1, Tell(RUMOR))
     sent += _run_rounds(node, case, 2)
@@ -494,33 +484,18 @@ def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
     )  # fmt: skip
 
 
-def _monger_runs(subject: Subject, case: Case) -> list[Run]:
-    monger = subject.protocol("Monger", SPEC)
-    return [play_whole(monger, one, _is_quiet) for one in _monger_scenarios(case)]
-
-
-def _monger_scenarios(case: Case) -> Iterator[Scenario]:
-    for seed in seeds_of(case.seed, case["runs"]):
-        yield Scenario(
-            nodes=case["nodes"], seed=seed, config=config_of(case),
-            acts=(Act(0.0, 0, "publish", (RUMOR,)),), lasts_s=30.0,
-            most_messages=40 * case["nodes"] * (case["k"] + 1),
-        )  # fmt: skip
+def _monger_scenario(case: Case, seed: int) -> Scenario:
+    return Scenario(
+        nodes=case["nodes"], seed=seed, config=config_of(case),
+        acts=(Act(0.0, 0, "publish", (RUMOR,)),), lasts_s=30.0,
+        most_messages=40 * case["nodes"] * (case["k"] + 1),
+    )  # fmt: skip
 
 
 def _is_quiet(run: Run) -> bool:
-    entries: list[Any] = run.journal.entries
+    entries = run.journal.entries
     last_s = entries[-1].at_s if entries else 0.0
     return run.journal.now() - last_s > QUIET_S
-
-
-def _residue_hint(mean: float, theory: float) -> str:
-    if mean > theory:
-        return "the residue is too high: does it stop before k replies of Known?"
-    return (
-        "the residue is too low: does it go on after k replies of Known, or send "
-        "extra copies?"
-    )
 
 
 # Checks 3.1 to 3.3: anti-entropy, which reaches the nodes that rumors miss.
@@ -552,8 +527,7 @@ IDLE_BANDS = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
     kind="one peer", names=("Repair", "Monger"),
 )  # fmt: skip
 def exchanges_digests(subject: Subject, case: Case) -> Verdict:
-    repair = subject.protocol("Repair", SPEC)
-    node = OneNode(repair, config_of(case), NEIGHBORS, case.seed)
+    node = _new_node(subject, "Repair", case)
     for text in sorted((RUMOR, RUMOR_2), key=rumor_id, reverse=True):
         node.hear(0, Tell(text))
     held_ids = tuple(sorted(map(rumor_id, (RUMOR, RUMOR_2))))
@@ -576,7 +550,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         *_check_reply(node, held_ids),
         ask(
             "a Want is answered with the requested rumors that the node holds",
-            _rumor_ids(wanted) == [rumor_id(RUMOR)] and len(wanted) == 1,
+            _texts(wanted) == [RUMOR] and len(wanted) == 1,
             "one Tell", listed(wanted, node), "for each wanted id that we hold: Tell",
         ),
     )  # fmt: skip
@@ -588,7 +562,7 @@ def _check_reply(node: OneNode, held_ids: tuple[bytes, ...]) -> tuple[Finding, F
     third = rumor_id(RUMOR_3)
     mixed = node.hear(2, Digest(tuple(sorted((held_ids[0], third)))))
     asked = [one.message for one in mixed if isinstance(one.message, Want)]
-    sent, told = listed(mixed, node), _rumor_ids(mixed)
+    sent, told = listed(mixed, node), [*map(rumor_id, _texts(mixed))]
     return (
         Finding(
             "it sends exactly the rumors that the peer lacks",
@@ -609,39 +583,30 @@ def _check_reply(node: OneNode, held_ids: tuple[bytes, ...]) -> tuple[Finding, F
     kind="lossy", names=("Repair", "Monger"), needs=("3.1",), runs=3,
 )  # fmt: skip
 def converges_after_faults(subject: Subject, case: Case) -> Verdict:
-    repair, findings, last = subject.protocol("Repair", SPEC), [], None
-    complete, periods = [], []
-    for seed in seeds_of(case.seed, case["runs"]):
-        last = play_whole(repair, partition_scenario(case, seed), _is_complete)
-        complete.append(_is_complete(last))
-        after_s = last.journal.now() - HEAL_AT_S
-        periods.append(after_s / config_of(case).repair_s)
-    assert last is not None, "a case has at least one run"
-    slowest = max(periods)
-    whole = share_of(complete)
+    repair = subject.protocol("Repair", SPEC)
+    runs = play_each(repair, case, partition_scenario, _is_complete)
+    complete, last = [_is_complete(run) for run in runs], runs[-1]
+    slowest = max(run.journal.now() - HEAL_AT_S for run in runs)
+    slowest /= config_of(case).repair_s
     findings = [
         Finding(
             "after the partition every node has both rumors",
-            1.0 if whole == 1.0 else 0.0,
+            float(all(complete)),
             f"{case['nodes']} stations know both texts, in {len(complete)} runs",
             f"in {sum(complete)} of them; {_describe_missing(last)}",
             "does Repair compare in both directions, and with random peers?", 2.0,
         ),
         Finding(
             "it converges soon after the partition heals",
-            REPAIR_BANDS.share(slowest, REFERENCE_PERIODS) if whole == 1.0 else 0.0,
+            REPAIR_BANDS.share(slowest, REFERENCE_PERIODS) if all(complete) else 0.0,
             REPAIR_BANDS.says(REFERENCE_PERIODS, "periods"), f"{slowest:.1f} periods",
             "send a digest in every period, and send all missing rumors at once",
         ),
     ]  # fmt: skip
     curve = Curve("texts still missing", _missing_over_time(last))
-    chart = Chart(
-        "Missing rumors during and after the partition",
-        "seconds of the run",
-        "texts",
-        (curve,),
-    )
-    return Verdict(tuple(findings), last.scenario.seed, last.last_events(), (chart,))
+    title = "Missing rumors during and after the partition"
+    chart = Chart(title, "seconds of the run", "texts", (curve,))
+    return verdict_on(last, findings, chart)
 
 
 @check(
@@ -668,7 +633,7 @@ def idle_message_cost(subject: Subject, case: Case) -> Verdict:
         f"{digests:,} digests, {len(sent) - digests:,} other messages",
         "do not reply to a digest that equals yours",
     )
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 def partition_scenario(case: Case, seed: int) -> Scenario:
@@ -697,9 +662,9 @@ def partition_scenario(case: Case, seed: int) -> Scenario:
     )  # fmt: skip
 
 
-def _rumor_ids(sent: list[Said]) -> list[bytes]:
-    """Return the rumor ids of the `Tell` messages, in order."""
-    return [rumor_id(one.message.body) for one in sent if isinstance(one.message, Tell)]
+def _texts(sent: list[Said]) -> list[bytes]:
+    """Return the rumors of the `Tell` messages, in order."""
+    return [one.message.body for one in sent if isinstance(one.message, Tell)]
 
 
 def _links(case: Case, seed: int) -> topologies.Links:
@@ -710,7 +675,7 @@ def _receipt_times(run: Run) -> dict[tuple[str, bytes], float]:
     """Return when each node first received each rumor, according to the journal."""
     scenario = run.scenario
     held = {(scenario.name(act.node), act.args[0]): act.at_s for act in scenario.acts}
-    texts = _published_rumors(run)
+    texts = [act.args[0] for act in scenario.acts]
     restarted = scenario.name(scenario.nodes - 1)
     for entry in run.journal.of("heard", Tell):
         if entry.node == restarted and entry.at_s < HEAL_AT_S:
@@ -718,10 +683,6 @@ def _receipt_times(run: Run) -> dict[tuple[str, bytes], float]:
         if entry.message.body in texts:
             held.setdefault((entry.node, entry.message.body), entry.at_s)
     return held
-
-
-def _published_rumors(run: Run) -> list[bytes]:
-    return [act.args[0] for act in run.scenario.acts]
 
 
 def _is_complete(run: Run) -> bool:
@@ -732,13 +693,10 @@ def _is_complete(run: Run) -> bool:
 
 def _describe_missing(run: Run) -> str:
     held = _receipt_times(run)
-    missing = [
-        f"{name} lacks {text!r}"
-        for name in run.names
-        for text in _published_rumors(run)
-        if (name, text) not in held
-    ]
-    return missing[0] if missing else "no rumor is missing in the last run"
+    for name, act in product(run.names, run.scenario.acts):
+        if (name, act.args[0]) not in held:
+            return f"{name} lacks {act.args[0]!r}"
+    return "no rumor is missing in the last run"
 
 
 def _missing_over_time(run: Run) -> tuple[tuple[float, float], ...]:
@@ -773,9 +731,9 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     run = play_whole(repair, scenario)
     spread = ask(
         "it spreads, so that there is something to compare",
-        len(informed(run, Tell)) > case["nodes"] / 2,
+        len(informed(run)) > case["nodes"] / 2,
         f"more than half of {case['nodes']} stations",
-        f"{len(informed(run, Tell))} stations",
+        f"{len(informed(run))} stations",
         "does Repair still pass rumors on, as Monger does?",
         0.0,  # a precondition; it earns no points
     )
@@ -791,14 +749,11 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     repair = subject.protocol("Repair", SPEC)
-    runs: list[Run] = []
 
-    def everybody_knows(seed: int) -> bool:
-        scenario = _scenario(case, seed, case["loss"])
-        runs.append(play_whole(repair, scenario, _all_informed))
-        return _all_informed(runs[-1])
+    def play(seed: int) -> Run:
+        return play_whole(repair, _scenario(case, seed, case["loss"]), _all_informed)
 
-    rate = try_often(everybody_knows, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
+    rate, runs = success_rate(case, play, _all_informed, MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} packet loss every node receives the rumor",
         rate.is_enough,
@@ -807,9 +762,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         "a later period repairs a lost Want or Tell: does on_repair set its timer "
         "again?",
     )
-    last = runs[-1]
-    picture = (spread_overlay(last, Tell, "The path of the rumor in the last run"),)
-    return Verdict((finding,), last.scenario.seed, last.last_events(), picture)
+    return verdict_on(runs[-1], [finding], spread_overlay(runs[-1]))
 
 
 @check(
@@ -825,8 +778,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         lasts_s=SOCKETS_S, most_messages=20_000,
         link=Link(latency=Constant(0.002), loss=0.1),
     )  # fmt: skip
-    run = play_on_sockets(repair, scenario, _all_have_both)
-    require_whole(run)
+    run = on_sockets(repair, scenario, _all_have_both)
     knows = [
         run.ask(number, "knows", rumor_id(text)) is True
         for number in range(SOCKET_NODES)
@@ -840,21 +792,20 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         "it works in virtual time: does it use only the context for time and "
         "randomness?",
     )
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 def _scenario(case: Case, seed: int, loss: float) -> Scenario:
     nodes = case["nodes"]
     return Scenario(
-        nodes=nodes, seed=seed, config=config_of(case),
-        links=topologies.regular(nodes, case["degree"], seed),
+        nodes=nodes, seed=seed, config=config_of(case), links=_links(case, seed),
         acts=(Act(0.1, 0, "publish", (rumor_texts(seed)[0],)),), lasts_s=LOSSY_S,
         link=Link(latency=Constant(0.01), loss=loss), most_messages=200 * nodes,
     )  # fmt: skip
 
 
 def _all_informed(run: Run) -> bool:
-    return len(informed(run, Tell)) == run.scenario.nodes
+    return len(informed(run)) == run.scenario.nodes
 
 
 def _all_have_both(run: Run) -> bool:
@@ -879,14 +830,8 @@ def own_run(subject: Subject, case: Case) -> Run:
 
     Raises `LabError` if the run does not finish or the rumor barely spreads.
     """
-    push = subject.protocol("Push", SPEC)
-    nodes = case["nodes"]
-    scenario = Scenario(
-        nodes=nodes, seed=case["seed"], config=config_of(case),
-        acts=(Act(0.01, 0, "publish", (RUMOR,)),), lasts_s=RUN_S,
-        most_messages=2 * nodes**2 + 1000,
-    )  # fmt: skip
-    return play_whole(push, scenario)
+    scenario = _push_scenario(case, case["seed"]).but(lasts_s=RUN_S)
+    return play_whole(subject.protocol("Push", SPEC), scenario)
 
 
 @check(
@@ -895,7 +840,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 )  # fmt: skip
 def count_unreached(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
-    truth = case["nodes"] - len(informed(run, Tell))
+    truth = case["nodes"] - len(informed(run))
     return exact(subject, case, "answer_1", truth, "stations never received the rumor")
 
 
@@ -918,7 +863,7 @@ def longest_path(subject: Subject, case: Case) -> Verdict:
 def duplicate_share(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
     copies = run.journal.count("sent", Tell)
-    truth = 1 - (len(informed(run, Tell)) - 1) / copies
+    truth = 1 - (len(informed(run)) - 1) / copies
     return near(subject, case, "answer_3", truth, "duplicates, of all messages sent")
 
 
@@ -928,14 +873,13 @@ def duplicate_share(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def higher_fanout_residue(subject: Subject, case: Case) -> Verdict:
     truth = 1 - expected_coverage(case["fanout"] + 1)
-    return near(
-        subject, case, "answer_4", truth, "the residue with a fanout one higher"
-    )
+    what = "the residue with a fanout one higher"
+    return near(subject, case, "answer_4", truth, what)
 
 
 def _checked_own_run(subject: Subject, case: Case) -> Run:
     run = own_run(subject, case)
-    if len(informed(run, Tell)) < case["nodes"] / 4:
+    if len(informed(run)) < case["nodes"] / 4:
         reason = "these questions are about a run of your Push that spreads: fix it"
         raise LabError(reason)
     return run

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 from math import sqrt
-from typing import Any
 
+from p2pkit.classroom.labs.lab1_gossip.wire import Tell
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Overlay, Run
 
@@ -35,13 +35,11 @@ def margin_for(c: int, nodes: int, runs: int) -> float:
     return SLACK + DEVIATIONS * spread / sqrt(runs)
 
 
-def informed(run: Run, tell: type[Any], origin: int = 0) -> set[str]:
+def informed(run: Run) -> set[str]:
     """Return the origin and the nodes that received its rumor, per the journal."""
     texts = [act.args[0] for act in run.scenario.acts[:1]]  # none in an empty run
-    receivers = {
-        one.node for one in run.journal.of("heard", tell) if one.message.body in texts
-    }
-    return {run.scenario.name(origin), *receivers}
+    heard = run.journal.of("heard", Tell)
+    return {run.scenario.name(0), *(x.node for x in heard if x.message.body in texts)}
 
 
 def rumor_texts(seed: int) -> tuple[bytes, bytes]:
@@ -51,9 +49,11 @@ def rumor_texts(seed: int) -> tuple[bytes, bytes]:
     return b"storm no. %06d" % storm, b"ice no. %06d" % ice
 
 
-def spread_overlay(run: Run, tell: type[Any], title: str) -> Overlay:
+def spread_overlay(
+    run: Run, title: str = "The path of the rumor in the last run"
+) -> Overlay:
     """Return a picture of the nodes reached, each linked to its first sender."""
-    heard, first = informed(run, tell), run.journal.first_heard(tell)
+    heard, first = informed(run), run.journal.first_heard(Tell)
     groups = {n: "informed" if n in heard else "not reached" for n in run.names}
     links = tuple((one.peer, name) for name, one in first.items())
     return Overlay(f"{title}: {len(heard)} of {len(groups)}", groups, links)

@@ -1,16 +1,19 @@
 """Checks of lab 2: flooding, expanding-ring search, random walks, and questions."""
 
+from functools import partial
+from itertools import chain
 from math import sqrt
 from statistics import fmean
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
+import networkx as nx
 
+from p2pkit.classroom.labs._runs import on_sockets, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
     flood_depths,
-    graph_of,
     query_overlay,
     search,
     visited,
@@ -32,8 +35,8 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Bands, Fate, Finding, OneNode, Overlay, Run, Said, Subject, Verdict, ask, fewest,
-    listed, play_on_sockets, play_whole, require_whole, same_again, seed_of, seeds_of,
-    share_of, try_often,
+    listed, play_whole, same_again, seed_of, seeds_of,
+    share_of,
 )  # fmt: skip
 from p2pkit.observe.search import flood as law_of
 from p2pkit.observe.search import floods
@@ -192,26 +195,23 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def respects_ttl(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
-    links = network_of(case, case.seed)
-    asker, right = case.seed % case["nodes"], []
-    errors, run = "", None
+    links, asker = network_of(case, case.seed), case.seed % case["nodes"]
+    right, errors = [], ""
     for ttl in (1, 2, 3):
-        config = config_of(case, ttl=ttl)
-        run = play_whole(flood, search(links, case.seed, config, asker))
-        theory = law_of(graph_of(links), asker, ttl)
-        reached = flood_depths(run, asker)
-        right.append(reached == theory.depth)
-        errors += f"TTL {ttl}: {len(reached)} instead of {theory.reached}. " * (
-            not right[-1]
+        run = play_whole(
+            flood, search(links, case.seed, config_of(case, ttl=ttl), asker)
         )
-    assert run is not None, "there are three runs"
+        theory, reached = law_of(nx.Graph(links), asker, ttl), flood_depths(run, asker)
+        right.append(reached == theory.depth)
+        if not right[-1]:
+            errors += f"TTL {ttl}: {len(reached)} instead of {theory.reached}. "
     finding = Finding(
         "a TTL of t reaches exactly the nodes within t hops",
         share_of(right), "breadth-first search, for t of 1, 2 and 3",
         errors or "exactly those", "what TTL does the asker itself send out?",
     )  # fmt: skip
-    picture = (query_overlay(run, asker, "Nodes reached with a TTL of 3"),)
-    return Verdict((finding,), case.seed, run.last_events(), picture)
+    picture = query_overlay(run, asker, "Nodes reached with a TTL of 3")
+    return verdict_on(run, [finding], picture)
 
 
 def _new_flood_node(subject: Subject, case: Case) -> OneNode:
@@ -223,7 +223,7 @@ def _query(query_id: bytes = ID, ttl: int = 4, hops: int = 0) -> Query:
     return Query(query_id, TITLE, ORIGIN, ttl, hops)
 
 
-def _start_search(node: OneNode, case: Case) -> list[Said]:
+def _start_search(node: OneNode) -> list[Said]:
     node.ask("search", TITLE)
     return node.take()
 
@@ -231,7 +231,7 @@ def _start_search(node: OneNode, case: Case) -> list[Said]:
 def _check_origin_query(subject: Subject, case: Case) -> Finding:
     """Check the queries that the origin of a search sends."""
     node = _new_flood_node(subject, case)
-    sent = _start_search(node, case)
+    sent = _start_search(node)
     me = node.ctx.me.address
     right = [
         isinstance(one.message, Query)
@@ -249,7 +249,7 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
 
 def _reply_to_own_query(subject: Subject, case: Case) -> list[Said]:
     node = _new_flood_node(subject, case)
-    own = [one.message for one in _start_search(node, case)]
+    own = [one.message for one in _start_search(node)]
     if not own or not isinstance(own[0], Query):
         return []
     back = own[0]
@@ -290,9 +290,7 @@ COST_BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
 def expands_ring(subject: Subject, case: Case) -> Verdict:
     ring, config = subject.protocol("Ring", SPEC), config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
-    rings = [_check_next_ring(node, 0.0)]
-    for _ in config.ttls:
-        rings.append(_check_next_ring(node, config.patience_s))  # noqa: PERF401  # in their order
+    rings = [_start_search(node), *(node.wait(config.patience_s) for _ in config.ttls)]
     after = node.wait(10 * config.patience_s)
     ttls = [[one.message.ttl for one in sent[:1]] for sent in rings if sent]
     ids = [sent[0].message.id for sent in rings if sent]
@@ -333,13 +331,13 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def ring_message_cost(subject: Subject, case: Case) -> Verdict:
     ring, runs = subject.protocol("Ring", SPEC), case["runs"]
-    searches = [_search(ring, case, seed) for seed in seeds_of(case.seed, runs)]
-    found = sum(one.found for one in searches)
-    ideal, spent = (
-        sum(one.min_cost for one in searches),
-        sum(one.spent for one in searches),
-    )
-    flood = sum(one.flood for one in searches)
+    found = ideal = spent = flood = 0
+    for seed in seeds_of(case.seed, runs):
+        run, asker, holders = _search(ring, case, seed, case["holders"])
+        needed, flooded = _ring_costs(case, seed, asker, holders)
+        ideal, flood = ideal + needed, flood + flooded
+        spent += run.journal.count("sent", Query)
+        found += was_found(run, asker)
     findings = (
         ask(
             "it finds what is there",
@@ -353,50 +351,38 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
             f"{spent:,} messages", "a ring that found something is the last one", 2.0,
         ),
     )  # fmt: skip
-    last = searches[-1]
-    picture = (query_overlay(last.run, last.asker, "Nodes reached in the last search"),)
-    return Verdict(findings, last.run.scenario.seed, last.run.last_events(), picture)
+    picture = query_overlay(run, asker, "Nodes reached in the last search")
+    return verdict_on(run, findings, picture)
 
 
-class _Search(NamedTuple):
-    """One expanding-ring search: its cost, its minimum cost, and a flood's cost."""
+def _search(
+    protocol: type[Any], case: Case, seed: int, copies: int, **changes: Any
+) -> tuple[Run, int, list[int]]:
+    """Search for a title that `copies` nodes have; return run, origin and holders."""
+    asker, *holders = seeded(seed, "holders").sample(range(case["nodes"]), 1 + copies)
+    links, config = network_of(case, seed), config_of(case)
+    scenario = search(links, seed, config, asker, holders, **changes)
+    return play_whole(protocol, scenario), asker, holders
 
-    run: Run
-    asker: int
-    found: bool
-    spent: int
-    min_cost: int
-    flood: int
 
-
-def _search(ring: type[Any], case: Case, seed: int) -> _Search:
-    config, links = config_of(case), network_of(case, seed)
-    draw = seeded(seed, "holders")
-    asker, *holders = draw.sample(range(case["nodes"]), 1 + case["holders"])
-    run = play_whole(ring, search(links, seed, config, asker, holders))
-    laws = floods(graph_of(links), asker, config.ttls)
+def _ring_costs(
+    case: Case, seed: int, asker: int, holders: list[int]
+) -> tuple[int, int]:
+    """Return the minimum cost of an expanding-ring search, and the cost of a flood."""
+    config = config_of(case)
+    laws = floods(nx.Graph(network_of(case, seed)), asker, config.ttls)
     farthest = laws[max(config.ttls)]
     nearest = min(farthest.depth.get(holder, case["nodes"]) for holder in holders)
     # A ring is needed if the previous one did not reach the nearest holder.
     before = (0, *config.ttls)
     needed = [t for t, b in zip(config.ttls, before, strict=False) if b < nearest]
-    ideal = sum(laws[ttl].messages for ttl in needed)
-    spent = run.journal.count("sent", Query)
-    found = was_found(run, asker)
-    return _Search(run, asker, found, spent, ideal, farthest.messages)
-
-
-def _check_next_ring(node: OneNode, after_s: float) -> list[Said]:
-    if after_s:
-        return node.wait(after_s)
-    node.ask("search", TITLE)
-    return node.take()
+    return sum(laws[ttl].messages for ttl in needed), farthest.messages
 
 
 def _check_after_hit(subject: Subject, case: Case) -> Finding:
     ring, config = subject.protocol("Ring", SPEC), config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
-    asked = _check_next_ring(node, 0.0)
+    asked = _start_search(node)
     node.hear(0, Hit(TITLE, 1))
     more = node.wait(10 * config.patience_s)
     return ask(
@@ -484,8 +470,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     node.ask("share", TITLE)
     at_holder = node.hear(1, Walk(TITLE, ORIGIN, 5, 3))
     asker = _walker(subject, case, seed_of(case.seed, "asker"))
-    asker.ask("search", TITLE)
-    sent = asker.take()
+    sent = _start_search(asker)
     me = asker.ctx.me.address
     findings = (
         ask(
@@ -517,19 +502,16 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
 def walker_coverage(subject: Subject, case: Case) -> Verdict:
     walkers, nodes = subject.protocol("Walkers", SPEC), case["nodes"]
     shares, costs, laws = [], [], []
-    runs = [
-        _failed_walk(walkers, case, seed) for seed in seeds_of(case.seed, case["runs"])
-    ]
-    for run, asker in runs:
+    for seed in seeds_of(case.seed, case["runs"]):
+        links, asker = network_of(case, seed), seed % nodes
+        run = play_whole(walkers, search(links, seed, config_of(case), asker))
         shares.append(len(visited(run, asker)) / nodes)
         costs.append(run.journal.count("sent", Walk))
-        laws += [
-            _ideal_coverage(run, asker, case, rng)
-            for rng in _oracle_rngs(run.scenario.seed)
-        ]
+        ideal = _ideal_searches(case, seed, asker)
+        laws += [len({asker}.union(*walks)) / nodes for walks in ideal]
     mean, theory = fmean(shares), fmean(laws)
     price = case["walkers"] * case["steps"]
-    margin = SLACK + DEVIATIONS * COVERAGE_STDDEV / sqrt(len(runs))
+    margin = SLACK + DEVIATIONS * COVERAGE_STDDEV / sqrt(len(shares))
     findings = (
         ask(
             "walkers that find nothing take all their steps",
@@ -545,11 +527,10 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
             "too few: do they go back and forth, or all the same way?",
         ),
     )  # fmt: skip
-    last, asker = runs[-1]
-    picture = (
-        query_overlay(last, asker, "Nodes that the walkers visited in the last run"),
+    picture = query_overlay(
+        run, asker, "Nodes that the walkers visited in the last run"
     )
-    return Verdict(findings, last.scenario.seed, last.last_events(), picture)
+    return verdict_on(run, findings, picture)
 
 
 @check(
@@ -558,10 +539,17 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     walkers, runs = subject.protocol("Walkers", SPEC), case["runs"]
-    searches = [_walk_search(walkers, case, seed) for seed in seeds_of(case.seed, runs)]
-    spent, found = (sum(column) for column in list(zip(*searches, strict=True))[1:3])
-    ideal, hits = (sum(column) for column in list(zip(*searches, strict=True))[3:])
-    bands = _cost_bands(runs)
+    spent, found, ideal, hits = 0, 0, 0.0, 0.0
+    for seed in seeds_of(case.seed, runs):
+        run, asker, holders = _search(walkers, case, seed, case["holders"])
+        spent += run.journal.count("sent", Walk)
+        found += was_found(run, asker)
+        searches = _ideal_searches(case, seed, asker)
+        ideal += fmean(sum(_steps_to(holders, x) for x in one) for one in searches)
+        hits += fmean(any(x in holders for x in chain(*one)) for one in searches)
+    # The bands are wide enough that ideal walkers pass with few searches.
+    first = 1 + DEVIATIONS * COST_STDDEV / sqrt(runs)
+    bands = Bands(((first, 1.0), (1.4 * first, 0.5), (2.0 * first, 0.2)), floor=0.3)
     # Rule of succession: success is not certain even if the oracle never missed.
     tried = runs * ORACLE_RUNS
     least = max(1, fewest(runs, (hits * ORACLE_RUNS + 1) / (tried + 2)))
@@ -579,44 +567,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
             "a walker that found it is at its end", 2.0,
         ),
     )  # fmt: skip
-    last = searches[-1].run
-    return Verdict(findings, last.scenario.seed, last.last_events())
-
-
-def _cost_bands(runs: int) -> Bands:
-    """Return cost bands wide enough that ideal walkers pass with few searches."""
-    first = 1 + DEVIATIONS * COST_STDDEV / sqrt(runs)
-    return Bands(((first, 1.0), (1.4 * first, 0.5), (2.0 * first, 0.2)), floor=0.3)
-
-
-class _WalkSearch(NamedTuple):
-    """One search, with the mean cost and hit rate of ideal walkers in its network."""
-
-    run: Run
-    spent: int
-    found: bool
-    ideal_cost: float
-    ideal_hit_rate: float
-
-
-def _walk_search(walkers: type[Any], case: Case, seed: int) -> _WalkSearch:
-    draw = seeded(seed, "holders")
-    asker, *holders = draw.sample(range(case["nodes"]), 1 + case["holders"])
-    links = network_of(case, seed)
-    run = play_whole(walkers, search(links, seed, config_of(case), asker, holders))
-    tries = [
-        _ideal_cost(links, asker, holders, case, rng) for rng in _oracle_rngs(seed)
-    ]
-    ideal, hits = (sum(column) / len(tries) for column in zip(*tries, strict=True))
-    spent = run.journal.count("sent", Walk)
-    return _WalkSearch(run, spent, was_found(run, asker), ideal, hits)
-
-
-def _failed_walk(walkers: type[Any], case: Case, seed: int) -> tuple[Run, int]:
-    """Run a search for a title that no node has; return the run and the origin."""
-    asker = seed % case["nodes"]
-    scenario = search(network_of(case, seed), seed, config_of(case), asker)
-    return play_whole(walkers, scenario), asker
+    return verdict_on(run, findings)
 
 
 def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
@@ -625,49 +576,26 @@ def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
     return OneNode(walkers, config_of(case), WALK_NEIGHBORS, number)
 
 
-def _oracle_rngs(seed: int) -> list[Rng]:
-    """Return one random generator for each simulated reference search."""
-    return [seeded(seed, "oracle", number) for number in range(ORACLE_RUNS)]
+def _ideal_searches(case: Case, seed: int, asker: int) -> list[list[list[int]]]:
+    """Simulate reference searches; each is a list of the paths of its walkers."""
+    graph, walkers = nx.Graph(network_of(case, seed)), range(case["walkers"])
+    rngs = (seeded(seed, "oracle", number) for number in range(ORACLE_RUNS))
+    return [[_walk(graph, asker, case["steps"], rng) for _ in walkers] for rng in rngs]
 
 
-def _adjacency(links: Links) -> dict[int, list[int]]:
-    adjacent: dict[int, list[int]] = {}
-    for a, b in links:
-        adjacent.setdefault(a, []).append(b)
-        adjacent.setdefault(b, []).append(a)
-    return adjacent
+def _steps_to(holders: list[int], path: list[int]) -> int:
+    """Return the steps that a walker takes, if it stops at the first holder."""
+    return next((i for i, one in enumerate(path, 1) if one in holders), len(path))
 
 
-def _walk(
-    adjacent: dict[int, list[int]], asker: int, max_steps: int, rng: Rng
-) -> list[int]:
+def _walk(graph: Any, asker: int, max_steps: int, rng: Rng) -> list[int]:
     """Return the nodes visited by a non-backtracking random walk."""
     reached, before, here = [], -1, asker
     for _ in range(max_steps):
-        others = [one for one in adjacent[here] if one != before] or adjacent[here]
+        others = [one for one in graph[here] if one != before] or [*graph[here]]
         before, here = here, rng.choice(others)
         reached.append(here)
     return reached
-
-
-def _ideal_coverage(run: Run, asker: int, case: Case, rng: Rng) -> float:
-    adjacent, reached = _adjacency(run.scenario.links or []), {asker}
-    for _ in range(case["walkers"]):
-        reached |= set(_walk(adjacent, asker, case["steps"], rng))
-    return len(reached) / run.scenario.nodes
-
-
-def _ideal_cost(
-    links: Links, asker: int, holders: list[int], case: Case, rng: Rng
-) -> tuple[int, bool]:
-    """Return the cost of a search by ideal walkers, and whether it finds the title."""
-    adjacent, cost, hit = _adjacency(links), 0, False
-    for _ in range(case["walkers"]):
-        reached = _walk(adjacent, asker, case["steps"], rng)
-        first = next((i for i, one in enumerate(reached, 1) if one in holders), None)
-        cost += first or case["steps"]
-        hit = hit or first is not None
-    return cost, hit
 
 
 # Checks 4.1 to 4.4: determinism, packet loss, crashes, and real sockets.
@@ -705,24 +633,16 @@ def _check_determinism(
     names=RING_DEPS, needs=("2.1",), runs=8, loss=0.2,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
-    ring, config, runs = subject.protocol("Ring", SPEC), config_of(case), []
-
-    def finds(seed: int) -> bool:
-        links = network_of(case, seed)
-        chosen = seeded(seed, "holders").sample(range(case["nodes"]), 5)
-        link = Link(latency=Constant(0.01), loss=case["loss"])
-        scenario = search(links, seed, config, chosen[0], chosen[1:], link=link)
-        runs.append(play_whole(ring, scenario))
-        return was_found(runs[-1], chosen[0])
-
-    rate = try_often(finds, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
+    link = Link(latency=Constant(0.01), loss=case["loss"])
+    play = partial(_search, subject.protocol("Ring", SPEC), case, copies=4, link=link)
+    rate, searches = success_rate(case, play, lambda x: was_found(*x[:2]), MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} packet loss, an expanding ring finds a title with "
         "four replicas",
         rate.is_enough, f"{rate.needed} of {rate.planned} searches", rate,
         "if a ring brings nothing, is the next one asked, whatever was lost?",
     )  # fmt: skip
-    return Verdict((finding,), runs[-1].scenario.seed, runs[-1].last_events())
+    return verdict_on(searches[-1][0], [finding])
 
 
 @check(
@@ -736,7 +656,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     asker, dead = order[0], order[1 : 1 + case["nodes"] // 3]
     fates = tuple(Fate(0.05, node, "kill") for node in dead)
     run = play_whole(flood, search(links, case.seed, config, asker, fates=fates))
-    graph = graph_of(links)
+    graph = nx.Graph(links)
     graph.remove_nodes_from(dead)
     theory = law_of(graph, asker)
     reached = flood_depths(run, asker)
@@ -746,8 +666,8 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
         f"{len(reached)} libraries",
         "nothing that was sent to a dead one may be missed",
     )  # fmt: skip
-    picture = (query_overlay(run, asker, "Nodes reached after a third have crashed"),)
-    return Verdict((finding,), case.seed, run.last_events(), picture)
+    picture = query_overlay(run, asker, "Nodes reached after a third have crashed")
+    return verdict_on(run, [finding], picture)
 
 
 @check(
@@ -763,8 +683,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         [nodes - 1 - asker], lasts_s=SOCKETS_S, most_messages=20 * theory,
         link=Link(latency=Constant(0.001)),
     )  # fmt: skip
-    run = play_on_sockets(flood, scenario, _is_quiet)
-    require_whole(run)
+    run = on_sockets(flood, scenario, _is_quiet)
     sent, reached = run.journal.count("sent", Query), len(flood_depths(run, asker))
     findings = (
         ask(
@@ -780,7 +699,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
             f"{run.ask(asker, 'found', TITLE)} hits", "send the Hit to query.asker",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, run.last_events())
+    return verdict_on(run, findings)
 
 
 def _is_quiet(run: Run) -> bool:

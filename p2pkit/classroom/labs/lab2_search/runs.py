@@ -3,8 +3,6 @@
 from collections.abc import Iterable
 from typing import Any
 
-import networkx as nx
-
 from p2pkit.classroom.labs.lab2_search.wire import Config, Hit, Query, Walk
 from p2pkit.core.topologies import Links
 from p2pkit.harness import Act, Overlay, Run, Scenario
@@ -28,12 +26,6 @@ def search(
         lasts_s=8.0, most_messages=40_000,
     )  # fmt: skip
     return scenario.but(**changes)
-
-
-def graph_of(links: Links) -> Any:
-    """Return the network as a graph, for computing expected results."""
-    graph: Any = nx.Graph(links)
-    return graph
 
 
 def flood_depths(run: Run, asker: int) -> dict[int, int]:

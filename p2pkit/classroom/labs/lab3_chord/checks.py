@@ -1,12 +1,16 @@
 """Checks of lab 3: intervals, a single member, whole rings, and questions."""
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
+from itertools import product
 from math import log2
 from statistics import fmean
 from typing import Any
 
+from p2pkit.classroom.labs._runs import on_sockets, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.core import Contact, LabError, Rng
@@ -15,8 +19,8 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Chart, Curve, Fate, Finding, OneNode, Overlay, Rate, Run, Said,
-    Scenario, Subject, Verdict, apart, ask, listed, play_on_sockets, play_whole, ramp,
-    require_whole, same_again, seed_of, seeds_of, try_often,
+    Scenario, Subject, Verdict, apart, ask, listed, play_whole, ramp,
+    same_again, seed_of,
 )  # fmt: skip
 
 RING_DEPS = ("Ring", "within")
@@ -56,17 +60,16 @@ def successors_of(ids: Iterable[int]) -> dict[int, int]:
     return dict(zip(order, [*order[1:], *order[:1]], strict=True))
 
 
-def ids_in_interval(after: int, upto: int, bits: int) -> list[int]:
-    """Return the ids in ``(after, upto]`` by enumerating them.
+def _is_within(place: int, after: int, upto: int, bits: int) -> bool:
+    """Return whether an id is in the ring interval ``(after, upto]``.
 
     Examples
     --------
-    >>> ids_in_interval(14, 1, 4)
-    [15, 0, 1]
+    >>> [one for one in range(16) if _is_within(one, 14, 1, 4)]
+    [0, 1, 15]
     """
     size = 1 << bits
-    steps = (upto - after) % size or size
-    return [(after + step) % size for step in range(1, steps + 1)]
+    return ((place - after) % size or size) <= ((upto - after) % size or size)
 
 
 @check(
@@ -75,16 +78,11 @@ def ids_in_interval(after: int, upto: int, bits: int) -> list[int]:
 )  # fmt: skip
 def tests_interval(subject: Subject, case: Case) -> Verdict:
     size = 1 << SMALL_BITS
-    wrong: dict[str, list[tuple[int, int, int]]] = {
-        "plain": [], "around": [], "ends": [], "whole": [],
-    }  # fmt: skip
-    for after in range(size):
-        for upto in range(size):
-            inside = set(ids_in_interval(after, upto, SMALL_BITS))
-            for place in range(size):
-                got = subject.call("within", place, after, upto, SMALL_BITS)
-                if got is not (place in inside):
-                    wrong[_arc_kind(place, after, upto)].append((place, after, upto))
+    wrong = defaultdict[str, list[tuple[int, int, int]]](list)
+    for after, upto, place in product(range(size), repeat=3):
+        got = subject.call("within", place, after, upto, SMALL_BITS)
+        if got is not _is_within(place, after, upto, SMALL_BITS):
+            wrong[_arc_kind(place, after, upto)].append((place, after, upto))
     large = _large_ring_error(subject, case)
     findings = (
         _within_finding("where the interval does not cross zero", wrong["plain"]),
@@ -110,19 +108,15 @@ def hands_over_keys(subject: Subject, case: Case) -> Verdict:
     ids = sorted(rng.sample(range(1 << bits), case["nodes"]))
     findings: list[Finding] = []
     place = rng.randrange(1, case["nodes"] - 2)
-    trials: list[tuple[str, int, int, int]] = [
-        ("in the middle of the ring", ids[place], ids[place + 1], ids[place + 2]),
-        (
-            "where the new node is before zero, the owner after",
-            ids[-2],
-            ids[-1],
-            ids[0],
-        ),
-        ("where the new node is after zero", ids[-1], ids[0], ids[1]),
-    ]
-    for claim, before, new, owner in trials:
+    indexes = {  # of the new node among the ids
+        "in the middle of the ring": place + 1,
+        "where the new node is before zero, the owner after": -1,
+        "where the new node is after zero": 0,
+    }
+    for claim, at in indexes.items():
+        before, new, owner = ids[at - 1], ids[at], ids[at + 1]
         held = _keys(before, owner, bits, rng)
-        right = [key for key in held if key in _Range(before, new, bits)]
+        right = [key for key in held if _is_within(key, before, new, bits)]
         got = subject.call("handed_over", held, new, owner, before, bits)
         findings.append(
             ask(
@@ -134,17 +128,6 @@ def hands_over_keys(subject: Subject, case: Case) -> Verdict:
             )
         )
     return Verdict(tuple(findings), case.seed, pictures=(_handover_view(ids, place),))
-
-
-class _Range:
-    """The ring interval ``(after, upto]``, with a constant-time membership test."""
-
-    def __init__(self, after: int, upto: int, bits: int) -> None:
-        self.after, self.size = after, 1 << bits
-        self.steps = (upto - after) % self.size or self.size
-
-    def __contains__(self, place: int) -> bool:
-        return 0 < ((place - self.after) % self.size or self.size) <= self.steps
 
 
 def _arc_kind(place: int, after: int, upto: int) -> str:
@@ -173,7 +156,7 @@ def _large_ring_error(subject: Subject, case: Case) -> str:
     for _ in range(KEYS):
         place, after, upto = (rng.randrange(1 << bits) for _ in range(3))
         got = subject.call("within", place, after, upto, bits)
-        if got is not (place in _Range(after, upto, bits)):
+        if got is not _is_within(place, after, upto, bits):
             return f"within{(place, after, upto, bits)} is {got!r}"
     return ""
 
@@ -194,16 +177,11 @@ def _describe_keys(got: object, right: list[int]) -> str:
 
 
 def _handover_view(ids: list[int], place: int) -> Overlay:
-    names = {one: f"{one}" for one in ids}
-    groups = {names[one]: "member" for one in ids}
-    groups[names[ids[place + 1]]] = "newcomer"
-    groups[names[ids[place + 2]]] = "owner so far"
-    links = tuple((names[a], names[b]) for a, b in successors_of(ids).items())
-    return Overlay(
-        "The ring, with the joining node and the previous owner of its keys",
-        groups,
-        links,
-    )
+    groups = dict.fromkeys(map(str, ids), "member")
+    groups |= {str(ids[place + 1]): "newcomer", str(ids[place + 2]): "owner so far"}
+    links = tuple((str(a), str(b)) for a, b in successors_of(ids).items())
+    title = "The ring, with the joining node and the previous owner of its keys"
+    return Overlay(title, groups, links)
 
 
 # Checks 2.1, 2.2 and 3.1: one member whose neighbors the check simulates.
@@ -265,14 +243,10 @@ class Harness:
         table: dict[str, Any] = self.node.ask("table")
         return table
 
-    def contact_between(
-        self, before: Contact, after: Contact, number: int = 0
-    ) -> Contact:
-        """Return a new contact whose id is halfway between two others."""
-        gap = (after.id - before.id) % self.size
-        return Contact(
-            (before.id + gap // 2 + number) % self.size, (f"127.1.9.{number}", 7000)
-        )
+    def newcomer(self) -> Contact:
+        """Return a new contact halfway between the member and its successor."""
+        gap = (self.after[0].id - self.id) % self.size
+        return Contact((self.id + gap // 2) % self.size, ("127.1.9.0", 7000))
 
     def _join_request(self) -> wire.Find:
         for one in self.node.take():
@@ -289,7 +263,6 @@ class Harness:
 def routes_find(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
-    events: tuple[str, ...] = ()
     for place, where in ((6, ""), (FAKE_PEERS, ", where that crosses zero")):
         harness = Harness(ring, case, place)
         first, second = harness.after[:2]
@@ -311,9 +284,8 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
                 _expect_message(f"{name} is passed on to the successor{where}",
                          harness.find(key), harness, passed, first)
             )  # fmt: skip
-        events = harness.node.last_events()
     findings.append(_check_single_node(ring, case))
-    return Verdict(tuple(findings), case.seed, events)
+    return Verdict(tuple(findings), case.seed, harness.node.last_events())
 
 
 @check(
@@ -323,11 +295,10 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
-    events: tuple[str, ...] = ()
     for place, where in ((6, ""), (FAKE_PEERS, ", across zero")):
         harness = Harness(ring, case, place)
         first = harness.after[0]
-        new = harness.contact_between(harness.me, first)
+        new = harness.newcomer()
         findings += [
             _keeps_successor(harness, first, None,
                              f"an empty answer changes nothing{where}"),
@@ -349,9 +320,8 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
                 "update the successor first, then notify it", 2.0,
             )
         )  # fmt: skip
-        events = harness.node.last_events()
     findings += _check_notify(ring, case)
-    return Verdict(tuple(findings), case.seed, events)
+    return Verdict(tuple(findings), case.seed, harness.node.last_events())
 
 
 @check(
@@ -363,7 +333,6 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
-    events: tuple[str, ...] = ()
     for place, where in ((6, ""), (FAKE_PEERS, " on the other side of zero")):
         harness = Harness(fingered, case, place)
         asked = _answer_fingers(harness, case["bits"])
@@ -380,10 +349,10 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
                     f"a key {far + 1} members away ({name}) goes to the "
                     f"closest known member before it{where}"
                 )
-                finding = _expect_message(claim, got, harness, passed, right, 0.5)
-                findings.append(finding)
-        events = harness.node.last_events()
-    return Verdict(essential(findings, 1), case.seed, events)
+                findings.append(
+                    _expect_message(claim, got, harness, passed, right, 0.5)
+                )
+    return Verdict(essential(findings, 1), case.seed, harness.node.last_events())
 
 
 def _expect_message(
@@ -501,9 +470,8 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
 def _closest(harness: Harness, key: int, known: set[int]) -> Contact:
     """Return the known member that most closely precedes the key."""
     way = (key - harness.id) % harness.size
-    inside = [one for one in known if 0 < (one - harness.id) % harness.size < way]
-    best = max(inside, key=lambda one: (one - harness.id) % harness.size)
-    return next(one for one in harness.after if one.id == best)
+    inside = [x for x in harness.after if 0 < (x.id - harness.id) % harness.size < way]
+    return [one for one in inside if one.id in known][-1]
 
 
 # Simulated rings whose members join, crash and look up keys, in virtual time.
@@ -577,53 +545,48 @@ def pick_victims(plan: JoinPlan, length: int, seed: int) -> list[int]:
 class ObservedRing:
     """A run, and the observations made on its ring."""
 
-    # The run and its inputs
     run: Run
-    plan: JoinPlan
-    seed: int
     # When the ring closed, and when it first broke, in seconds since the start
     closed_s: float | None = None
     broke_s: float | None = None
-    # Number of lookups that found the owner, and total number of lookups
-    found: tuple[int, int] = (0, 0)
-    full: float = 0.0  # share of live members with a full, correct successor list
 
 
-def is_closed(run: Run, ids: Sequence[int], alive: Sequence[int] = ()) -> bool:
+def is_closed(run: Run, alive: Sequence[int] = ()) -> bool:
     """Return whether each live member's successor is the next live member.
 
     `alive` defaults to the run's live nodes. Pass it for a run on sockets, where no
     node is alive once the sockets are closed.
     """
-    alive = alive or run.alive
+    ids, alive = run.scenario.ids, alive or run.alive
     after = successors_of(ids[number] for number in alive)
     return all(
         run.ask(number, "table")["successor"] == after[ids[number]] for number in alive
     )
 
 
-def grow_ring(ring: type[Any], plan: JoinPlan, case: Case, seed: int) -> ObservedRing:
+def grow_ring(ring: type[Any], case: Case, seed: int) -> ObservedRing:
     """Run the joins until the ring is closed or the time limit is reached."""
-    until_s = plan.joined_s + CLOSE_ROUNDS
-    watch: list[ObservedRing] = []
+    plan, closed_s, broke_s = join_plan(case, seed), None, None
 
     def look(run: Run) -> bool:
-        if not watch:
-            watch.append(ObservedRing(run, plan, seed))
-        return _observe(watch[0], run)
+        nonlocal closed_s, broke_s
+        now_s = run.journal.now()
+        if now_s > plan.joined_s:
+            if is_closed(run):
+                closed_s = now_s
+        elif broke_s is None and not _is_connected(run, plan, now_s):
+            broke_s = now_s
+        return closed_s is not None
 
-    look(play_whole(ring, plan.scenario(case, seed, until_s), look))
-    return watch[0]
+    run = play_whole(
+        ring, plan.scenario(case, seed, plan.joined_s + CLOSE_ROUNDS), look
+    )
+    look(run)
+    return ObservedRing(run, closed_s, broke_s)
 
 
-def _observe(watch: ObservedRing, run: Run) -> bool:
-    now_s, plan = run.journal.now(), watch.plan
-    if now_s > plan.joined_s:
-        if is_closed(run, plan.ids):
-            watch.closed_s = now_s
-    elif watch.broke_s is None and not _is_connected(run, plan, now_s):
-        watch.broke_s = now_s
-    return watch.closed_s is not None
+def _has_closed(ring: ObservedRing) -> bool:
+    return ring.closed_s is not None
 
 
 def _is_connected(run: Run, plan: JoinPlan, now_s: float) -> bool:
@@ -639,82 +602,62 @@ def _is_connected(run: Run, plan: JoinPlan, now_s: float) -> bool:
     return here == 0 and met.issuperset(old)
 
 
-def lookups_after_joins(
-    ring: type[Any], plan: JoinPlan, case: Case, seed: int
-) -> tuple[int, int]:
-    """Return the number of correct lookups on a closed ring, and the total."""
-    run, acts = run_lookups(ring, plan, case, seed, plan.joined_s + CLOSE_ROUNDS, 40)
-    return count_correct(run, acts), len(acts)
-
-
-def run_stable_ring(
-    protocol: type[Any], case: Case, seed: int, lookups: int
-) -> tuple[Run, list[int]]:
-    """Grow a ring, wait until all fingers are refreshed twice, then run lookups."""
-    plan, config = join_plan(case, seed), wire.config_of(case)
-    quiet_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
-    return run_lookups(protocol, plan, case, seed, quiet_s, lookups)
+def _stable_s(plan: JoinPlan, case: Case) -> float:
+    """Return when the ring is closed, and all fingers have been refreshed twice."""
+    config = wire.config_of(case)
+    return plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
 
 
 def run_lookups(
-    protocol: type[Any], plan: JoinPlan, case: Case, seed: int, at_s: float,
-    lookups: int, fates: tuple[Fate, ...] = (), askers: Sequence[int] = (),
-    look: Callable[[Run], bool] | None = None,
-) -> tuple[Run, list[int]]:  # fmt: skip
-    """Run the joins, then lookups; return the run and the lookups' indexes."""
-    rng = seeded(seed, "lookups")
-    who = askers or range(len(plan.ids))
+    protocol: type[Any], case: Case, seed: int, at_s: float, lookups: int,
+    crash_s: float | None = None, look: Callable[[Run], bool] | None = None,
+) -> Run:  # fmt: skip
+    """Run the joins, crash some members at `crash_s`, and let the others look up."""
+    plan, rng = join_plan(case, seed), seeded(seed, "lookups")
+    dead = [] if crash_s is None else pick_victims(plan, case["successors"], seed)
+    fates = tuple(Fate(crash_s or 0.0, number, "kill") for number in dead)
+    alive = [number for number in range(case["nodes"]) if number not in dead]
     acts = tuple(
-        Act(at_s + 0.02 * i, rng.choice(who), "locate",
+        Act(at_s + 0.02 * i, rng.choice(alive), "locate",
             (rng.randrange(1 << case["bits"]),))
         for i in range(lookups)
     )  # fmt: skip
     lasts_s = at_s + 0.02 * lookups + SETTLE_S
     scenario = plan.scenario(case, seed, lasts_s).but(acts=acts, fates=fates)
-    return play_whole(protocol, scenario, look), list(range(lookups))
+    return play_whole(protocol, scenario, look)
 
 
 def run_crashes(lasting: type[Any], case: Case, seed: int) -> ObservedRing:
     """Grow a ring, crash some members, wait, and run lookups on the survivors."""
-    plan, config = join_plan(case, seed), wire.config_of(case)
-    dead = pick_victims(plan, config.successors, seed)
-    crash_s = plan.joined_s + CLOSE_ROUNDS + 2 * config.fix_s * config.bits
-    fates = tuple(Fate(crash_s, number, "kill") for number in dead)
-    alive = [i for i in range(len(plan.ids)) if i not in dead]
-    closed: list[float] = []
+    crash_s, closed = _stable_s(join_plan(case, seed), case), list[float]()
 
     def look(run: Run) -> bool:
         # Packet loss may reopen the ring briefly, so record only the first closing.
         now_s = run.journal.now()
-        if now_s > crash_s and not closed and is_closed(run, plan.ids):
+        if now_s > crash_s and not closed and is_closed(run):
             closed.append(now_s)
         return False
 
-    run, acts = run_lookups(
-        lasting, plan, case, seed, crash_s + HEAL_ROUNDS, 60, fates, alive, look
-    )
-    watch = ObservedRing(run, plan, seed, found=(count_correct(run, acts), len(acts)))
-    watch.closed_s = closed[0] if closed else None
-    watch.full = _full_lists(run, plan, config.successors)
-    return watch
+    run = run_lookups(lasting, case, seed, crash_s + HEAL_ROUNDS, 60, crash_s, look)
+    return ObservedRing(run, min(closed, default=None))
 
 
-def _full_lists(run: Run, plan: JoinPlan, length: int) -> float:
-    order = sorted(plan.ids[number] for number in run.alive)
-    full = 0
+def _full_lists(run: Run, length: int) -> float:
+    """Return the share of live members with a full, correct successor list."""
+    order, full = sorted(run.scenario.ids[number] for number in run.alive), 0
     for number in run.alive:
-        place = order.index(plan.ids[number])
+        place = order.index(run.scenario.ids[number])
         right = (order[place + 1 :] + order[:place])[:length]
         full += run.ask(number, "table")["successors"][: len(right)] == right
     return full / len(run.alive)
 
 
-def count_correct(run: Run, acts: Sequence[int], alive: Sequence[int] = ()) -> int:
+def count_correct(run: Run, acts: Sequence[int] = (), alive: Sequence[int] = ()) -> int:
     """Return how many lookups found the true owner among the live members."""
     ids = [run.scenario.ids[number] for number in alive or run.alive]
     found = {(node, one.tag): one for _, node, one in run.events(wire.Located)}
     right = 0
-    for act in acts:
+    for act in acts or range(len(run.scenario.acts)):
         asked = run.scenario.acts[act]
         one = found.get((run.scenario.name(asked.node), run.results.get(act, 0)))
         key = asked.args[0]
@@ -722,10 +665,10 @@ def count_correct(run: Run, acts: Sequence[int], alive: Sequence[int] = ()) -> i
     return right
 
 
-def mean_hops(run: Run, acts: Sequence[int]) -> float:
+def mean_hops(run: Run) -> float:
     """Return the mean number of `Find` messages per lookup, from the journal."""
-    ids = run.scenario.ids
-    asked = {(ids[run.scenario.acts[act].node], run.results.get(act)) for act in acts}
+    ids, acts = run.scenario.ids, run.scenario.acts
+    asked = {(ids[act.node], run.results.get(i)) for i, act in enumerate(acts)}
     finds = sum(
         (one.message.asker.id, one.message.tag) in asked
         for one in run.journal.of("sent", wire.Find)
@@ -733,20 +676,19 @@ def mean_hops(run: Run, acts: Sequence[int]) -> float:
     return finds / len(acts)
 
 
-def ring_view(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay:
+def ring_view(run: Run, alive: Sequence[int] = ()) -> Overlay:
     """Return a picture of the members around the ring at the end of a run."""
-    alive = alive or run.alive
-    number_of = {one: number for number, one in enumerate(plan.ids)}
-    order = sorted(range(len(plan.ids)), key=lambda number: plan.ids[number])
-    after = successors_of(plan.ids[number] for number in alive)
+    ids, alive = run.scenario.ids, alive or run.alive
+    number_of = {one: number for number, one in enumerate(ids)}
+    after = successors_of(ids[number] for number in alive)
     groups, links = {}, []
-    for number in order:
+    for _, number in sorted(number_of.items()):
         name = run.scenario.name(number)
         if number not in alive:
             groups[name] = "crashed"
             continue
         got = run.ask(number, "table")["successor"]
-        groups[name] = "right" if got == after[plan.ids[number]] else "wrong successor"
+        groups[name] = "right" if got == after[ids[number]] else "wrong successor"
         if got in number_of:
             links.append((name, run.scenario.name(number_of[got])))
     title = "Members around the ring, each with its successor at the end"
@@ -762,16 +704,11 @@ def ring_view(run: Run, plan: JoinPlan, alive: Sequence[int] = ()) -> Overlay:
 )  # fmt: skip
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
-    watched: list[ObservedRing] = []
-
-    def trial(seed: int) -> bool:
-        plan = join_plan(case, seed)
-        watched.append(grow_ring(ring, plan, case, seed))
-        return watched[-1].closed_s is not None
-
-    rate = try_often(trial, seeds_of(case.seed, case["runs"]), odds=0.7)
-    last = watched[-1]
-    asked = [lookups_after_joins(ring, one.plan, case, one.seed) for one in watched[:3]]
+    rate, watched = success_rate(case, partial(grow_ring, ring, case), _has_closed, 0.7)
+    seeds, last = [one.run.scenario.seed for one in watched[:3]], watched[-1].run
+    closed_s = join_plan(case, case.seed).joined_s + CLOSE_ROUNDS
+    right = sum(count_correct(run_lookups(ring, case, x, closed_s, 40)) for x in seeds)
+    asked = 40 * len(seeds)
     findings = (
         _rate_finding(
             f"{case['nodes']} members form one ring, {CLOSE_ROUNDS} rounds after the "
@@ -786,15 +723,12 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
             _first_break(watched), "never give up a successor for one further away",
         ),
         ask(
-            "every lookup finds the owner", all(right == of for right, of in asked),
-            "what brute force over all ids says",
-            f"{sum(r for r, _ in asked)} of {sum(o for _, o in asked)} lookups",
+            "every lookup finds the owner", right == asked,
+            "what brute force over all ids says", f"{right} of {asked} lookups",
             "the owner of a key is the first member at or after it", 2.0,
         ),
     )  # fmt: skip
-    return Verdict(
-        findings, last.seed, last.run.last_events(), (ring_view(last.run, last.plan),)
-    )
+    return verdict_on(last, findings, ring_view(last))
 
 
 @check(
@@ -805,23 +739,18 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     sizes = sorted({case["nodes"] // 4, case["nodes"] // 2, case["nodes"]})
     means, shares, wrong = [], [], 0
-    last: Run | None = None
     for nodes in sizes:
         seed = seed_of(case.seed, nodes)
         few = Case(case.parameters, seed, {**case.given, "nodes": nodes}, case.hidden)
-        last, acts = run_stable_ring(fingered, few, seed, case["lookups"])
-        wrong += len(acts) - count_correct(last, acts)
-        means.append(mean_hops(last, acts))
+        quiet_s = _stable_s(join_plan(few, seed), few)
+        last = run_lookups(fingered, few, seed, quiet_s, case["lookups"])
+        wrong += case["lookups"] - count_correct(last)
+        means.append(mean_hops(last))
         shares.append(HOP_BANDS.share(means[-1], expected_hops(nodes)))
-    chart = Chart(
-        "Hops of a lookup to the key's predecessor",
-        "members",
-        "hops (mean)",
-        (
-            Curve("yours", tuple(zip(map(float, sizes), means, strict=True))),
-            Curve("half of log2", tuple((float(n), expected_hops(n)) for n in sizes)),
-        ),
-    )
+    yours = Curve("yours", tuple(zip(map(float, sizes), means, strict=True)))
+    theory = Curve("half of log2", tuple((float(n), expected_hops(n)) for n in sizes))
+    title = "Hops of a lookup to the key's predecessor"
+    chart = Chart(title, "members", "hops (mean)", (yours, theory))
     costly = Finding(
         "a lookup takes half of log2 N hops",
         0.0 if wrong else fmean(shares),
@@ -831,8 +760,7 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
         "go as far as you can without passing the key: the closest known member "
         "before it",
     )
-    events = last.last_events() if last is not None else ()
-    return Verdict((costly,), case.seed, events, (chart,))
+    return Verdict((costly,), case.seed, last.last_events(), (chart,))
 
 
 def expected_hops(nodes: int) -> float:
@@ -860,18 +788,11 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     )
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(rules, case.seed)
-    healed: list[ObservedRing] = []
-
-    def trial(seed: int) -> bool:
-        healed.append(run_crashes(lasting, case, seed))
-        return healed[-1].closed_s is not None
-
-    odds = case.given.get("odds", 0.7)
-    rate = try_often(trial, seeds_of(case.seed, case["runs"]), odds)
-    last = healed[-1]
-    asked = [one.found for one in healed]
-    right, of = sum(r for r, _ in asked), sum(o for _, o in asked)
-    length = [one.full for one in healed]
+    crash, odds = partial(run_crashes, lasting, case), case.given.get("odds", 0.7)
+    rate, healed = success_rate(case, crash, _has_closed, odds)
+    runs, last = [one.run for one in healed], healed[-1].run
+    right, of = sum(map(count_correct, runs)), sum(len(x.scenario.acts) for x in runs)
+    length = [_full_lists(run, case["successors"]) for run in runs]
     findings = (
         _rate_finding(
             f"{case['successors'] - 1} neighbors crash at once, and others elsewhere: "
@@ -896,15 +817,13 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
         ),
         *rules,
     )  # fmt: skip
-    return Verdict(
-        findings, last.seed, last.run.last_events(), (ring_view(last.run, last.plan),)
-    )
+    return verdict_on(last, findings, ring_view(last))
 
 
 def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
     harness, wrong = Harness(lasting, case), ""
     first, *rest = harness.after
-    new = harness.contact_between(harness.me, first)
+    new = harness.newcomer()
     for before, theirs, expected in (
         (harness.me, rest, [first, *rest]),
         (harness.me, [rest[0], harness.me], [first, rest[0]]),
@@ -978,7 +897,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         for i, (node, key) in enumerate(asked)
     )
     starts = {i: 0.1 * i for i in range(nodes)}
-    quick = wire.config_of(case).of(wire.config_of(case), stabilize_s=0.25, fix_s=0.05)
+    quick = wire.Config.of(wire.config_of(case), stabilize_s=0.25, fix_s=0.05)
     scenario = plan.scenario(case, case.seed, LOOKUP_TIMES_S[-1] + 2.0).but(
         acts=acts, config=quick, starts_s=starts, joins={i: (0,) for i in starts if i}
     )
@@ -987,9 +906,8 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     def most_right(run: Run) -> int:
         return max(count_correct(run, one, range(nodes)) for one in rounds)
 
-    run = play_on_sockets(lasting, scenario, lambda run: most_right(run) == UDP_LOOKUPS)
-    require_whole(run)
-    found, closed = most_right(run), is_closed(run, plan.ids, range(nodes))
+    run = on_sockets(lasting, scenario, lambda run: most_right(run) == UDP_LOOKUPS)
+    found, closed = most_right(run), is_closed(run, range(nodes))
     finding = ask(
         f"{nodes} members on sockets close their ring, and lookups find owners",
         closed and found == UDP_LOOKUPS,
@@ -997,8 +915,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         f"{'a closed' if closed else 'no closed'} ring, {found} lookups right",
         "does it rest on the order in which messages come?",
     )
-    picture = ring_view(run, plan, range(nodes))
-    return Verdict((finding,), case.seed, run.last_events(), (picture,))
+    return verdict_on(run, [finding], ring_view(run, range(nodes)))
 
 
 LOOKUP_TIMES_S = (3.0, 5.0, 9.0)
@@ -1019,7 +936,8 @@ def _rate_finding(claim: str, rate: Rate, hint: str, weight: float) -> Finding:
 def _first_break(watched: Sequence[ObservedRing]) -> str:
     for one in watched:
         if one.broke_s is not None:
-            return f"broken at T={one.broke_s:.2f} in the run with seed {one.seed}"
+            seed = one.run.scenario.seed
+            return f"broken at T={one.broke_s:.2f} in the run with seed {seed}"
     return f"unbroken in {len(watched)} runs"
 
 
@@ -1037,13 +955,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     A ring grows, some members crash, and one second later 100 keys are looked up.
     """
     lasting, seed = subject.protocol("Lasting", wire.SPEC), case["seed"]
-    plan = join_plan(case, seed)
-    dead = pick_victims(plan, case["successors"], seed)
-    at_s = plan.joined_s + CLOSE_ROUNDS
-    fates = tuple(Fate(at_s - CRASH_S, number, "kill") for number in dead)
-    alive = [number for number in range(case["nodes"]) if number not in dead]
-    run, _ = run_lookups(lasting, plan, case, seed, at_s, LOOKUPS, fates, alive)
-    return run
+    at_s = join_plan(case, seed).joined_s + CLOSE_ROUNDS
+    return run_lookups(lasting, case, seed, at_s, LOOKUPS, at_s - CRASH_S)
 
 
 @check(
@@ -1058,7 +971,7 @@ def own_run_answers(subject: Subject, case: Case) -> Verdict:
     findings = (
         answer_finding(subject, "answer_1", owner_of(last, run.scenario.ids), 0,
                 f"the owner of key {last} before the crash"),
-        answer_finding(subject, "answer_2", count_correct(run, range(LOOKUPS)), 0,
+        answer_finding(subject, "answer_2", count_correct(run), 0,
                 f"how many of the {LOOKUPS} lookups found the living owner"),
         answer_finding(subject, "answer_3", fmean(hops) if hops else -1, 0.02,
                 "how many hops the answered ones took, on average"),

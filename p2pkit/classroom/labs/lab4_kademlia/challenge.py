@@ -38,7 +38,7 @@ def latency_ms(subject: Subject) -> float:
         others = [crowd.ids[node] for node in alive if node != act.node]
         found += min(others, key=target.__xor__) in result.closest[:6]
         took_s.append(at_s - act.at_s)
-    requests = checks.mean_requests(run, range(LOOKUPS))
+    requests = checks.mean_requests(run)
     if found < MIN_FOUND or requests > MAX_REQUESTS:
         reason = (
             f"{found} of {LOOKUPS} lookups found the closest live node, with "

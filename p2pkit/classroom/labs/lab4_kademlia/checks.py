@@ -1,11 +1,13 @@
 """Checks of lab 4: k-buckets, lookups, whole overlays, and questions."""
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import count, islice
 from math import log2
 from statistics import fmean
 from typing import Any
 
+from p2pkit.classroom.labs._runs import on_sockets, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, answer_finding, check
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     BITS,
@@ -26,8 +28,8 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Chart, Curve, Fate, Finding, OneNode, Run, Said, Scenario, Subject,
-    Verdict, ask, listed, play_on_sockets, play_whole, ramp, require_whole, same_again,
-    seeds_of, try_often,
+    Verdict, ask, listed, play_whole, ramp, same_again,
+    seeds_of,
 )  # fmt: skip
 
 TABLE_DEPS = ("Table", "distance", "bucket_number")
@@ -83,6 +85,10 @@ class Harness:
         ids: list[int] = self.node.ask("bucket", number)
         return ids
 
+    def held(self) -> list[int]:
+        """Return the ids in all buckets."""
+        return [one for number in range(BITS) for one in self.bucket(number)]
+
 
 @check(
     "1.1", "distance and bucket_number measure by XOR", points=4, kind="one peer",
@@ -124,17 +130,12 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     first = [harness.new_contact(BUCKET) for _ in range(k)]
     sent = [one for each in first for one in harness.ping_from(each)]
     order = [one.id for one in first]
-    findings = [
-        _check_order(
-            "new contacts are appended, without a message", harness, order, sent, True
-        )
-    ]
+    claim = "new contacts are appended, without a message"
+    findings = [_check_order(claim, harness, order, sent, 1.0)]
     sent = harness.ping_from(first[0])
     order = [*order[1:], order[0]]
-    findings.append(_check_order(
-        "a contact that is seen again moves to the end",
-        harness, order, sent,
-                           True, 2.0))  # fmt: skip
+    claim = "a contact that is seen again moves to the end"
+    findings.append(_check_order(claim, harness, order, sent, 2.0))
     findings += _check_full_bucket(harness, k, order)
     other = harness.new_contact(3)
     harness.ping_from(other)
@@ -165,7 +166,7 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     harness.pong(sent, oldest)
     order = [*order[1:], order[0]]
     claim = "if it answers it stays, and the new node is forgotten"
-    findings.append(_check_order(claim, harness, order, [], True, 2.0))
+    findings.append(_check_order(claim, harness, order, [], 2.0))
     fresh, oldest_id = harness.new_contact(BUCKET), order[0]
     harness.ping_from(fresh)
     early = harness.bucket()
@@ -199,12 +200,11 @@ def _check_overfill(harness: Harness, k: int) -> Finding:
 
 
 def _check_order(
-    claim: str, harness: Harness, order: list[int], sent: list[Said], silent: bool,
-    weight: float = 1.0,
-) -> Finding:  # fmt: skip
+    claim: str, harness: Harness, order: list[int], sent: list[Said], weight: float
+) -> Finding:
     now = harness.bucket()
     return ask(
-        claim, now == order and not (silent and sent), f"{order}, without a message",
+        claim, now == order and not sent, f"{order}, without a message",
         f"{now}; {listed(sent, harness.node)}", "longest unseen first, latest last",
         weight,
     )  # fmt: skip
@@ -248,7 +248,7 @@ def returns_closest(subject: Subject, case: Case) -> Verdict:
 
 def _wrong_replies(harness: Harness, asker: Contact, k: int) -> tuple[list[str], int]:
     """Return descriptions of the wrong replies, and the number of requests sent."""
-    held = [one for number in range(BITS) for one in harness.bucket(number)]
+    held = harness.held()
     targets = [harness.rng.getrandbits(BITS) for _ in range(20)]
     targets += [harness.id, harness.id ^ (1 << 31), *held[:1]]
     wrong = []
@@ -291,10 +291,7 @@ class FakeOverlay:
         # The node starts with the farthest contacts, so its lookup must iterate.
         for one in self.closest[-2 * self.k :]:
             self.harness.ping_from(one)
-        held = [self.harness.bucket(number) for number in range(32)]
-        self.known = sorted(
-            (one for bucket in held for one in bucket), key=lambda i: i ^ self.target
-        )
+        self.known = sorted(self.harness.held(), key=lambda one: one ^ self.target)
         self.asked: list[int] = []
         self.max_in_flight, self.in_flight = 0, 0
 
@@ -383,8 +380,9 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
         )
     ]  # fmt: skip
     after = world.answer(first[0]) if first else []
-    best = world.closest[world.closest.index(world.by_address[first[0].to]) // 3] \
-        if first else None  # fmt: skip
+    best = None
+    if first:
+        best = world.closest[world.closest.index(world.by_address[first[0].to]) // 3]
     findings.append(
         ask(
             "an answer frees one place, and the closest of those now known gets it",
@@ -501,8 +499,7 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
 
 def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
     world = FakeOverlay(kademlia, case)
-    holder = world.closest[1].id
-    world.answer_all(world.begin("get"), holder)
+    world.answer_all(world.begin("get"), holder=world.closest[1].id)
     found = [one.value for one in world.ended()]
     without = FakeOverlay(kademlia, case)
     without.answer_all(without.begin("get"))
@@ -576,10 +573,8 @@ def settled_s(nodes: int) -> float:
     return SPACING_S * nodes + SETTLE_S
 
 
-def run_lookups(
-    finder: type[Any], case: Case, seed: int, lookups: int
-) -> tuple[Run, list[int]]:
-    """Let an overlay settle and run lookups; return the run and their indexes."""
+def run_lookups(finder: type[Any], case: Case, seed: int, lookups: int) -> Run:
+    """Let an overlay settle, and run lookups in it."""
     plan, rng = JoinPlan(case, seed), seeded(seed, "lookups")
     at_s = settled_s(plan.nodes)
     askers = rng.sample(range(plan.nodes), min(plan.nodes, lookups))
@@ -588,16 +583,15 @@ def run_lookups(
         for i in range(lookups)
     )
     scenario = plan.scenario(at_s + 0.1 * lookups + GAP_S)
-    return play_whole(finder, scenario.but(acts=acts)), list(range(lookups))
+    return play_whole(finder, scenario.but(acts=acts))
 
 
-def recalls(run: Run, acts: Sequence[int], k: int) -> list[float]:
+def recalls(run: Run, k: int) -> list[float]:
     """Return each lookup's recall: the share of the true k closest that it found."""
     ids = run.scenario.ids
     found = {(node, one.target): set(one.closest) for _, node, one in run.events(Ended)}
     shares = []
-    for number in acts:
-        act = run.scenario.acts[number]
+    for act in run.scenario.acts:
         target, own = act.args[0], ids[act.node]
         others = sorted((one for one in ids if one != own), key=lambda i: i ^ target)
         got = found.get((run.scenario.name(act.node), target), set())
@@ -605,19 +599,19 @@ def recalls(run: Run, acts: Sequence[int], k: int) -> list[float]:
     return shares
 
 
-def mean_requests(run: Run, acts: Sequence[int]) -> float:
+def mean_requests(run: Run) -> float:
     """Return the mean number of requests per lookup, from the journal."""
-    wanted = {_node_and_target(run, number) for number in acts}
+    wanted = _lookups(run)
     asked = sum(
         (one.node, one.message.target) in wanted
         for one in run.journal.of("sent", FindNode)
     )
-    return asked / len(acts)
+    return asked / len(run.scenario.acts)
 
 
-def max_in_flight(run: Run, acts: Sequence[int]) -> int:
+def max_in_flight(run: Run) -> int:
     """Return the maximum number of requests that any lookup had in flight."""
-    wanted = {_node_and_target(run, number) for number in acts}
+    wanted = _lookups(run)
     answer_s = run.scenario.config.answer_s  # type: ignore[attr-defined]
     waiting: dict[tuple[str, int], tuple[tuple[str, int], float]] = {}
     most = 0
@@ -636,9 +630,9 @@ def max_in_flight(run: Run, acts: Sequence[int]) -> int:
     return most
 
 
-def _node_and_target(run: Run, number: int) -> tuple[str, int]:
-    act = run.scenario.acts[number]
-    return run.scenario.name(act.node), act.args[0]
+def _lookups(run: Run) -> set[tuple[str, int]]:
+    """Return the node and the target of each lookup."""
+    return {(run.names[act.node], act.args[0]) for act in run.scenario.acts}
 
 
 # Checks 3.2, 3.3 and 4.2 to 4.4: whole overlays, in virtual time and on sockets.
@@ -651,18 +645,11 @@ LOOKUPS = 30
     names=FINDER_DEPS, needs=("2.2", "3.1"), runs=5,
 )  # fmt: skip
 def finds_closest(subject: Subject, case: Case) -> Verdict:
-    finder = subject.protocol("Finder", SPEC)
-    seen: list[tuple[Run, list[float], int]] = []
-
-    def trial(seed: int) -> bool:
-        run, acts = run_lookups(finder, case, seed, LOOKUPS)
-        shares = recalls(run, acts, case["k"])
-        seen.append((run, shares, max_in_flight(run, acts)))
-        return fmean(shares) >= RECALL
-
-    rate = try_often(trial, seeds_of(case.seed, case["runs"]), odds=0.6)
-    mean = fmean(share for _, shares, _ in seen for share in shares)
-    most = max(one for _, _, one in seen)
+    finder, k = subject.protocol("Finder", SPEC), case["k"]
+    play = partial(run_lookups, finder, case, lookups=LOOKUPS)
+    rate, runs = success_rate(case, play, lambda x: fmean(recalls(x, k)) >= RECALL, 0.6)
+    mean = fmean(share for run in runs for share in recalls(run, k))
+    most = max(map(max_in_flight, runs))
     findings = (
         Finding(
             f"lookups find {RECALL:.0%} of the {case['k']} closest of all nodes",
@@ -678,8 +665,7 @@ def finds_closest(subject: Subject, case: Case) -> Verdict:
             "count the requests that have had neither a reply nor a timeout",
         ),
     )  # fmt: skip
-    run = seen[-1][0]
-    return Verdict(findings, run.scenario.seed, run.last_events())
+    return verdict_on(runs[-1], findings)
 
 
 RECALL = 0.98
@@ -693,39 +679,28 @@ RECALL = 0.98
 def lookup_cost(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
     sizes = sorted({case["nodes"], 2 * case["nodes"]})
-    means, shares, recall = [], [], []
-    events: tuple[str, ...] = ()
+    means, recall = [], []
     for nodes in sizes:
         few = Case(case.parameters, case.seed, {**case.given, "nodes": nodes})
-        run, acts = run_lookups(finder, few, case.seed + nodes, LOOKUPS)
-        recall += recalls(run, acts, case["k"])
-        events = run.last_events()
-        means.append(mean_requests(run, acts))
-        shares.append(
-            COST_BANDS.share(
-                means[-1], expected_requests(nodes, case["k"], case["alpha"])
-            )
-        )
+        run = run_lookups(finder, few, case.seed + nodes, LOOKUPS)
+        recall += recalls(run, case["k"])
+        means.append(mean_requests(run))
     theory = [expected_requests(nodes, case["k"], case["alpha"]) for nodes in sizes]
-    chart = Chart(
-        "Requests of one lookup",
-        "nodes",
-        "requests (mean)",
-        (
-            Curve("yours", tuple(zip(map(float, sizes), means, strict=True))),
-            Curve("reference", tuple(zip(map(float, sizes), theory, strict=True))),
-        ),
+    curves = (
+        Curve("yours", tuple(zip(map(float, sizes), means, strict=True))),
+        Curve("reference", tuple(zip(map(float, sizes), theory, strict=True))),
     )
+    chart = Chart("Requests of one lookup", "nodes", "requests (mean)", curves)
     right = fmean(recall) >= MIN_RECALL_FOR_COST
     finding = Finding(
         "a lookup takes few requests more than k",
-        fmean(shares) if right else 0.0,
+        fmean(map(COST_BANDS.share, means, theory)) if right else 0.0,
         f"with {sizes[-1]} nodes {COST_BANDS.says(theory[-1], 'questions')}",
         "; ".join(f"{m:.1f} with {n}" for m, n in zip(means, sizes, strict=True))
         + ("" if right else f", but only {fmean(recall):.0%} of the closest found"),
         "ask the closest first, and stop when the k closest have answered",
     )
-    return Verdict((finding,), case.seed, events, (chart,))
+    return Verdict((finding,), case.seed, run.last_events(), (chart,))
 
 
 MIN_RECALL_FOR_COST = 0.9
@@ -750,12 +725,11 @@ def expected_requests(nodes: int, k: int, alpha: int) -> float:
 )  # fmt: skip
 def survives_faults(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
-    good, tried, last = 0, 0, None
+    good, tried = 0, VALUES * case["runs"]
     for seed in seeds_of(case.seed, case["runs"]):
         last = _run_crashes(kademlia, case, seed)
         found = [one for _, _, one in last.events(Ended) if one.value is not None]
         good += sum(one.value == _value_for(one.target, seed) for one in found)
-        tried += VALUES
     finding = Finding(
         f"values are found with {case['loss']:.0%} of the packets lost, and "
         f"{case['dead']:.0%} of the nodes crashed since they were put",
@@ -763,8 +737,7 @@ def survives_faults(subject: Subject, case: Case) -> Verdict:
         f"{case['enough']:.0%} of {tried}", f"{good} of them",
         "there are k replicas: after a timeout, is the next node queried?",
     )  # fmt: skip
-    assert last is not None  # a case has at least one run
-    return Verdict((finding,), last.scenario.seed, last.last_events())
+    return verdict_on(last, [finding])
 
 
 VALUES, MIN_REPLICAS, MAX_KEY_TRIES = 25, 3, 10_000
@@ -780,11 +753,9 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
     plan = JoinPlan(case, case.seed)
     at_s = settled_s(case["nodes"])
+    put = Act(at_s, 1, "put", (5, _value_for(5, case.seed)))
     scenario = plan.scenario(at_s + 6.0).but(
-        acts=(
-            Act(at_s, 1, "put", (5, _value_for(5, case.seed))),
-            Act(at_s + 3.0, 2, "get", (5,)),
-        )
+        acts=(put, Act(at_s + 3.0, 2, "get", (5,)))
     )
     return Verdict((same_again(kademlia, scenario),), case.seed)
 
@@ -815,14 +786,13 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     def is_decided(run: Run) -> bool:
         return fetched(run) >= stored or not fetched(run) <= stored
 
-    run = play_on_sockets(kademlia, scenario, is_decided)
-    require_whole(run)
+    run = on_sockets(kademlia, scenario, is_decided)
     finding = ask(
         f"{SOCKET_VALUES} values that are put are found by others",
         fetched(run) >= stored, f"{SOCKET_VALUES}", f"{len(fetched(run) & stored)}",
         "as in virtual time",
     )  # fmt: skip
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 SOCKET_VALUES = 8
@@ -885,8 +855,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     The overlay settles, then 20 nodes in turn look up one id each.
     """
     kademlia = subject.protocol("Kademlia", SPEC)
-    run, _ = run_lookups(kademlia, case, case["seed"], OWN_LOOKUPS)
-    return run
+    return run_lookups(kademlia, case, case["seed"], OWN_LOOKUPS)
 
 
 @check(
@@ -895,22 +864,20 @@ def own_run(subject: Subject, case: Case) -> Run:
     needs=("3.1",),
 )  # fmt: skip
 def own_run_answers(subject: Subject, case: Case) -> Verdict:
-    run, acts = own_run(subject, case), range(OWN_LOOKUPS)
+    run = own_run(subject, case)
     first = run.scenario.acts[0]
     own, target = run.scenario.ids[first.node], first.args[0]
-    closest = min(
-        (one for one in run.scenario.ids if one != own), key=lambda one: one ^ target
-    )
+    closest = min({*run.scenario.ids} - {own}, key=lambda one: one ^ target)
     findings = (
         answer_finding(subject, "answer_1", closest, 0,
                 "which id is closest to the first that was looked up"),
-        answer_finding(subject, "answer_2", mean_requests(run, acts), 0.02,
+        answer_finding(subject, "answer_2", mean_requests(run), 0.02,
                 f"how many requests the {OWN_LOOKUPS} lookups took, on average"),
         answer_finding(subject, "answer_3", run.journal.count("sent", FindNode), 0,
                 "how many requests all nodes sent in the whole run"),
         answer_finding(subject, "answer_4", 0.5, 0.01,
                 "which share of all ids belongs into bucket 31"),
     )  # fmt: skip
-    if fmean(recalls(run, acts, case["k"])) == 0:
+    if fmean(recalls(run, case["k"])) == 0:
         return Verdict(stopped="these questions need lookups that find a node")
     return Verdict(findings, case["seed"])

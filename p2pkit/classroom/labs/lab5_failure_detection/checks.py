@@ -1,12 +1,13 @@
 """Checks of lab 5: a single member, whole groups, and questions."""
 
-from collections.abc import Iterator
+from functools import partial
 from itertools import product
 from math import ceil
 from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.labs._runs import on_sockets, play_each, verdict_on
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 from p2pkit.classroom.labs.lab5_failure_detection import wire
 from p2pkit.core import Address, LabError
@@ -15,8 +16,7 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Bands, Chart, Curve, Fate, Finding, OneNode, Run, Said, Scenario, Subject, Verdict,
-    ask, listed, mean_interval, play_on_sockets, play_whole, ramp, require_whole,
-    same_again, seed_of, seeds_of,
+    ask, listed, mean_interval, play_whole, ramp, same_again, seed_of, seeds_of,
 )  # fmt: skip
 
 PROBER_DEPS = ("Prober",)
@@ -28,7 +28,7 @@ SWIM = ("Swim", "overrides", "Prober")
 FAKE_PEERS = 8
 MAX_PROBES = 200  # random probes miss a member with probability 8 (7/8)^200, or 2e-11
 STEP_S = 0.05
-STATES = ("alive", "suspect", "dead")
+STATES: tuple[wire.State, ...] = ("alive", "suspect", "dead")
 
 
 class Harness:
@@ -37,17 +37,16 @@ class Harness:
     `member` is the result of `Subject.protocol`; `case` gives settings and seed.
     """
 
-    def __init__(self, member: type[Any], case: Case, others: int = FAKE_PEERS) -> None:
+    def __init__(self, member: type[Any], case: Case) -> None:
         self.config = wire.config_of(case)
-        self.node = OneNode(member, self.config, others, case.seed)
+        self.node = OneNode(member, self.config, FAKE_PEERS, case.seed)
         self.me: Address = self.node.ctx.me.address
 
     @property
     def down(self) -> list[Address]:
         """The peers that the member has declared dead, in order."""
-        down: list[Any] = [
-            x.about for x in self.node.ctx.events if isinstance(x, wire.Down)
-        ]
+        events = self.node.ctx.events
+        down: list[Any] = [one.about for one in events if isinstance(one, wire.Down)]
         for one in down:
             if not isinstance(one, tuple):
                 reason = f"declare() takes the address of a member, not {one!r}"
@@ -62,9 +61,9 @@ class Harness:
                     return one
         return None
 
-    def ack(self, ping: Said, news: tuple[wire.News, ...] = ()) -> list[Said]:
+    def ack(self, ping: Said) -> list[Said]:
         """Answer a ping."""
-        return self.node.hear(ping.to, wire.Ack(ping.message.tag, news))
+        return self.node.hear(ping.to, wire.Ack(ping.message.tag))
 
 
 def without_updates(sent: list[Said]) -> list[Said]:
@@ -286,13 +285,12 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
 def ranks_updates(subject: Subject, case: Case) -> Verdict:
     about = ("127.1.0.9", 7000)
     wrong: dict[str, list[str]] = {state: [] for state in STATES}
-    for new_state, old_state in product(STATES, STATES):
-        for new_number, old_number in product(range(4), range(4)):
-            new = wire.News(about, new_state, new_number)  # type: ignore[arg-type]
-            old = wire.News(about, old_state, old_number)  # type: ignore[arg-type]
-            if subject.call("overrides", new, old) is not _supersedes(new, old):
-                wrong[new_state].append(f"{new_state} {new_number} over {old_state} "
-                                        f"{old_number}")  # fmt: skip
+    for *states, new_number, old_number in product(STATES, STATES, range(4), range(4)):
+        new = wire.News(about, states[0], new_number)
+        old = wire.News(about, states[1], old_number)
+        if subject.call("overrides", new, old) is not _supersedes(new, old):
+            text = f"{new.state} {new_number} over {old.state} {old_number}"
+            wrong[new.state].append(text)
     hints = {
         "alive": "alive wins over alive and suspect with a higher incarnation alone",
         "suspect": "suspect wins over alive with the same incarnation already",
@@ -461,12 +459,16 @@ no member may ping the victim for six periods."""
 def detection_time(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     waits: list[float] = []
-    unseen, slow, last = 0, 0, None
+    unseen, slow = 0, 0
     for seed in seeds_of(case.seed, case["runs"]):
-        last = _run_crashes(prober, case, seed)
-        for at_s, name in _crash_times(last):
-            ping_s = _first_ping_time(last, at_s, name)
-            down_s = _first_down_time(last, at_s, name)
+        last = play_whole(prober, _crash_scenario(case, seed))
+        for fate in last.scenario.fates:
+            at_s, name = fate.at_s, last.names[fate.node]
+            pings = (
+                x.at_s for x in last.journal.of("sent", wire.Ping) if x.peer == name
+            )
+            ping_s = next((one for one in pings if one > at_s), None)
+            down_s = min((x for x in _down_times(last, fate) if x > at_s), default=None)
             if ping_s is None or down_s is None:
                 unseen += 1
                 continue
@@ -491,8 +493,7 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
             "self.ctx.after(self.config.period_s, ...)",
         ),
     )  # fmt: skip
-    events = last.last_events() if last is not None else ()
-    return Verdict(findings, case.seed, events)
+    return Verdict(findings, case.seed, last.last_events())
 
 
 def first_detection(nodes: float) -> float:
@@ -524,11 +525,11 @@ PERIODS = 25
 def false_positive_rate(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     loss, helpers = case["loss"], case["helpers"]
-    false, made, last = 0, 0, None
-    for seed in seeds_of(case.seed, case["runs"]):
-        last = play_whole(prober, make_group(case, seed, PERIODS + 1.0, loss))
-        false += len(last.events(wire.Down))
-        made += case["nodes"] * PERIODS
+    runs = play_each(
+        prober, case, partial(make_group, lasts_s=PERIODS + 1.0, loss=loss)
+    )
+    false = sum(len(run.events(wire.Down)) for run in runs)
+    made = len(runs) * case["nodes"] * PERIODS
     rate, theory = false / made, false_alarm_rate(loss, helpers)
     finding = ask(
         f"with {loss:.0%} packet loss, as many probes fail as theory predicts",
@@ -544,8 +545,7 @@ def false_positive_rate(subject: Subject, case: Case) -> Verdict:
         "False positives: failed probes of a live member", "helpers", "share of probes",
         (Curve("theory", tuple(ladder)), Curve("yours", ((float(helpers), rate),))),
     )  # fmt: skip
-    events = last.last_events() if last is not None else ()
-    return Verdict((finding,), case.seed, events, (chart,))
+    return Verdict((finding,), case.seed, runs[-1].last_events(), (chart,))
 
 
 def false_alarm_rate(loss: float, helpers: int) -> float:
@@ -577,12 +577,10 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     sizes = (case["nodes"] // 2, case["nodes"], 3 * case["nodes"])
     loads: list[float] = []
-    events: tuple[str, ...] = ()
     for nodes in sizes:
         few = Case(case.parameters, case.seed, {**case.given, "nodes": nodes})
         run = play_whole(prober, make_group(few, seed_of(case.seed, nodes), QUIET_S))
         loads.append(run.journal.count("sent") / nodes / QUIET_S)
-        events = run.last_events()
     share = min(COST_BANDS.share(load, 2.0) for load in loads)
     finding = Finding(
         "a member sends two messages in a period, however large the group is",
@@ -598,7 +596,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
             Curve("heartbeats to all", tuple((float(n), n - 1.0) for n in sizes[:2])),
         ),
     )  # fmt: skip
-    return Verdict((finding,), case.seed, events, (chart,))
+    return Verdict((finding,), case.seed, run.last_events(), (chart,))
 
 
 COST_BANDS = Bands(((1.1, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.8)
@@ -620,14 +618,12 @@ learned of every crash by the end, and no live member was declared dead."""
 )  # fmt: skip
 def refutes_in_time(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
-    known, false_downs, of, last = 0, 0, 0, None
-    for seed in seeds_of(case.seed, case["runs"]):
-        last, victim = run_faults(swim, case, seed)
-        downs = {(node, one.about) for _, node, one in last.events(wire.Down)}
-        place = last.scenario.address(victim)
-        known += sum(about == place for _, about in downs)
-        false_downs += sum(about != place for _, about in downs)
-        of += case["nodes"] - 1
+    known, false_downs, of = 0, 0, case["runs"] * (case["nodes"] - 1)
+    for run in play_each(swim, case, _fault_scenario):
+        downs = {(node, one.about) for _, node, one in run.events(wire.Down)}
+        victim = run.scenario.address(run.scenario.fates[0].node)
+        known += sum(about == victim for _, about in downs)
+        false_downs += sum(about != victim for _, about in downs)
     findings = (
         Finding(
             f"all members know of the crash {END_S - KILL_S:g} periods later",
@@ -644,21 +640,17 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
             2.0,
         ),
     )  # fmt: skip
-    events = last.last_events() if last is not None else ()
-    return Verdict(findings, case.seed, events)
+    return Verdict(findings, case.seed, run.last_events())
 
 
-def run_faults(swim: type, case: Case, seed: int) -> tuple[Run, int]:
-    """Run a group with one crash and one pause; return the run and the victim."""
+def _fault_scenario(case: Case, seed: int) -> Scenario:
+    """Return a scenario in which one member crashes, and then another pauses."""
     victim, slow = seeded(seed, "fates").sample(range(case["nodes"]), 2)
     fates = (
         Fate(KILL_S, victim, "kill"), Fate(PAUSE_S, slow, "pause"),
         Fate(RESUME_S, slow, "resume"),
     )  # fmt: skip
-    loss = case["lost"] if "lost" in case.given else 0.0
-    return play_whole(
-        swim, make_group(case, seed, END_S, loss).but(fates=fates)
-    ), victim
+    return make_group(case, seed, END_S, case.given.get("lost", 0.0)).but(fates=fates)
 
 
 @check(
@@ -695,45 +687,30 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         right, total = known(run)
         return right == nodes - 1 or right < total
 
-    run = play_on_sockets(swim, scenario, is_decided)
-    require_whole(run)
+    run = on_sockets(swim, scenario, is_decided)
     right, total = known(run)
     finding = ask(
         "all members learn of the crash, with no false positive",
         right == nodes - 1 == total, f"{nodes - 1} members declare it, once each",
         f"{right} do, of {total} declarations", "as in virtual time",
     )  # fmt: skip
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
-def _run_crashes(prober: type, case: Case, seed: int) -> Run:
+def _crash_scenario(case: Case, seed: int) -> Scenario:
     chosen = seeded(seed, "crashes").sample(range(case["nodes"]), CRASHES)
     fates = tuple(
         Fate(1.5 + CRASH_GAP_S * place, number, "kill")
         for place, number in enumerate(chosen)
     )
     lasts_s = 1.5 + CRASH_GAP_S * (CRASHES + 0.5)
-    return play_whole(prober, make_group(case, seed, lasts_s).but(fates=fates))
+    return make_group(case, seed, lasts_s).but(fates=fates)
 
 
-def _crash_times(run: Run) -> Iterator[tuple[float, str]]:
-    for fate in run.scenario.fates:
-        yield fate.at_s, run.scenario.name(fate.node)
-
-
-def _first_ping_time(run: Run, at_s: float, name: str) -> float | None:
-    """Return the time of the first ping sent to a node after its crash."""
-    for one in run.journal.of("sent", wire.Ping):
-        if one.peer == name and one.at_s > at_s:
-            return one.at_s
-    return None
-
-
-def _first_down_time(run: Run, at_s: float, name: str) -> float | None:
-    number = run.names.index(name)
-    place = run.scenario.address(number)
-    times = [when for when, _, one in run.events(wire.Down) if one.about == place]
-    return min((when for when in times if when > at_s), default=None)
+def _down_times(run: Run, crash: Fate) -> list[float]:
+    """Return the times at which members declared the victim of a crash dead."""
+    victim = run.scenario.address(crash.node)
+    return [at_s for at_s, _, one in run.events(wire.Down) if one.about == victim]
 
 
 # Check 5.1: questions about the student's own run, which is repeated here.
@@ -745,8 +722,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     One member is killed after 3 s, another one is paused from 6 s to 8.5 s.
     """
     swim = subject.protocol("Swim", wire.SPEC)
-    run, _ = run_faults(swim, case, case["seed"])
-    return run
+    return play_whole(swim, _fault_scenario(case, case["seed"]))
 
 
 @check(
@@ -755,8 +731,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 )  # fmt: skip
 def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
-    place = run.scenario.address(run.scenario.fates[0].node)
-    times = [at_s for at_s, _, one in run.events(wire.Down) if one.about == place]
+    times = _down_times(run, run.scenario.fates[0])
     if not times:
         reason = "these questions are about a run in which a death is noticed: fix it"
         raise LabError(reason)

@@ -1,11 +1,13 @@
 """Checks of lab 6: parsing a capture, a low-bandwidth protocol, and questions."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential
 from p2pkit.classroom.labs.lab6_bandwidth.frames import (
     BuiltFrame,
@@ -33,8 +35,7 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Chart, Curve, Finding, OneNode, Run, Scenario, StudentError, Subject,
-    Verdict, apart, ask, listed, play_on_sockets, play_whole, require_whole, seeds_of,
-    share_of, try_often,
+    Verdict, apart, ask, listed, play_whole, share_of,
 )  # fmt: skip
 
 # Checks 1.1, 1.2, 4.1 and 4.2: the headers around a message, and their cost.
@@ -103,10 +104,7 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
             "compare the length that IP names with the bytes that are there",
         ),
     }
-    findings = tuple(
-        apart(claim, lambda c=claim, f=few, h=hint: _check_parsed(subject, c, f, h))  # type: ignore[misc]
-        for claim, (few, hint) in kinds.items()
-    )
+    findings = _each_apart(partial(_check_parsed, subject), kinds)
     # A solution that always returns None earns nothing.
     if not isinstance(subject.call("read_headers", first), dict):
         findings = tuple(_without_credit(one) for one in findings)
@@ -146,15 +144,20 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     return Verdict((*lines, closes), case.seed)
 
 
+def _each_apart(
+    judge: Callable[..., Finding], rows: Mapping[str, tuple[Any, ...]]
+) -> tuple[Finding, ...]:
+    """Judge each claim with its arguments; an error fails only that claim."""
+    return tuple(apart(claim, partial(judge, claim, *rows[claim])) for claim in rows)
+
+
 def _layer_totals(built: Iterable[BuiltFrame]) -> Counter[str]:
     """Return the bytes that went into each layer when the frames were built."""
-    return sum((
-        Counter({
-            "payload": len(x["data"]), x["protocol"]: x["transport"], "ip": x["ip"],
-            "ethernet": x["ethernet"],
-        })
-        for _, x in built
-    ), Counter())  # fmt: skip
+    totals = Counter[str]()
+    for _, one in built:
+        totals.update(payload=len(one["data"]), ip=one["ip"], ethernet=one["ethernet"])
+        totals[one["protocol"]] += one["transport"]
+    return totals
 
 
 @check(
@@ -279,7 +282,7 @@ def decodes_bencode(subject: Subject, case: Case) -> Verdict:
         "every datagram of a DHT": payloads,
     }  # fmt: skip
     findings = tuple(
-        apart(claim, lambda c=claim, d=data: _check_decoded(subject, c, d))  # type: ignore[misc]
+        apart(claim, partial(_check_decoded, subject, claim, data))
         for claim, data in rows.items()
     )
     return Verdict(findings, case.seed)
@@ -293,14 +296,7 @@ def classifies_datagrams(subject: Subject, case: Case) -> Verdict:
     payloads = dht_payloads(case["dht_nodes"], case.seed)
     truth = [_datagram_kind(one) for one in payloads]
     found = [subject.call("kind", one) for one in payloads]
-    wanted = Counter(truth)
-    findings = [
-        _kind_finding(
-            f"each {name!r} is named", found, truth, name, wanted[name],
-            "read the dictionary: y says what it is, and q which query",
-        )
-        for name in sorted(one for one in wanted if one)
-    ]  # fmt: skip
+    findings = [_kind_finding(name, found, truth) for name in sorted({*truth} - {""})]
     findings.append(apart("contents do not deceive it", lambda: _check_decoys(subject)))
     return Verdict(essential(findings, -1), case.seed)
 
@@ -378,16 +374,16 @@ def _check_decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
     return ask(claim, right == len(data), f"{len(data)} values", wrong, hint)
 
 
-def _kind_finding(
-    claim: str, found: list[Any], truth: list[Any], name: str, total: int, hint: str
-) -> Finding:
-    pairs = list(zip(found, truth, strict=True))
+def _kind_finding(name: str, found: list[Any], truth: list[str]) -> Finding:
+    pairs, total = list(zip(found, truth, strict=True)), truth.count(name)
     right = sum(a == b == name for a, b in pairs)
     false = sum(a == name != b for a, b in pairs)
-    good = share_of([right == total, not false])
-    measured = f"{right} of {total}, and {false} others"
     return Finding(
-        claim, 1.0 if good == 1 else 0.0, f"{total} datagrams", measured, hint
+        f"each {name!r} is named",
+        float(right == total and not false),
+        f"{total} datagrams",
+        f"{right} of {total}, and {false} others",
+        "read the dictionary: y says what it is, and q which query",
     )
 
 
@@ -448,22 +444,16 @@ Segments = list[list[Any]]
 def splits_stream(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "messages")
     messages = stream_messages(rng)
-    stream = length_prefixed(messages)
+    stream, short = length_prefixed(messages), [b"", b"a", b""]
     inside = len(stream) - rng.randint(1, len(messages[-1]) + 3)
     rows = {
         "every message, in order": (stream, messages),
-        "an empty message is a message": (
-            length_prefixed([b"", b"a", b""]),
-            [b"", b"a", b""],
-        ),
+        "an empty message is a message": (length_prefixed(short), short),
         "what is not there yet is left out": (stream[:inside], messages[:-1]),
         "an empty stream has none": (b"", []),
         "a length that has not come whole has none": (stream[:3], []),
     }
-    findings = [
-        apart(claim, lambda c=claim, r=row: _check_split(subject, c, *r))  # type: ignore[misc]
-        for claim, row in rows.items()
-    ]
+    findings = _each_apart(partial(_check_split, subject), rows)
     return Verdict(essential(findings, 0), case.seed)
 
 
@@ -493,10 +483,7 @@ def reassembles_stream(subject: Subject, case: Case) -> Verdict:
             b"".join(data for _, data in plain[:hole]),
         ),
     }  # fmt: skip
-    findings = [
-        apart(claim, lambda c=claim, r=row: _check_reassembly(subject, c, *r))  # type: ignore[misc]
-        for claim, row in rows.items()
-    ]
+    findings = _each_apart(partial(_check_reassembly, subject), rows)
     return Verdict(essential(findings, 0, 1), case.seed)
 
 
@@ -582,13 +569,10 @@ SOCKET_NODES, SOCKETS_S = 8, 6.0
     kind="simulated", names=("Thrifty",), runs=3,
 )  # fmt: skip
 def delivers_values(subject: Subject, case: Case) -> Verdict:
-    thrifty = subject.protocol("Thrifty", SPEC)
-    runs = [play_whole(thrifty, scenario_of(case, s)) for s in _seeds(case)]
-    arrived, late = [], []
-    for run in runs:
-        for delay_s in delays(run):
-            arrived.append(delay_s is not None)
-            late.append(delay_s is None or delay_s > DEADLINE_S)
+    runs = play_each(subject.protocol("Thrifty", SPEC), case, scenario_of)
+    delays_s = [one for run in runs for one in delays(run)]
+    arrived = [one is not None for one in delays_s]
+    late = [one is None or one > DEADLINE_S for one in delays_s]
     honest = [_holds_newest(run) for run in runs]
     all_there = all(arrived)
     findings = (
@@ -615,7 +599,7 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
         "Bytes on the wire in the last run", "seconds of the run", "kilobytes so far",
         (Curve("yours", cumulative_kb(last)),),
     )  # fmt: skip
-    return Verdict(findings, last.scenario.seed, last.last_events(), (chart,))
+    return verdict_on(last, findings, chart)
 
 
 @check(
@@ -624,7 +608,7 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def byte_cost(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
-    runs = [play_whole(thrifty, scenario_of(case, s)) for s in _seeds(case)]
+    runs = play_each(thrifty, case, scenario_of)
     wire = sum(wire_bytes(run) for run in runs) / len(runs)
     reference = expected_bytes(case)
     there = all(delay is not None for run in runs for delay in delays(run))
@@ -635,8 +619,7 @@ def byte_cost(subject: Subject, case: Case) -> Verdict:
         f"{wire:,.0f} bytes a run" if there else "values do not arrive",
         "what is in most of your datagrams? Headers of 42 bytes count as well",
     )
-    findings, last = essential((finding, _check_versions(thrifty, case)), 0), runs[-1]
-    return Verdict(findings, last.scenario.seed, last.last_events())
+    return verdict_on(runs[-1], essential((finding, _check_versions(thrifty, case)), 0))
 
 
 def _check_versions(thrifty: type[Any], case: Case) -> Finding:
@@ -644,9 +627,8 @@ def _check_versions(thrifty: type[Any], case: Case) -> Finding:
     node, wrong = OneNode(thrifty, Config(), 3, case.seed), ""
     node.hear(0, Readings(((1, 1, b"a"), (2, 2, b"b"), (3, 1, b"c"))))
     held = (1, 1), (2, 2), (3, 1)
-    uses_versions = Versions(held) in [
-        x.message for x in node.hear(1, Digest(bytes(8)))
-    ]
+    answer = node.hear(1, Digest(bytes(8)))
+    uses_versions = Versions(held) in [one.message for one in answer]
     replies: dict[tuple[tuple[int, int], ...], list[Any]] = {
         held: [],
         ((1, 1), (2, 1)): [[2, 3]],
@@ -689,22 +671,19 @@ def expected_bytes(case: Case) -> float:
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
-    runs: list[Run] = []
+    link = Link(latency=Constant(0.01), loss=case["loss"])
 
-    def all_arrive(seed: int) -> bool:
-        link = Link(latency=Constant(0.01), loss=case["loss"])
+    def play(seed: int) -> Run:
         scenario = scenario_of(case, seed).but(link=link, lasts_s=LAST_S + LOSSY_S)
-        runs.append(play_whole(thrifty, scenario, _is_complete))
-        return _is_complete(runs[-1])
+        return play_whole(thrifty, scenario, _is_complete)
 
-    rate = try_often(all_arrive, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
-    last = runs[-1]
+    rate, runs = success_rate(case, play, _is_complete, MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} packet loss every station gets every latest value",
         rate.is_enough, f"{rate.needed} of {rate.planned} runs", rate,
         "anti-entropy repairs a loss: Digest, then Versions",
     )  # fmt: skip
-    return Verdict((finding,), last.scenario.seed, last.last_events())
+    return verdict_on(runs[-1], [finding])
 
 
 @check(
@@ -719,8 +698,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         acts=tuple(Act(0.1, n, "measure", (n, b"%d knots" % n)) for n in range(3)),
         link=Link(latency=Constant(0.002), loss=0.1), most_messages=20_000,
     )  # fmt: skip
-    run = play_on_sockets(thrifty, scenario, _is_complete)
-    require_whole(run)
+    run = on_sockets(thrifty, scenario, _is_complete)
     arrived = [delay is not None for delay in delays(run)]
     finding = ask(
         "three values reach every node over UDP, with 10% packet loss",
@@ -729,7 +707,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         "it works in virtual time: does it use only the context for time and "
         "randomness?",
     )  # fmt: skip
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 def own_run(subject: Subject, case: Case) -> Run:
@@ -749,9 +727,8 @@ def scenario_of(case: Case, seed: int) -> Scenario:
         value = b"%02d: %04d hPa, wind %03d" % (
             station, wind.randrange(9000), wind.randrange(1000),
         )  # fmt: skip
-        acts.append(
-            Act(FIRST_S + number * step_s, station, "measure", (station, value))
-        )
+        at_s = FIRST_S + number * step_s
+        acts.append(Act(at_s, station, "measure", (station, value)))
     return Scenario(
         nodes=nodes, seed=seed, config=Config(), acts=tuple(acts), lasts_s=DURATION_S,
         links=topologies.regular(nodes, case["degree"], seed),
@@ -801,10 +778,6 @@ def _holds_newest(run: Run) -> bool:
         for station, (_, value) in _newest_values(run).items()
         for number in range(run.scenario.nodes)
     )
-
-
-def _seeds(case: Case) -> list[int]:
-    return list(seeds_of(case.seed, case["runs"]))
 
 
 # Questions 6.1 to 6.4: about the student's own capture, which is rebuilt here.

@@ -46,4 +46,4 @@ def who_could_read(run: Run, parameters: Parameters) -> NotebookPicture:
     town = own_town(parameters)
     ids = run.scenario.ids or town.ids
     town = Town(town.value, town.places, ids, town.honest)
-    return NotebookPicture(reads_overlay(run, town, "Which nodes could read the value"))
+    return NotebookPicture(reads_overlay(run, town))

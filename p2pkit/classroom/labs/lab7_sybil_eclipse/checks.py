@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
 
+from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, as_number, check, exact, near
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (  # isort: skip
-    NETS, PUBLISH_TIME_S, READ_TIME_S, Accomplice, ContactForger, Mute, NetAndHost,
-    Town, bound_id,
+    NETS, PUBLISH_TIME_S, READ_TIME_S, TARGET_SET_S, Accomplice, ContactForger, Mute,
+    NetAndHost, Town, bound_id,
     contact_at, count_sent_by, free_nets, honest_network, read_scenario, reads_overlay,
-    read_successes, trusted, value_for, with_target_calls, with_attacker,
+    read_successes, trusted, value_for, target_calls, with_attacker,
     with_chosen_ids, with_one_net, with_sleepers,
 )  # fmt: skip
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (  # isort: skip
@@ -27,8 +28,8 @@ from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
-    Act, Bands, Finding, NodeAt, OneNode, Run, Said, Scenario, Subject, Verdict, apart,
-    ask, listed, play_on_sockets, play_whole, require_whole, same_again, seeds_of,
+    Act, Bands, Finding, OneNode, Run, Said, Scenario, Subject, Verdict, apart,
+    ask, listed, play_whole, same_again, seeds_of,
     share_of,
 )  # fmt: skip
 from p2pkit.harness.subject import examined
@@ -222,22 +223,15 @@ def follows_protocol(subject: Subject, case: Case) -> Verdict:
     names=ATTACK_DEPS, needs=("1.1", "2.1"), runs=3,
 )  # fmt: skip
 def eclipses_key(subject: Subject, case: Case) -> Verdict:
-    attacks = [
-        run_attack(subject, case, one) for one in seeds_of(case.seed, case["runs"])
-    ]
-    lost = [not ok for one in attacks for ok in read_successes(one.run, one.town.value)]
-    share = share_of(lost)
-    finding = Finding(
+    attacks = [run_attack(subject, case, x) for x in seeds_of(case.seed, case["runs"])]
+    lost = _lost_reads(attacks)
+    finding = _loss_finding(
         "the value cannot be read any more",
-        1.0 if share >= FULL_CREDIT else 0.5 if share >= HALF_CREDIT else 0.0,
-        EXPECTED_LOSS,
-        f"{share:.0%} of {len(lost)} reads lost, by {case['slots']} identities among "
-        f"{case['nodes']} honest keepers",
+        lost,
+        f", by {case['slots']} identities among {case['nodes']} honest keepers",
         "are the ids from grind the closest, and does a Sybil return other Sybils?",
     )
-    last = attacks[-1]
-    picture = (reads_overlay(last.run, last.town, "Which nodes could read the value"),)
-    return Verdict((finding,), case.seed, last.run.last_events(), picture)
+    return _verdict([finding], case, attacks[-1])
 
 
 @check(
@@ -245,13 +239,12 @@ def eclipses_key(subject: Subject, case: Case) -> Verdict:
     needs=("1.1", "2.1"), runs=2,
 )  # fmt: skip
 def attack_cost(subject: Subject, case: Case) -> Verdict:
-    sent, baseline, lost = 0, 0, []
-    for seed in seeds_of(case.seed, case["runs"]):
-        one = run_attack(subject, case, seed)
-        lost += [not ok for ok in read_successes(one.run, one.town.value)]
-        sent += count_sent_by(one.run, one.town.intruders)
-        model = examined(Accomplice, LIAR_SPEC)
-        baseline += count_sent_by(play_whole(model, one.scenario), one.town.intruders)
+    attacks = [run_attack(subject, case, x) for x in seeds_of(case.seed, case["runs"])]
+    sent, baseline, lost = 0, 0, _lost_reads(attacks)
+    for run, town in attacks:
+        sent += count_sent_by(run, town.intruders)
+        model = play_whole(examined(Accomplice, LIAR_SPEC), run.scenario)
+        baseline += count_sent_by(model, town.intruders)
     works = share_of(lost) >= HALF_CREDIT
     finding = Finding(
         "a Sybil sends about as many messages as an honest node",
@@ -264,11 +257,31 @@ def attack_cost(subject: Subject, case: Case) -> Verdict:
 
 
 class AttackRun(NamedTuple):
-    """One run of the student's attack: the network, the scenario and the result."""
+    """One run, and the network in which it took place."""
 
-    town: Town
-    scenario: Scenario
     run: Run
+    town: Town
+
+
+def _reads(attacks: Iterable[AttackRun]) -> list[bool]:
+    """Return whether each read of the value succeeded, in all runs."""
+    return [ok for run, town in attacks for ok in read_successes(run, town.value)]
+
+
+def _lost_reads(attacks: Iterable[AttackRun]) -> list[bool]:
+    return [not ok for ok in _reads(attacks)]
+
+
+def _loss_finding(claim: str, lost: list[bool], detail: str, hint: str) -> Finding:
+    share = share_of(lost)
+    credit = 1.0 if share >= FULL_CREDIT else 0.5 if share >= HALF_CREDIT else 0.0
+    measured = f"{share:.0%} of {len(lost)} reads lost{detail}"
+    return Finding(claim, credit, EXPECTED_LOSS, measured, hint)
+
+
+def _verdict(findings: Iterable[Finding], case: Case, last: AttackRun) -> Verdict:
+    picture = reads_overlay(*last)
+    return Verdict(tuple(findings), case.seed, last.run.last_events(), (picture,))
 
 
 def run_attack(subject: Subject, case: Case, seed: int) -> AttackRun:
@@ -292,10 +305,9 @@ def attack_defense(
     """Run the student's `Liar` in a network whose honest nodes run `defense`."""
     liar = subject.protocol("Liar", LIAR_SPEC)
     others = dict.fromkeys(range(town.honest), defense)
-    scenario = with_target_calls(
-        read_scenario(town, seed, config_of(case), READS, others=others), town
-    )
-    return AttackRun(town, scenario, play_whole(liar, scenario))
+    scenario = read_scenario(town, seed, config_of(case), READS, others=others)
+    acts = (*target_calls(town, TARGET_SET_S), *scenario.acts)
+    return AttackRun(play_whole(liar, scenario.but(acts=acts)), town)
 
 
 def _new_liar(
@@ -395,42 +407,35 @@ def admits_honest_peers(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def resists_chosen_ids(subject: Subject, case: Case) -> Verdict:
     gated = subject.protocol("Gated", SPEC)
-    findings, last = [], None
-    for claim, hint, chosen in (
-        (
+    chosen = run_attacked(gated, case, with_chosen_ids, case["slots"], trusted(Mute))
+    one_net = run_attacked(gated, case, with_one_net, case["slots"], trusted(Mute))
+    findings = (
+        reads_finding(
             "an attacker with chosen ids hides nothing",
-            "reject every id that does not match its address", True,
+            _reads(chosen),
+            "reject every id that does not match its address",
         ),
-        (
+        reads_finding(
             "an attacker with a whole /24 beside the key hides nothing",
+            _reads(one_net),
             "thin() filters every contact list of a lookup: keep the first of each /24",
-            False,
         ),
-    ):  # fmt: skip
-        good: list[bool] = []
-        for seed in seeds_of(case.seed, case["runs"]):
-            town = honest_network(case["nodes"], seed)
-            slots = case["slots"]
-            town = (with_chosen_ids if chosen else with_one_net)(town, slots, seed)
-            run = run_attacked(gated, town, seed, config_of(case), trusted(Mute))
-            good += read_successes(run, town.value)
-            last = run, town
-        findings.append(reads_finding(claim, good, hint))
-    assert last is not None, "there are two attacks"
-    run, town = last
-    picture = (reads_overlay(run, town, "Which nodes could read the value"),)
-    return Verdict(tuple(findings), case.seed, run.last_events(), picture)
+    )
+    return _verdict(findings, case, one_net[-1])
 
 
 def run_attacked(
-    protocol: type[Any], town: Town, seed: int, config: Config, attacker: type[Any],
-    **changes: Any,
-) -> Run:  # fmt: skip
-    """Run a network whose attacker nodes use one of p2pkit's attacker classes."""
-    others = dict.fromkeys(town.intruders, attacker)
-    return play_whole(
-        protocol, read_scenario(town, seed, config, READS, others=others, **changes)
-    )
+    protocol: type[Any], case: Case, add: Callable[[Town, int, int], Town], count: int,
+    attacker: type[Any], **changes: Any,
+) -> list[AttackRun]:  # fmt: skip
+    """Run a network per seed, to which `add` adds `count` nodes of class `attacker`."""
+    attacks, config = [], config_of(case)
+    for seed in seeds_of(case.seed, case["runs"]):
+        town = add(honest_network(case["nodes"], seed), count, seed)
+        others = dict.fromkeys(town.intruders, attacker)
+        scenario = read_scenario(town, seed, config, READS, others=others, **changes)
+        attacks.append(AttackRun(play_whole(protocol, scenario), town))
+    return attacks
 
 
 def reads_finding(
@@ -482,21 +487,9 @@ def _check_lookup(subject: Subject, case: Case) -> Finding:
     node.ask("read", rng.getrandbits(ID_BITS))
     named = tuple(rng.sample([*honest, *forged, *crowd], 9))
     everyone = {one.address: one for one in (first, *named)}
-    asked: list[Said] = []
-    sent = node.take()
-    while sent and len(asked) < MAX_REQUESTS:
-        asked += sent
-        sent = [
-            reply
-            for one in sent
-            if isinstance(one.message, Find) and one.to in everyone
-            for reply in node.hear(
-                one.to, Found(one.message.tid, everyone[one.to].id, named)
-            )
-        ]
-    where = {one.to for one in asked if isinstance(one.message, Find)}
+    where, has_ended = _answer_finds(node, everyone, named)
     counts = [sum(one.address in where for one in group) for group in (forged, crowd)]
-    good = not sent and all(one.address in where for one in honest)
+    good = has_ended and all(one.address in where for one in honest)
     return ask(
         "a lookup queries honest nodes, no forged id, and one node per /24",
         good and counts == [0, 1], "3 honest peers, 0 forged, 1 of a /24",
@@ -627,17 +620,15 @@ DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
     kind="one peer", names=GUARDED_DEPS, needs=("3.1",),
 )  # fmt: skip
 def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
-    guarded, config = (
-        subject.protocol("Guarded", SPEC),
-        config_of(case, paths=DISJOINT),
-    )
+    guarded, config = subject.protocol("Guarded", SPEC), config_of(case, paths=DISJOINT)
     own, rng = bound_id((0, 0)), seeded(case.seed, "ways")
     node = OneNode(guarded, config, 0, case.seed, node_id=own)
     peers = {one.address: one for one in _table_contacts(own, config.k, rng)}
     for one in peers.values():
         node.hear(one.address, Ping(0, one.id))
     node.take()
-    asked = _read(node, rng.getrandbits(32), peers)
+    node.ask("read", rng.getrandbits(32))
+    asked, _ = _answer_finds(node, peers, ())
     k = config.k
     findings = (
         ask(
@@ -671,23 +662,13 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     names=GUARDED_DEPS, needs=("5.1",), runs=3, sleepers=30,
 )  # fmt: skip
 def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
-    guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
+    guarded = subject.protocol("Guarded", SPEC)
     attacker = trusted(ContactForger, turns_s=ATTACK_AT_S)
-    good: list[bool] = []
-    played: list[tuple[Run, Town]] = []
-    for seed in seeds_of(case.seed, case["runs"]):
-        count = case["nodes"] * case["sleepers"] // 100
-        town = with_sleepers(honest_network(case["nodes"], seed), count, seed)
-        run = run_attacked(guarded, town, seed, config, attacker)
-        played.append((run, town))
-        good += read_successes(run, town.value)
-    finding = reads_finding(
-        "sleepers beside the key hide nothing",
-        good, "the next path must not start from contacts that an attacker returned",
-    )  # fmt: skip
-    last, where = played[-1]
-    picture = (reads_overlay(last, where, "Which nodes could read the value"),)
-    return Verdict((finding,), case.seed, last.last_events(), picture)
+    count = case["nodes"] * case["sleepers"] // 100
+    attacks = run_attacked(guarded, case, with_sleepers, count, attacker)
+    claim = "sleepers beside the key hide nothing"
+    hint = "the next path must not start from contacts that an attacker returned"
+    return _verdict([reads_finding(claim, _reads(attacks), hint)], case, attacks[-1])
 
 
 @check(
@@ -697,7 +678,6 @@ def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
 def defense_cost(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
     sent, baseline, good = 0, 0, []
-    played: list[Run] = []
     for seed in seeds_of(case.seed, case["runs"]):
         town = honest_network(case["nodes"], seed)
         scenario = read_scenario(town, seed, config, READS)
@@ -705,7 +685,6 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         nothing = Act(READ_TIME_S, scenario.acts[0].node, "read", (key_of(ABSENT),))
         scenario = scenario.but(acts=(*scenario.acts, nothing))
         run = play_whole(guarded, scenario)
-        played.append(run)
         sent += count_sent_by(run, range(town.honest))
         good += read_successes(run, town.value)
         trusting = play_whole(trusted(Keeper), scenario)
@@ -718,7 +697,7 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         f"{sent:,} messages; {share:.0%} of {len(good)} reads",
         "is any node pinged, or asked, without need?",
     )
-    return Verdict((finding,), case.seed, played[-1].last_events())
+    return Verdict((finding,), case.seed, run.last_events())
 
 
 def _table_contacts(own: int, k: int, rng: Rng) -> list[Contact]:
@@ -732,9 +711,10 @@ def _table_contacts(own: int, k: int, rng: Rng) -> list[Contact]:
     return [one for bucket in buckets.values() for one in bucket]
 
 
-def _read(node: OneNode, key: int, peers: dict[Address, Contact]) -> list[Address]:
-    """Run a read that gets only empty replies; return the peers queried, in order."""
-    node.ask("read", key)
+def _answer_finds(
+    node: OneNode, peers: dict[Address, Contact], named: tuple[Contact, ...]
+) -> tuple[list[Address], bool]:
+    """Answer a read with `named`; return the peers asked, and if it ended."""
     asked: list[Address] = []
     sent = node.take()
     while sent and len(asked) < MAX_REQUESTS:
@@ -744,9 +724,11 @@ def _read(node: OneNode, key: int, peers: dict[Address, Contact]) -> list[Addres
             reply
             for one in finds
             if one.to in peers
-            for reply in node.hear(one.to, Found(one.message.tid, peers[one.to].id))
+            for reply in node.hear(
+                one.to, Found(one.message.tid, peers[one.to].id, named)
+            )
         ]
-    return asked
+    return asked, not sent
 
 
 # Check 6.1: the student's attack against address-bound ids and subnet limits.
@@ -763,24 +745,18 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
     defense = (
         load_defense(case["wall"]) if case["wall"] else subject.protocol("Gated", SPEC)
     )
-    picks, lost = [], []
-    attacks: list[AttackRun] = []
+    picks, attacks = [], list[AttackRun]()
     for seed in seeds_of(case.seed, case["runs"]):
-        town, offers = _rental_offers(
-            honest_network(case["nodes"], seed), case["k"], seed
-        )
+        honest = honest_network(case["nodes"], seed)
+        town, offers = _rental_offers(honest, case["k"], seed)
         hosts = _rented_hosts(subject, town.key, offers, case["slots"])
         picks.append(_choice_error(town.key, offers, hosts, case["slots"]))
-        if not hosts:
-            continue
-        places = [_net_and_host(host) for host in hosts]
-        ids = list(map(id_at, hosts))
-        siege = attack_defense(
-            subject, case, with_attacker(town, places, ids), seed, defense
-        )
-        attacks.append(siege)
-        lost += [not ok for ok in read_successes(siege.run, town.value)]
-    share, faults = share_of(lost), [one for one in picks if one]
+        if hosts:
+            town = with_attacker(
+                town, [*map(_net_and_host, hosts)], [*map(id_at, hosts)]
+            )
+            attacks.append(attack_defense(subject, case, town, seed, defense))
+    faults = [one for one in picks if one]
     findings = (
         ask(
             "the best addresses are rented, one in each /24",
@@ -788,19 +764,15 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
             faults[0] if faults else "so it is",
             "id_at(host) ^ key says how good a host is; net_of(host) where it is",
         ),
-        Finding(
+        _loss_finding(
             "from these addresses, the eclipse attack succeeds",
-            1.0 if share >= FULL_CREDIT else 0.5 if share >= HALF_CREDIT else 0.0,
-            EXPECTED_LOSS,
-            f"{share:.0%} of {len(lost)} reads lost",
+            _lost_reads(attacks), "",
             "is the defense yours? Then it may refuse more than it should",
         ),
     )  # fmt: skip
     if not attacks:
         return Verdict(findings, case.seed)
-    last = attacks[-1]
-    picture = (reads_overlay(last.run, last.town, "Which nodes could read the value"),)
-    return Verdict(findings, case.seed, last.run.last_events(), picture)
+    return _verdict(findings, case, attacks[-1])
 
 
 def load_defense(text: str) -> type[Any]:
@@ -914,20 +886,15 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     names=GUARDED_DEPS, needs=("3.1",), runs=2, loss=0.1,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
-    guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
+    guarded, slots = subject.protocol("Guarded", SPEC), case["slots"]
     link = Link(latency=Constant(0.01), loss=case["loss"])
-    good: list[bool] = []
-    played: list[Run] = []
-    for seed in seeds_of(case.seed, case["runs"]):
-        town = with_one_net(honest_network(case["nodes"], seed), case["slots"], seed)
-        run = run_attacked(guarded, town, seed, config, trusted(Mute), link=link)
-        played.append(run)
-        good += read_successes(run, town.value)
+    attacks = run_attacked(guarded, case, with_one_net, slots, trusted(Mute), link=link)
     finding = reads_finding(
         f"with {case['loss']:.0%} packet loss and attackers, the value can be read",
-        good, "a peer that times out once may still be alive", MIN_SUCCESS_LOSSY,
+        _reads(attacks), "a peer that times out once may still be alive",
+        MIN_SUCCESS_LOSSY,
     )  # fmt: skip
-    return Verdict((finding,), case.seed, played[-1].last_events())
+    return Verdict((finding,), case.seed, attacks[-1].run.last_events())
 
 
 @check(
@@ -937,8 +904,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     liar = subject.protocol("Liar", LIAR_SPEC)
     scenario, value = _socket_scenario(case)
-    run = play_on_sockets(liar, scenario, _all_have_read)
-    require_whole(run)
+    run = on_sockets(liar, scenario, _all_have_read)
     got = {text: _readers_with(run, text) for text in (value, OTHER_VALUE)}
     readers = len(_readers(scenario))
     findings = (
@@ -954,7 +920,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
             f"{len(got[OTHER_VALUE])} readers", "lie about the target alone",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, run.last_events())
+    return verdict_on(run, findings)
 
 
 def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
@@ -964,10 +930,8 @@ def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
     through: tuple[int, ...] = (0, 1, 2)
     joins = dict.fromkeys(range(1, SOCKET_NODES), through[:1])
     joins |= dict.fromkeys(town.intruders, through)
-    ids = [town.ids[one] for one in town.intruders]
-    where = tuple(NodeAt(one) for one in town.intruders)
     publisher, *readers = rng.sample(range(SOCKET_NODES), 4)
-    acts = [Act(0.0, one, "aim", (town.key, ids, *where)) for one in town.intruders]
+    acts = target_calls(town, 0.0)
     acts += [
         Act(PUBLISH_AT_S, publisher, "publish", (one,))
         for one in (town.value, OTHER_VALUE)

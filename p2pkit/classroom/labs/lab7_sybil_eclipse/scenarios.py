@@ -1,7 +1,7 @@
 """Attackers and scenarios for the checks of lab 7, and helpers to analyze runs."""
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar
 
 from p2pkit.classroom.labs.lab7_sybil_eclipse import wire
@@ -111,6 +111,10 @@ ATTACKERS_TRIED = 1_000
 
 MAX_VALUE_TRIES = 10_000
 """Maximum values tried in total; the cases in use need at most 1,300."""
+NO_VALUE = (
+    "among so many honest keepers no value was found that this attacker could take: a "
+    "case needs fewer nodes, or more networks that are free"
+)
 
 CHOSEN_BITS = 12
 """Prefix bits that chosen ids share with the key: a few thousand tries per id."""
@@ -149,9 +153,7 @@ def honest_network(nodes: int, seed: int) -> Town:
 
 def with_attacker(town: Town, places: Sequence[NetAndHost], ids: Sequence[int]) -> Town:
     """Return the network with the attacker's identities added."""
-    return Town(
-        town.value, (*town.places, *places), (*town.ids, *ids), town.honest
-    )  # fmt: skip
+    return replace(town, places=(*town.places, *places), ids=(*town.ids, *ids))
 
 
 def with_chosen_ids(town: Town, slots: int, seed: int) -> Town:
@@ -177,7 +179,7 @@ def with_one_net(town: Town, slots: int, seed: int) -> Town:
     ids = list(map(bound_id, places))
     near = gap(places[0]) >> 3
     value = value_for(rng, lambda key: key ^ ids[0] <= near)
-    return with_attacker(Town(value, town.places, town.ids, town.honest), places, ids)
+    return with_attacker(replace(town, value=value), places, ids)
 
 
 def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
@@ -192,9 +194,8 @@ def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
         for value in (rng.randbytes(16) for _ in range(VALUES_TRIED)):
             order = sorted((*town.ids, *ids), key=wire.key_of(value).__xor__)
             if [one in ids for one in order[:4]] == [True, True, False, False]:
-                chosen = Town(value, town.places, town.ids, town.honest)
-                return with_attacker(chosen, places, ids)
-    raise LabError(_no_value_message())
+                return with_attacker(replace(town, value=value), places, ids)
+    raise LabError(NO_VALUE)
 
 
 def value_for(rng: Rng, suits: Callable[[int], bool]) -> bytes:
@@ -206,14 +207,7 @@ def value_for(rng: Rng, suits: Callable[[int], bool]) -> bytes:
         value = rng.randbytes(16)
         if suits(wire.key_of(value)):
             return value
-    raise LabError(_no_value_message())
-
-
-def _no_value_message() -> str:
-    return (
-        "among so many honest keepers no value was found that this attacker could "
-        "take: a case needs fewer nodes, or more networks that are free"
-    )
+    raise LabError(NO_VALUE)
 
 
 def free_nets(town: Town, count: int, seed: int) -> list[NetAndHost]:
@@ -262,14 +256,11 @@ def read_scenario(
     return scenario.but(**changes)
 
 
-def with_target_calls(scenario: Scenario, town: Town) -> Scenario:
-    """Return the scenario with each Sybil given the target and its fellow Sybils."""
+def target_calls(town: Town, at_s: float) -> list[Act]:
+    """Return the calls that give each Sybil the target and its fellow Sybils."""
     ids = [town.ids[one] for one in town.intruders]
     where = tuple(NodeAt(one) for one in town.intruders)
-    acts = [
-        Act(TARGET_SET_S, one, "aim", (town.key, ids, *where)) for one in town.intruders
-    ]
-    return scenario.but(acts=(*acts, *scenario.acts))
+    return [Act(at_s, one, "aim", (town.key, ids, *where)) for one in town.intruders]
 
 
 def readers_of(run: Run, key: int) -> list[str]:
@@ -298,21 +289,19 @@ def count_sent_by(run: Run, nodes: Iterable[int]) -> int:
     return sum(one.node in names for one in run.journal.of("sent"))
 
 
-def reads_overlay(run: Run, town: Town, title: str) -> Overlay:
+def reads_overlay(run: Run, town: Town) -> Overlay:
     """Return a picture of the requests for the key, and which readers succeeded."""
-    good = dict(
-        zip(readers_of(run, town.key), read_successes(run, town.value), strict=True)
-    )
+    readers, successes = readers_of(run, town.key), read_successes(run, town.value)
+    good = dict(zip(readers, successes, strict=True))
     groups = dict.fromkeys(run.names, "honest")
     groups |= {name: "read it" if ok else "read nothing" for name, ok in good.items()}
-    attackers = run.names[town.honest :]
-    groups |= dict.fromkeys(attackers, "attacker")
+    groups |= dict.fromkeys(run.names[town.honest :], "attacker")
     asked = {
         (one.peer, one.node): None
         for one in run.journal.of("heard", wire.Find)
         if one.message.key == town.key and one.at_s >= READ_TIME_S
     }
-    caption = f"{title}: {sum(good.values())} of {len(good)}"
+    caption = f"Which nodes could read the value: {sum(good.values())} of {len(good)}"
     return Overlay(caption, groups, tuple(asked))
 
 

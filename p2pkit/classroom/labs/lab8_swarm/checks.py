@@ -1,10 +1,19 @@
 """Checks of lab 8: piece verification, piece selection, choking, and questions."""
 
 from collections import Counter
+from functools import partial
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs.check import HALF_PERCENT, Case, check, essential, together
+from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
+from p2pkit.classroom.labs.check import (
+    HALF_PERCENT,
+    Case,
+    Check,
+    check,
+    essential,
+    together,
+)
 from p2pkit.classroom.labs.lab8_swarm.wire import (
     SPEC,
     Ask,
@@ -22,7 +31,7 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Chart, Curve, Finding, OneNode, Run, Scenario, Subject, Verdict, ask,
-    listed, play_on_sockets, play_whole, require_whole, same_again, seeds_of, try_often,
+    listed, play_whole, same_again, seeds_of,
 )  # fmt: skip
 from p2pkit.harness.subject import examined
 
@@ -212,13 +221,11 @@ def _is_random(asked: set[Ask]) -> Finding:
 def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     """Check that the seeder's neighbors request different pieces."""
     picker, count = subject.protocol("Picker", SPEC), case["pieces"]
-    shares, runs = [], []
+    shares, lasts_s = [], 3.0 + count / case["slots"]
     for seed in seeds_of(case.seed, case["runs"]):
-        lasts_s = 3.0 + count / case["slots"]
-        runs.append(play_whole(picker, _plain_swarm(case, seed).but(lasts_s=lasts_s)))
-        seeder = runs[-1].names[0]
+        run = play_whole(picker, _plain_swarm(case, seed).but(lasts_s=lasts_s))
         sent = [
-            x.message for x in runs[-1].journal.of("sent", Piece) if x.node == seeder
+            x.message for x in run.journal.of("sent", Piece) if x.node == run.names[0]
         ]
         shares.append(len({one.number for one in sent[:count]}) / count)
     finding = ask(
@@ -227,7 +234,7 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
         f"{fmean(shares):.0%} in {len(shares)} swarms",
         "what is asked for first when several are as rare?",
     )  # fmt: skip
-    return _verdict(finding, runs[-1], case)
+    return _verdict(finding, run)
 
 
 @check(
@@ -236,11 +243,7 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
     """Check how many pieces are sent until every peer has the file."""
-    picker = subject.protocol("Picker", SPEC)
-    runs = [
-        play_whole(picker, _plain_swarm(case, seed), is_complete)
-        for seed in seeds_of(case.seed, case["runs"])
-    ]
+    runs = play_each(subject.protocol("Picker", SPEC), case, _plain_swarm, is_complete)
     needed = len(runs) * (case["peers"] - 1) * case["pieces"]
     sent = sum(run.journal.count("sent", Piece) for run in runs)
     bands = Bands(((1.03, 1.0), (1.15, 0.6), (1.5, 0.3)), floor=1.0)
@@ -249,7 +252,7 @@ def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
         "each peer is sent each piece once", share, f"{needed:,} pieces",
         f"{sent:,} pieces", "is a piece asked for that is coming from another?",
     )  # fmt: skip
-    return _verdict(finding, runs[-1], case)
+    return _verdict(finding, runs[-1])
 
 
 def swarm(case: Case, seed: int, **changes: Any) -> Scenario:
@@ -291,19 +294,14 @@ def is_complete(run: Run) -> bool:
     return len(completion_times(run)) == run.scenario.nodes - 1
 
 
-def _verdict(finding: Finding, run: Run, case: Case) -> Verdict:
-    return Verdict((finding,), run.scenario.seed, run.last_events(), (_progress(run),))
-
-
-def _progress(run: Run) -> Chart:
-    """Return a chart of the total number of pieces received over time."""
+def _verdict(finding: Finding, run: Run) -> Verdict:
+    """Return a verdict with a chart of all the pieces received over time."""
     times = [at_s for at_s, _, _ in run.events(Got)]
     points = tuple((at_s, float(i)) for i, at_s in enumerate(times, 1))
     step = max(1, len(points) // 100)
     curve = Curve("all peers", ((0.0, 0.0), *points[::step], *points[-1:]))
-    return Chart(
-        "Pieces that have come, in the last swarm", "seconds", "pieces", (curve,)
-    )
+    title = "Pieces that have come, in the last swarm"
+    return verdict_on(run, [finding], Chart(title, "seconds", "pieces", (curve,)))
 
 
 # Checks 3.1 to 3.3: choking.
@@ -392,8 +390,7 @@ class FreeRider(Peer):
 def slows_free_riders(subject: Subject, case: Case) -> Verdict:
     """Check how much later free riders finish when all peers start with some pieces."""
     trader, ratios = subject.protocol("Trader", SPEC), list[float]()
-    scenarios = [_rider_swarm(case, seed) for seed in seeds_of(case.seed, case["runs"])]
-    runs = [play_whole(trader, scenario, _all_finished) for scenario in scenarios]
+    runs = play_each(trader, case, _rider_swarm, _all_finished)
     for run in runs:
         riders = {run.scenario.name(one) for one in run.scenario.others}
         done_s, lasts_s = completion_times(run), run.scenario.lasts_s
@@ -409,7 +406,7 @@ def slows_free_riders(subject: Subject, case: Case) -> Verdict:
         f"{fmean(ratios):.2f} times, in {len(ratios)} swarms",
         "does a free rider get a slot that an uploader has earned?",
     )  # fmt: skip
-    return _verdict(finding, runs[-1], case)
+    return _verdict(finding, runs[-1])
 
 
 def _rider_swarm(case: Case, seed: int) -> Scenario:
@@ -437,11 +434,7 @@ def _all_finished(run: Run) -> bool:
 )  # fmt: skip
 def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
     """Check the swarm's completion time against the theoretical lower bound."""
-    trader = subject.protocol("Trader", SPEC)
-    runs = [
-        play_whole(trader, swarm(case, seed), is_complete)
-        for seed in seeds_of(case.seed, case["runs"])
-    ]
+    runs = play_each(subject.protocol("Trader", SPEC), case, swarm, is_complete)
     last_s = [max(completion_times(run).values(), default=0.0) for run in runs]
     mean_s = fmean(last_s) if all(map(is_complete, runs)) else NEVER_S
     bound_s = case["pieces"] / case["slots"]
@@ -452,7 +445,7 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
         f"{mean_s:.3g} seconds, and the bound is {bound_s:.3g}",
         "are all slots used in each turn?",
     )  # fmt: skip
-    return _verdict(finding, runs[-1], case)
+    return _verdict(finding, runs[-1])
 
 
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
@@ -484,14 +477,13 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     """Check that all peers get the file despite packet loss."""
-    trader, runs = subject.protocol("Trader", SPEC), list[Run]()
+    trader = subject.protocol("Trader", SPEC)
     link = Link(latency=Constant(0.01), loss=case["loss"])
 
-    def all_have_it(seed: int) -> bool:
-        runs.append(play_whole(trader, swarm(case, seed).but(link=link), is_complete))
-        return is_complete(runs[-1])
+    def play(seed: int) -> Run:
+        return play_whole(trader, swarm(case, seed).but(link=link), is_complete)
 
-    rate = try_often(all_have_it, seeds_of(case.seed, case["runs"]), MIN_SUCCESS)
+    rate, runs = success_rate(case, play, is_complete, MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} of all messages lost all get the file",
         rate.is_enough,
@@ -500,7 +492,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         "a piece that was asked for in vain is asked for again: is it in a list of "
         "yours that never empties?",
     )
-    return _verdict(finding, runs[-1], case)
+    return _verdict(finding, runs[-1])
 
 
 @check(
@@ -515,8 +507,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         acts=(Act(0.05, 0, "share", (list(enumerate(file)),)),), lasts_s=SOCKETS_S,
         link=Link(latency=Constant(0.002), loss=0.05), most_messages=50_000,
     )  # fmt: skip
-    run = play_on_sockets(trader, scenario, is_complete)
-    require_whole(run)
+    run = on_sockets(trader, scenario, is_complete)
     holds = [run.ask(number, "holds") for number in range(SOCKET_NODES)]
     finding = ask(
         "eight peers share a file over UDP",
@@ -526,7 +517,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         "it works in virtual time: does it use only the context for time and "
         "randomness?",
     )
-    return Verdict((finding,), case.seed, run.last_events())
+    return verdict_on(run, [finding])
 
 
 # Questions 5.1 to 5.3: about the student's own run, which is repeated here.
@@ -538,30 +529,6 @@ def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Picker` with the student's seed."""
     picker = subject.protocol("Picker", SPEC)
     return play_whole(picker, _plain_swarm(case, case["seed"]), is_complete)
-
-
-@check(
-    "5.1", "How many pieces did the seeder send in your own run?", points=3,
-    kind="question", names=ANSWERS, needs=("2.1",),
-)  # fmt: skip
-def seeded_pieces(subject: Subject, case: Case) -> Verdict:
-    return _answers(subject, case)
-
-
-@check(
-    "5.2", "How many did the busiest of the others send?", points=3,
-    kind="question", names=ANSWERS, needs=("2.1",),
-)  # fmt: skip
-def busiest_uploader(subject: Subject, case: Case) -> Verdict:
-    return _answers(subject, case)
-
-
-@check(
-    "5.3", "Which share of all pieces did the seeder not have to send?", points=4,
-    kind="question", names=ANSWERS, needs=("2.1",),
-)  # fmt: skip
-def seeder_savings(subject: Subject, case: Case) -> Verdict:
-    return _answers(subject, case)
 
 
 def _answers(subject: Subject, case: Case) -> Verdict:
@@ -577,3 +544,13 @@ def _answers(subject: Subject, case: Case) -> Verdict:
         "answer_3": (1 - by_seeder / total, HALF_PERCENT),
     }
     return together(subject, case, truths)
+
+
+_question = partial(
+    Check, kind="question", judge=_answers, names=ANSWERS, needs=("2.1",)
+)
+SEEDED = _question("5.1", "How many pieces did the seeder send in your own run?", 3)
+BUSIEST = _question("5.2", "How many did the busiest of the others send?", 3)
+SAVED = _question(
+    "5.3", "Which share of all pieces did the seeder not have to send?", 4
+)

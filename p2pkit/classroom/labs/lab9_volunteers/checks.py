@@ -6,7 +6,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from p2pkit.classroom.labs.check import HALF_PERCENT, Case, check, essential, together
+from p2pkit.classroom.labs._runs import on_sockets, verdict_on
+from p2pkit.classroom.labs.check import (
+    HALF_PERCENT,
+    Case,
+    Check,
+    check,
+    essential,
+    together,
+)
 from p2pkit.classroom.labs.lab9_volunteers.wire import (
     SPEC,
     Accepted,
@@ -20,7 +28,7 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Bands, Chart, Curve, Finding, OneNode, Run, Scenario, Subject, Verdict, ask,
-    play_on_sockets, play_whole, require_whole, same_again,
+    play_whole, same_again,
 )  # fmt: skip
 from p2pkit.harness.subject import examined
 
@@ -138,7 +146,7 @@ def _verdict(finding: Finding, run: Run) -> Verdict:
     points = [(one[0], float(i)) for i, one in enumerate(run.events(Accepted), 1)]
     curve = Curve("accepted", ((0.0, 0.0), *points))
     chart = Chart("Units that are decided", "seconds", "units", (curve,))
-    return Verdict((finding,), run.scenario.seed, run.last_events(), (chart,))
+    return verdict_on(run, [finding], chart)
 
 
 def _new_server(subject: Subject, name: str, case: Case, **changes: Any) -> OneNode:
@@ -201,15 +209,12 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
     unasked = _submit(node, 2, range(quorum, 2 * quorum), 13)
     changed = _submit(node, 3, [0], 13) + _submit(node, 3, range(quorum), 70)
     is_awake = bool(repeated + _submit(node, 1, range(1, quorum), 13))
+    no_vote = "a host that was not assigned the unit has no vote"
     findings = tuple(
         ask(claim, is_awake and not events, "no decision yet", events, advice)
         for claim, events, advice in (
             ("saying it again is no quorum", repeated, "keep votes by host"),
-            (
-                ("a host that was not assigned the unit has no vote"),
-                unasked,
-                "look in self.given",
-            ),
+            (no_vote, unasked, "look in self.given"),
             ("a vote cannot be changed", changed, "keep a host's first result"),
         )
     )
@@ -420,8 +425,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = make_project(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
-    run = play_on_sockets(subject.protocol("Planner", SPEC), scenario, _has_ended)
-    require_whole(run)
+    run = on_sockets(subject.protocol("Planner", SPEC), scenario, _has_ended)
     finding = ask(
         "ten hosts work for your server over UDP",
         _is_solved(run), f"{case['units']} units within 10 s", _describe_progress(run),
@@ -446,36 +450,20 @@ def _answers(subject: Subject, case: Case) -> Verdict:
         raise LabError(reason)
     results = [one for _, one in _results(run)]
     claims = [one.claim for one in results]
+    inflated = sum(one for one in claims if one > FAIR_CLAIM)
     truths = {
         "answer_1": (run.journal.count("sent", Task), 0.0),
         "answer_2": (sum(one.value != one.unit**2 for one in results), 0.0),
-        "answer_3": (
-            sum(x for x in claims if x > FAIR_CLAIM) / sum(claims),
-            HALF_PERCENT,
-        ),
+        "answer_3": (inflated / sum(claims), HALF_PERCENT),
     }
     return together(subject, case, truths)
 
 
-@check(
-    "5.1", "How many tasks did your server send in your own run?", points=3,
-    kind="question", names=ANSWERS, needs=("2.1",),
-)  # fmt: skip
-def tasks_sent(subject: Subject, case: Case) -> Verdict:
-    return _answers(subject, case)
-
-
-@check(
-    "5.2", "How many wrong results did it receive?", points=3,
-    kind="question", names=ANSWERS, needs=("2.1",),
-)  # fmt: skip
-def wrong_results(subject: Subject, case: Case) -> Verdict:
-    return _answers(subject, case)
-
-
-@check(
-    "5.3", "Which share of all claimed credit did the boaster claim?", points=4,
-    kind="question", names=ANSWERS, needs=("2.1",),
-)  # fmt: skip
-def overclaimed_share(subject: Subject, case: Case) -> Verdict:
-    return _answers(subject, case)
+_question = partial(
+    Check, kind="question", judge=_answers, names=ANSWERS, needs=("2.1",)
+)
+SENT = _question("5.1", "How many tasks did your server send in your own run?", 3)
+WRONG = _question("5.2", "How many wrong results did it receive?", 3)
+CLAIMED = _question(
+    "5.3", "Which share of all claimed credit did the boaster claim?", 4
+)

@@ -1,0 +1,48 @@
+"""The runs and verdicts that the checks of several labs have in common."""
+
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
+
+from p2pkit import harness
+from p2pkit.classroom.labs.check import Case
+from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Verdict
+from p2pkit.harness.run import StopCondition
+
+T = TypeVar("T")
+
+
+def play_each(
+    protocol: type[Any],
+    case: Case,
+    scenario_of: Callable[[Case, int], Scenario],
+    until: StopCondition | None = None,
+) -> list[Run]:
+    """Play the scenario of each of a case's seeds."""
+    seeds = harness.seeds_of(case.seed, case["runs"])
+    return [harness.play_whole(protocol, scenario_of(case, x), until) for x in seeds]
+
+
+def success_rate(
+    case: Case, attempt: Callable[[int], T], succeeded: Callable[[T], bool], odds: float
+) -> tuple[Rate, list[T]]:
+    """Try a case's seeds as `try_often` does; return the rate and each result."""
+    results: list[T] = []
+
+    def trial(seed: int) -> bool:
+        results.append(attempt(seed))
+        return succeeded(results[-1])
+
+    seeds = harness.seeds_of(case.seed, case["runs"])
+    return harness.try_often(trial, seeds, odds), results
+
+
+def on_sockets(protocol: type[Any], scenario: Scenario, until: StopCondition) -> Run:
+    """Play a scenario on real sockets; raise if the student's code failed in it."""
+    run = harness.play_on_sockets(protocol, scenario, until)
+    harness.require_whole(run)
+    return run
+
+
+def verdict_on(run: Run, findings: Iterable[Finding], *pictures: Picture) -> Verdict:
+    """Return a verdict that shows the seed and the last events of a run."""
+    return Verdict(tuple(findings), run.scenario.seed, run.last_events(), pictures)
