@@ -1,6 +1,7 @@
 """The runs and verdicts that the checks of several labs have in common."""
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from p2pkit import harness
@@ -9,6 +10,11 @@ from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Verdict
 from p2pkit.harness.run import StopCondition
 
 T = TypeVar("T")
+
+
+def resized(case: Case, nodes: int) -> Case:
+    """Return the same case with another number of nodes."""
+    return replace(case, given={**case.given, "nodes": nodes})
 
 
 def play_each(

@@ -4,12 +4,12 @@ from functools import partial
 from itertools import chain
 from math import sqrt
 from statistics import fmean
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import networkx as nx
 
-from p2pkit.classroom.labs._runs import on_sockets, success_rate, verdict_on
+from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
 from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
@@ -34,8 +34,8 @@ from p2pkit.core.topologies import Links
 from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
-    Bands, Fate, Finding, OneNode, Overlay, Run, Said, Subject, Verdict, ask, fewest,
-    listed, play_whole, same_again, seed_of, seeds_of,
+    Bands, Fate, Finding, OneNode, Overlay, Run, Said, Scenario, Subject, Verdict, ask,
+    fewest, listed, play_whole, same_again, seed_of, seeds_of,
     share_of,
 )  # fmt: skip
 from p2pkit.observe.search import flood as law_of
@@ -196,11 +196,10 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
 def respects_ttl(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
     links, asker = network_of(case, case.seed), case.seed % case["nodes"]
-    right, errors = [], ""
+    right, errors, runs = [], "", []
     for ttl in (1, 2, 3):
-        run = play_whole(
-            flood, search(links, case.seed, config_of(case, ttl=ttl), asker)
-        )
+        scenario = search(links, case.seed, config_of(case, ttl=ttl), asker)
+        runs.append(run := play_whole(flood, scenario))
         theory, reached = law_of(nx.Graph(links), asker, ttl), flood_depths(run, asker)
         right.append(reached == theory.depth)
         if not right[-1]:
@@ -210,8 +209,8 @@ def respects_ttl(subject: Subject, case: Case) -> Verdict:
         share_of(right), "breadth-first search, for t of 1, 2 and 3",
         errors or "exactly those", "what TTL does the asker itself send out?",
     )  # fmt: skip
-    picture = query_overlay(run, asker, "Nodes reached with a TTL of 3")
-    return verdict_on(run, [finding], picture)
+    picture = query_overlay(runs[-1], asker, "Nodes reached with a TTL of 3")
+    return verdict_on(runs[-1], [finding], picture)
 
 
 def _new_flood_node(subject: Subject, case: Case) -> OneNode:
@@ -331,13 +330,11 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def ring_message_cost(subject: Subject, case: Case) -> Verdict:
     ring, runs = subject.protocol("Ring", SPEC), case["runs"]
-    found = ideal = spent = flood = 0
-    for seed in seeds_of(case.seed, runs):
-        run, asker, holders = _search(ring, case, seed, case["holders"])
-        needed, flooded = _ring_costs(case, seed, asker, holders)
-        ideal, flood = ideal + needed, flood + flooded
-        spent += run.journal.count("sent", Query)
-        found += was_found(run, asker)
+    searches = [_search(ring, case, seed) for seed in seeds_of(case.seed, runs)]
+    found = sum(map(_found, searches))
+    spent = sum(one.run.journal.count("sent", Query) for one in searches)
+    costs = [_ring_costs(case, one) for one in searches]
+    ideal, flood = map(sum, zip(*costs, strict=True))
     findings = (
         ask(
             "it finds what is there",
@@ -351,26 +348,38 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
             f"{spent:,} messages", "a ring that found something is the last one", 2.0,
         ),
     )  # fmt: skip
+    run, asker, _ = searches[-1]
     picture = query_overlay(run, asker, "Nodes reached in the last search")
     return verdict_on(run, findings, picture)
 
 
+class _Search(NamedTuple):
+    """One search: its run, its origin, and the nodes that have the title."""
+
+    run: Run
+    asker: int
+    holders: list[int]
+
+
 def _search(
-    protocol: type[Any], case: Case, seed: int, copies: int, **changes: Any
-) -> tuple[Run, int, list[int]]:
-    """Search for a title that `copies` nodes have; return run, origin and holders."""
-    asker, *holders = seeded(seed, "holders").sample(range(case["nodes"]), 1 + copies)
+    protocol: type[Any], case: Case, seed: int, copies: int = 0, **changes: Any
+) -> _Search:
+    """Search for a title with `copies` holders; by default, as many as the case has."""
+    nodes, copies = range(case["nodes"]), copies or case["holders"]
+    asker, *holders = seeded(seed, "holders").sample(nodes, 1 + copies)
     links, config = network_of(case, seed), config_of(case)
     scenario = search(links, seed, config, asker, holders, **changes)
-    return play_whole(protocol, scenario), asker, holders
+    return _Search(play_whole(protocol, scenario), asker, holders)
 
 
-def _ring_costs(
-    case: Case, seed: int, asker: int, holders: list[int]
-) -> tuple[int, int]:
+def _found(one: _Search) -> bool:
+    return was_found(one.run, one.asker)
+
+
+def _ring_costs(case: Case, one: _Search) -> tuple[int, int]:
     """Return the minimum cost of an expanding-ring search, and the cost of a flood."""
-    config = config_of(case)
-    laws = floods(nx.Graph(network_of(case, seed)), asker, config.ttls)
+    config, holders = config_of(case), one.holders
+    laws = floods(nx.Graph(one.run.scenario.links), one.asker, config.ttls)
     farthest = laws[max(config.ttls)]
     nearest = min(farthest.depth.get(holder, case["nodes"]) for holder in holders)
     # A ring is needed if the previous one did not reach the nearest holder.
@@ -502,9 +511,8 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
 def walker_coverage(subject: Subject, case: Case) -> Verdict:
     walkers, nodes = subject.protocol("Walkers", SPEC), case["nodes"]
     shares, costs, laws = [], [], []
-    for seed in seeds_of(case.seed, case["runs"]):
-        links, asker = network_of(case, seed), seed % nodes
-        run = play_whole(walkers, search(links, seed, config_of(case), asker))
+    for run in (runs := play_each(walkers, case, _hopeless_search)):
+        seed, asker = run.scenario.seed, run.scenario.acts[0].node
         shares.append(len(visited(run, asker)) / nodes)
         costs.append(run.journal.count("sent", Walk))
         ideal = _ideal_searches(case, seed, asker)
@@ -527,10 +535,14 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
             "too few: do they go back and forth, or all the same way?",
         ),
     )  # fmt: skip
-    picture = query_overlay(
-        run, asker, "Nodes that the walkers visited in the last run"
-    )
-    return verdict_on(run, findings, picture)
+    last, title = runs[-1], "Nodes that the walkers visited in the last run"
+    picture = query_overlay(last, last.scenario.acts[0].node, title)
+    return verdict_on(last, findings, picture)
+
+
+def _hopeless_search(case: Case, seed: int) -> Scenario:
+    """Return a scenario with a search for a title that no node has."""
+    return search(network_of(case, seed), seed, config_of(case), seed % case["nodes"])
 
 
 @check(
@@ -539,14 +551,13 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     walkers, runs = subject.protocol("Walkers", SPEC), case["runs"]
-    spent, found, ideal, hits = 0, 0, 0.0, 0.0
-    for seed in seeds_of(case.seed, runs):
-        run, asker, holders = _search(walkers, case, seed, case["holders"])
-        spent += run.journal.count("sent", Walk)
-        found += was_found(run, asker)
-        searches = _ideal_searches(case, seed, asker)
-        ideal += fmean(sum(_steps_to(holders, x) for x in one) for one in searches)
-        hits += fmean(any(x in holders for x in chain(*one)) for one in searches)
+    searches = [_search(walkers, case, seed) for seed in seeds_of(case.seed, runs)]
+    found, ideal, hits = sum(map(_found, searches)), 0.0, 0.0
+    spent = sum(one.run.journal.count("sent", Walk) for one in searches)
+    for run, asker, holders in searches:
+        model = _ideal_searches(case, run.scenario.seed, asker)
+        ideal += fmean(sum(_steps_to(holders, x) for x in paths) for paths in model)
+        hits += fmean(any(x in holders for x in chain(*paths)) for paths in model)
     # The bands are wide enough that ideal walkers pass with few searches.
     first = 1 + DEVIATIONS * COST_STDDEV / sqrt(runs)
     bands = Bands(((first, 1.0), (1.4 * first, 0.5), (2.0 * first, 0.2)), floor=0.3)
@@ -567,7 +578,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
             "a walker that found it is at its end", 2.0,
         ),
     )  # fmt: skip
-    return verdict_on(run, findings)
+    return verdict_on(searches[-1].run, findings)
 
 
 def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
@@ -635,14 +646,14 @@ def _check_determinism(
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
     play = partial(_search, subject.protocol("Ring", SPEC), case, copies=4, link=link)
-    rate, searches = success_rate(case, play, lambda x: was_found(*x[:2]), MIN_SUCCESS)
+    rate, searches = success_rate(case, play, _found, MIN_SUCCESS)
     finding = ask(
         f"with {case['loss']:.0%} packet loss, an expanding ring finds a title with "
         "four replicas",
         rate.is_enough, f"{rate.needed} of {rate.planned} searches", rate,
         "if a ring brings nothing, is the next one asked, whatever was lost?",
     )  # fmt: skip
-    return verdict_on(searches[-1][0], [finding])
+    return verdict_on(searches[-1].run, [finding])
 
 
 @check(

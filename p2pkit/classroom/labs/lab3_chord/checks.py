@@ -10,7 +10,7 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs._runs import on_sockets, success_rate, verdict_on
+from p2pkit.classroom.labs._runs import on_sockets, resized, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.core import Contact, LabError, Rng
@@ -263,8 +263,8 @@ class Harness:
 def routes_find(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
-    for place, where in ((6, ""), (FAKE_PEERS, ", where that crosses zero")):
-        harness = Harness(ring, case, place)
+    middle, last = Harness(ring, case), Harness(ring, case, FAKE_PEERS)
+    for harness, where in ((middle, ""), (last, ", where that crosses zero")):
         first, second = harness.after[:2]
         for key, name in (
             (first.id, "the successor's own id"),
@@ -285,7 +285,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
                          harness.find(key), harness, passed, first)
             )  # fmt: skip
     findings.append(_check_single_node(ring, case))
-    return Verdict(tuple(findings), case.seed, harness.node.last_events())
+    return Verdict(tuple(findings), case.seed, last.node.last_events())
 
 
 @check(
@@ -295,8 +295,8 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
-    for place, where in ((6, ""), (FAKE_PEERS, ", across zero")):
-        harness = Harness(ring, case, place)
+    middle, last = Harness(ring, case), Harness(ring, case, FAKE_PEERS)
+    for harness, where in ((middle, ""), (last, ", across zero")):
         first = harness.after[0]
         new = harness.newcomer()
         findings += [
@@ -321,7 +321,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
             )
         )  # fmt: skip
     findings += _check_notify(ring, case)
-    return Verdict(tuple(findings), case.seed, harness.node.last_events())
+    return Verdict(tuple(findings), case.seed, last.node.last_events())
 
 
 @check(
@@ -333,10 +333,10 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
-    for place, where in ((6, ""), (FAKE_PEERS, " on the other side of zero")):
-        harness = Harness(fingered, case, place)
+    middle, last = Harness(fingered, case), Harness(fingered, case, FAKE_PEERS)
+    for harness, where in ((middle, ""), (last, " on the other side of zero")):
         asked = _answer_fingers(harness, case["bits"])
-        if place == FAKE_PEERS:  # where the fingers wrap around
+        if harness is last:  # where the fingers wrap around
             findings[:0] = _check_fingers(harness, asked, case["bits"])
         known = {harness.after[0].id, *harness.table()["fingers"].values()}
         for far in (3, 6, 11):
@@ -352,7 +352,7 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
                 findings.append(
                     _expect_message(claim, got, harness, passed, right, 0.5)
                 )
-    return Verdict(essential(findings, 1), case.seed, harness.node.last_events())
+    return Verdict(essential(findings, 1), case.seed, last.node.last_events())
 
 
 def _expect_message(
@@ -566,7 +566,9 @@ def is_closed(run: Run, alive: Sequence[int] = ()) -> bool:
 
 def grow_ring(ring: type[Any], case: Case, seed: int) -> ObservedRing:
     """Run the joins until the ring is closed or the time limit is reached."""
-    plan, closed_s, broke_s = join_plan(case, seed), None, None
+    plan = join_plan(case, seed)
+    closed_s: float | None = None
+    broke_s: float | None = None
 
     def look(run: Run) -> bool:
         nonlocal closed_s, broke_s
@@ -738,15 +740,14 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
 def lookup_hops(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     sizes = sorted({case["nodes"] // 4, case["nodes"] // 2, case["nodes"]})
-    means, shares, wrong = [], [], 0
+    runs = []
     for nodes in sizes:
-        seed = seed_of(case.seed, nodes)
-        few = Case(case.parameters, seed, {**case.given, "nodes": nodes}, case.hidden)
+        few, seed = resized(case, nodes), seed_of(case.seed, nodes)
         quiet_s = _stable_s(join_plan(few, seed), few)
-        last = run_lookups(fingered, few, seed, quiet_s, case["lookups"])
-        wrong += case["lookups"] - count_correct(last)
-        means.append(mean_hops(last))
-        shares.append(HOP_BANDS.share(means[-1], expected_hops(nodes)))
+        runs.append(run_lookups(fingered, few, seed, quiet_s, case["lookups"]))
+    wrong = sum(case["lookups"] - count_correct(run) for run in runs)
+    means = [mean_hops(run) for run in runs]
+    shares = map(HOP_BANDS.share, means, map(expected_hops, sizes))
     yours = Curve("yours", tuple(zip(map(float, sizes), means, strict=True)))
     theory = Curve("half of log2", tuple((float(n), expected_hops(n)) for n in sizes))
     title = "Hops of a lookup to the key's predecessor"
@@ -760,7 +761,7 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
         "go as far as you can without passing the key: the closest known member "
         "before it",
     )
-    return Verdict((costly,), case.seed, last.last_events(), (chart,))
+    return Verdict((costly,), case.seed, runs[-1].last_events(), (chart,))
 
 
 def expected_hops(nodes: int) -> float:

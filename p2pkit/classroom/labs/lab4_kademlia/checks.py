@@ -7,7 +7,13 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs._runs import on_sockets, success_rate, verdict_on
+from p2pkit.classroom.labs._runs import (
+    on_sockets,
+    play_each,
+    resized,
+    success_rate,
+    verdict_on,
+)
 from p2pkit.classroom.labs.check import Case, answer_finding, check
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     BITS,
@@ -29,7 +35,6 @@ from p2pkit.faults import Constant, Link
 from p2pkit.harness import (  # isort: skip
     Act, Bands, Chart, Curve, Fate, Finding, OneNode, Run, Said, Scenario, Subject,
     Verdict, ask, listed, play_whole, ramp, same_again,
-    seeds_of,
 )  # fmt: skip
 
 TABLE_DEPS = ("Table", "distance", "bucket_number")
@@ -679,12 +684,11 @@ RECALL = 0.98
 def lookup_cost(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
     sizes = sorted({case["nodes"], 2 * case["nodes"]})
-    means, recall = [], []
-    for nodes in sizes:
-        few = Case(case.parameters, case.seed, {**case.given, "nodes": nodes})
-        run = run_lookups(finder, few, case.seed + nodes, LOOKUPS)
-        recall += recalls(run, case["k"])
-        means.append(mean_requests(run))
+    runs = [
+        run_lookups(finder, resized(case, n), case.seed + n, LOOKUPS) for n in sizes
+    ]
+    recall = [share for run in runs for share in recalls(run, case["k"])]
+    means = [mean_requests(run) for run in runs]
     theory = [expected_requests(nodes, case["k"], case["alpha"]) for nodes in sizes]
     curves = (
         Curve("yours", tuple(zip(map(float, sizes), means, strict=True))),
@@ -700,7 +704,7 @@ def lookup_cost(subject: Subject, case: Case) -> Verdict:
         + ("" if right else f", but only {fmean(recall):.0%} of the closest found"),
         "ask the closest first, and stop when the k closest have answered",
     )
-    return Verdict((finding,), case.seed, run.last_events(), (chart,))
+    return Verdict((finding,), case.seed, runs[-1].last_events(), (chart,))
 
 
 MIN_RECALL_FOR_COST = 0.9
@@ -725,11 +729,13 @@ def expected_requests(nodes: int, k: int, alpha: int) -> float:
 )  # fmt: skip
 def survives_faults(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
-    good, tried = 0, VALUES * case["runs"]
-    for seed in seeds_of(case.seed, case["runs"]):
-        last = _run_crashes(kademlia, case, seed)
-        found = [one for _, _, one in last.events(Ended) if one.value is not None]
-        good += sum(one.value == _value_for(one.target, seed) for one in found)
+    runs = play_each(kademlia, case, _crash_scenario)
+    tried = VALUES * len(runs)
+    good = sum(
+        one.value == _value_for(one.target, run.scenario.seed)
+        for run in runs
+        for _, _, one in run.events(Ended)
+    )
     finding = Finding(
         f"values are found with {case['loss']:.0%} of the packets lost, and "
         f"{case['dead']:.0%} of the nodes crashed since they were put",
@@ -737,7 +743,7 @@ def survives_faults(subject: Subject, case: Case) -> Verdict:
         f"{case['enough']:.0%} of {tried}", f"{good} of them",
         "there are k replicas: after a timeout, is the next node queried?",
     )  # fmt: skip
-    return verdict_on(last, [finding])
+    return verdict_on(runs[-1], [finding])
 
 
 VALUES, MIN_REPLICAS, MAX_KEY_TRIES = 25, 3, 10_000
@@ -802,7 +808,7 @@ PUT_GET_TIMES_S = ((2.5, 4.0), (5.5, 7.0), (9.0, 11.0))
 the first attempt; a loaded machine may need the later ones."""
 
 
-def _run_crashes(kademlia: type, case: Case, seed: int) -> Run:
+def _crash_scenario(case: Case, seed: int) -> Scenario:
     """Store values, crash some nodes, and get the values from surviving nodes."""
     plan, nodes, rng = JoinPlan(case, seed), case["nodes"], seeded(seed, "struck")
     at_s = settled_s(nodes)
@@ -821,7 +827,7 @@ def _run_crashes(kademlia: type, case: Case, seed: int) -> Run:
     ]
     fates = tuple(Fate(crash_s, number, "kill") for number in dead)
     scenario = plan.scenario(crash_s + 0.1 * VALUES + 8.0, case["loss"])
-    return play_whole(kademlia, scenario.but(acts=tuple(acts), fates=fates))
+    return scenario.but(acts=tuple(acts), fates=fates)
 
 
 def _surviving_keys(

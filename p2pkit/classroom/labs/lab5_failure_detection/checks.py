@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.classroom.labs._runs import on_sockets, play_each, verdict_on
+from p2pkit.classroom.labs._runs import on_sockets, play_each, resized, verdict_on
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 from p2pkit.classroom.labs.lab5_failure_detection import wire
 from p2pkit.core import Address, LabError
@@ -16,7 +16,7 @@ from p2pkit.faults import Constant, Link
 
 from p2pkit.harness import (  # isort: skip
     Bands, Chart, Curve, Fate, Finding, OneNode, Run, Said, Scenario, Subject, Verdict,
-    ask, listed, mean_interval, play_whole, ramp, same_again, seed_of, seeds_of,
+    ask, listed, mean_interval, play_whole, ramp, same_again, seed_of,
 )  # fmt: skip
 
 PROBER_DEPS = ("Prober",)
@@ -459,16 +459,15 @@ no member may ping the victim for six periods."""
 def detection_time(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     waits: list[float] = []
-    unseen, slow = 0, 0
-    for seed in seeds_of(case.seed, case["runs"]):
-        last = play_whole(prober, _crash_scenario(case, seed))
-        for fate in last.scenario.fates:
-            at_s, name = fate.at_s, last.names[fate.node]
+    unseen, slow, runs = 0, 0, play_each(prober, case, _crash_scenario)
+    for run in runs:
+        for fate in run.scenario.fates:
+            at_s, name = fate.at_s, run.names[fate.node]
             pings = (
-                x.at_s for x in last.journal.of("sent", wire.Ping) if x.peer == name
+                x.at_s for x in run.journal.of("sent", wire.Ping) if x.peer == name
             )
             ping_s = next((one for one in pings if one > at_s), None)
-            down_s = min((x for x in _down_times(last, fate) if x > at_s), default=None)
+            down_s = min((x for x in _down_times(run, fate) if x > at_s), default=None)
             if ping_s is None or down_s is None:
                 unseen += 1
                 continue
@@ -493,7 +492,7 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
             "self.ctx.after(self.config.period_s, ...)",
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, last.last_events())
+    return Verdict(findings, case.seed, runs[-1].last_events())
 
 
 def first_detection(nodes: float) -> float:
@@ -576,11 +575,11 @@ TOLERANCE = 0.4
 def message_cost(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     sizes = (case["nodes"] // 2, case["nodes"], 3 * case["nodes"])
-    loads: list[float] = []
-    for nodes in sizes:
-        few = Case(case.parameters, case.seed, {**case.given, "nodes": nodes})
-        run = play_whole(prober, make_group(few, seed_of(case.seed, nodes), QUIET_S))
-        loads.append(run.journal.count("sent") / nodes / QUIET_S)
+    groups = (
+        make_group(resized(case, n), seed_of(case.seed, n), QUIET_S) for n in sizes
+    )
+    runs = [play_whole(prober, group) for group in groups]
+    loads = [run.journal.count("sent") / run.scenario.nodes / QUIET_S for run in runs]
     share = min(COST_BANDS.share(load, 2.0) for load in loads)
     finding = Finding(
         "a member sends two messages in a period, however large the group is",
@@ -596,7 +595,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
             Curve("heartbeats to all", tuple((float(n), n - 1.0) for n in sizes[:2])),
         ),
     )  # fmt: skip
-    return Verdict((finding,), case.seed, run.last_events(), (chart,))
+    return Verdict((finding,), case.seed, runs[-1].last_events(), (chart,))
 
 
 COST_BANDS = Bands(((1.1, 1.0), (1.6, 0.6), (2.5, 0.3)), floor=0.8)
@@ -619,7 +618,7 @@ learned of every crash by the end, and no live member was declared dead."""
 def refutes_in_time(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     known, false_downs, of = 0, 0, case["runs"] * (case["nodes"] - 1)
-    for run in play_each(swim, case, _fault_scenario):
+    for run in (runs := play_each(swim, case, _fault_scenario)):
         downs = {(node, one.about) for _, node, one in run.events(wire.Down)}
         victim = run.scenario.address(run.scenario.fates[0].node)
         known += sum(about == victim for _, about in downs)
@@ -640,7 +639,7 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
             2.0,
         ),
     )  # fmt: skip
-    return Verdict(findings, case.seed, run.last_events())
+    return Verdict(findings, case.seed, runs[-1].last_events())
 
 
 def _fault_scenario(case: Case, seed: int) -> Scenario:

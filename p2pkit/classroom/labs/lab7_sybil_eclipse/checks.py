@@ -677,14 +677,14 @@ def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def defense_cost(subject: Subject, case: Case) -> Verdict:
     guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
-    sent, baseline, good = 0, 0, []
+    sent, baseline, good, runs = 0, 0, [], []
     for seed in seeds_of(case.seed, case["runs"]):
         town = honest_network(case["nodes"], seed)
         scenario = read_scenario(town, seed, config, READS)
         # Twelve reads find the value; one looks for an absent key on all paths.
         nothing = Act(READ_TIME_S, scenario.acts[0].node, "read", (key_of(ABSENT),))
         scenario = scenario.but(acts=(*scenario.acts, nothing))
-        run = play_whole(guarded, scenario)
+        runs.append(run := play_whole(guarded, scenario))
         sent += count_sent_by(run, range(town.honest))
         good += read_successes(run, town.value)
         trusting = play_whole(trusted(Keeper), scenario)
@@ -697,7 +697,7 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         f"{sent:,} messages; {share:.0%} of {len(good)} reads",
         "is any node pinged, or asked, without need?",
     )
-    return Verdict((finding,), case.seed, run.last_events())
+    return Verdict((finding,), case.seed, runs[-1].last_events())
 
 
 def _table_contacts(own: int, k: int, rng: Rng) -> list[Contact]:

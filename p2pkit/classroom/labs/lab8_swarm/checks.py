@@ -222,8 +222,8 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     """Check that the seeder's neighbors request different pieces."""
     picker, count = subject.protocol("Picker", SPEC), case["pieces"]
     shares, lasts_s = [], 3.0 + count / case["slots"]
-    for seed in seeds_of(case.seed, case["runs"]):
-        run = play_whole(picker, _plain_swarm(case, seed).but(lasts_s=lasts_s))
+    runs = play_each(picker, case, lambda *x: _plain_swarm(*x).but(lasts_s=lasts_s))
+    for run in runs:
         sent = [
             x.message for x in run.journal.of("sent", Piece) if x.node == run.names[0]
         ]
@@ -234,7 +234,7 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
         f"{fmean(shares):.0%} in {len(shares)} swarms",
         "what is asked for first when several are as rare?",
     )  # fmt: skip
-    return _verdict(finding, run)
+    return _verdict(finding, runs[-1])
 
 
 @check(
