@@ -8,13 +8,13 @@ other loopback origins may read the responses (CORS).
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 
 import h11
 
-from p2pkit.core import Address, P2PError
+from p2pkit.core import Address, P2PError, format_address
 from p2pkit.net.node import address_of, stream_socket
 from p2pkit.protocols.http import Headers, Request, Response, read_range
 
@@ -82,6 +82,12 @@ async def serving(listen: Address, answer: Handler) -> AsyncIterator[Address]:
         raise group.exceptions[0] from None
 
 
+async def start_server(stack: AsyncExitStack, listen: Address, answer: Handler) -> str:
+    """Serve HTTP until `stack` closes; return the server's URL, without a path."""
+    address = await stack.enter_async_context(serving(listen, answer))
+    return f"http://{format_address(address)}"
+
+
 async def _serve(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: Handler
 ) -> None:
@@ -137,10 +143,8 @@ def _cors(request: Request) -> Headers:
     origin = request.header("origin")
     if not LOCAL_ORIGIN.fullmatch(origin):
         return ()
-    return ("Access-Control-Allow-Origin", origin), (
-        "Access-Control-Expose-Headers",
-        "*",
-    )
+    exposed = "Access-Control-Expose-Headers", "*"
+    return ("Access-Control-Allow-Origin", origin), exposed
 
 
 def _is_cached(request: Request, response: Response | StreamedResponse) -> bool:

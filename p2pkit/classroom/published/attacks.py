@@ -32,6 +32,8 @@ OWN_SOURCE = "claim of this kit"
 BEP42 = "closed form: m addresses against n / 8 nodes"
 AT_MOST_TENTH = Tolerance(float("inf"), 0.10, is_share=False)
 AT_LEAST_95 = Tolerance(0.05, float("inf"), is_share=False)
+UNHARMED = 1.0, OWN_SOURCE, AT_LEAST_95
+"""The claim, with its source and gate, that nearly all reads succeed."""
 AT_MOST_50_OVER = Tolerance(float("inf"), 0.5, is_share=False)
 WITHIN_FIFTH = Tolerance(0.2, 0.2, is_share=False)
 FALSE_ALARM_GATE = Tolerance(float("inf"), 0.01, is_share=False)
@@ -105,9 +107,8 @@ def _attack_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
         defended[DURING].asked / max(1.0, plain[BEFORE].asked)
         for plain, defended in zip(off, on, strict=True)
     ]
-    what = "asked, of honest"
-    gate = AT_MOST_50_OVER
-    yield row(f"{label}, defenses on", what, ratios, 1.0, OWN_SOURCE, gate)
+    claim = 1.0, OWN_SOURCE, AT_MOST_50_OVER
+    yield row(f"{label}, defenses on", "asked, of honest", ratios, *claim)
 
 
 def _phase_rows(
@@ -115,11 +116,7 @@ def _phase_rows(
 ) -> Iterator[Row]:
     for phase in (BEFORE, DURING, AFTER):
         some = [one[phase] for one in found]
-        law = (
-            (claim, OWN_SOURCE, gate)
-            if phase == DURING
-            else (1.0, OWN_SOURCE, AT_LEAST_95)
-        )
+        law = (claim, OWN_SOURCE, gate) if phase == DURING else UNHARMED
         yield row(setting, f"reads {phase}", [one.success for one in some], *law)
         shares = [one.contamination for one in some]
         yield row(setting, f"contamination {phase}", shares)
@@ -183,16 +180,13 @@ def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -
 
 
 def _amplification(seed: int, carrier: str) -> Iterator[Row]:
-    for setting, found in (
-        ("amplification, IP level", amplification.kademlia_levers(seed, carrier)),
-        ("amplification, others", amplification.other_amplification(seed, carrier)),
+    levers, others = amplification.kademlia_levers, amplification.other_amplification
+    bounded = 1.0, OWN_SOURCE, AT_MOST_GATE
+    for name, found, claim in (
+        ("IP level", levers(seed, carrier), ()),
+        ("others", others(seed, carrier), ()),
+        ("restrained", levers(seed, carrier, **amplification.RESTRAINED), bounded),
     ):
         for one in found:
-            yield row(setting, f"{one.protocol} {one.query}", [one.ip_factor])
-    restrained = amplification.kademlia_levers(
-        seed, carrier, **amplification.RESTRAINED
-    )
-    for one in restrained:
-        setting = "amplification, restrained"
-        what = f"{one.protocol} {one.query}"
-        yield row(setting, what, [one.ip_factor], 1.0, OWN_SOURCE, AT_MOST_GATE)
+            what = f"{one.protocol} {one.query}"
+            yield row(f"amplification, {name}", what, [one.ip_factor], *claim)

@@ -72,23 +72,20 @@ def overlay(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the graph metrics of a HyParView overlay, and a flood's hop count in it."""
     for n in options.sites or (NODES,):
         seeds = options.seeds(2)
-        found = [_shape_and_hops(seed, n) for seed in seeds]
+        shapes, last_hops = zip(*(_shape_and_hops(x, n) for x in seeds), strict=True)
         degree = HyParView.Config().active
         ideal = [_random_graph_shape(seed, n, degree) for seed in seeds]
         paper = n == NODES
         path, clustering = (fmean(one[i] for one in ideal) for i in (0, 1))
         what, source = f"HyParView, {n:,} nodes", LEITAO_SOURCE if paper else IDEAL
-        target = PATH if paper else path
+        if paper:
+            path, clustering = PATH, CLUSTERING
+        yield row(what, "path", [x.path for x in shapes], path, source, TIGHT_GATE)
         yield row(
-            what, "path", [one[0].path for one in found], target, source, TIGHT_GATE
+            what, "clustering", [x.clustering for x in shapes], clustering, source
         )
-        near = CLUSTERING if paper else clustering
-        yield row(
-            what, "clustering", [one[0].clustering for one in found], near, source
-        )
-        hops = LAST_HOP if paper else None
-        yield row(what, "last hop", [one[1] for one in found], hops, source)
-        yield row(what, "degree", [one[0].degree for one in found], float(degree))
+        yield row(what, "last hop", last_hops, LAST_HOP if paper else None, source)
+        yield row(what, "degree", [x.degree for x in shapes], float(degree))
 
 
 def survival(options: ExperimentOptions) -> Iterator[Row]:

@@ -70,12 +70,9 @@ KEYWORD_SETTINGS: dict[str, dict[str, Any]] = {
 }
 """The settings that each keyword of a variant selects."""
 
-OTHER_VARIANTS = ("rounds", "endgame", "averaging", "naive")
-WITHIN_TENTH, AVERAGING_GATE, ROUNDS_GATE = (
-    Tolerance(0.1, 0.1),
-    Tolerance(0.05, 0.05),
-    Tolerance(0.0, 1.5, False),
-)
+WITHIN_TENTH = Tolerance(0.1, 0.1)
+AVERAGING_GATE = Tolerance(0.05, 0.05)
+ROUNDS_GATE = Tolerance(0.0, 1.5, False)
 
 RULE_OF_THREE = 3.0
 """The rule of three: an event unseen in n trials has p < 3 / n, at 95 % confidence."""
@@ -101,16 +98,9 @@ def rows(
     published = select_variants(None, [*TABLES, *OTHER_VARIANTS], runs)
     seeds = range(seed, seed + runs)
     ks = (k,) if isinstance(k, int) else k
-    others = dict(
-        zip(
-            OTHER_VARIANTS,
-            (_rounds_rows, _endgame, _averaging_rows, _naive_rows),
-            strict=True,
-        )
-    )
     for name in published if variant is None else [variant]:
-        if name in others:
-            yield from others[name](sites, seeds)
+        if name in OTHER_VARIANTS:
+            yield from OTHER_VARIANTS[name](sites, seeds)
         else:
             yield from mongering_rows(name, sites or SITES, ks, seeds)
 
@@ -185,10 +175,8 @@ def _closed_forms(
     yield row(what, "residue s", residues, law, source, WITHIN_TENTH, least)
     in_turn = settings.get("stagger") and settings.get("reset") is False
     if in_turn and settings.get("feedback", True):
-        source = "s = exp(-(k + 1)(1 - s))"
-        yield row(
-            what, "residue s", residues, residue_of(k + 1), source, WITHIN_TENTH, least
-        )
+        law, source = residue_of(k + 1), "s = exp(-(k + 1)(1 - s))"
+        yield row(what, "residue s", residues, law, source, WITHIN_TENTH, least)
 
 
 def _rounds_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
@@ -266,3 +254,11 @@ def residue_of(c: float) -> float:
     for _ in range(1000):
         residue = exp(-c * (1 - residue))
     return residue
+
+
+OTHER_VARIANTS = {
+    "rounds": _rounds_rows,
+    "endgame": _endgame,
+    "averaging": _averaging_rows,
+    "naive": _naive_rows,
+}

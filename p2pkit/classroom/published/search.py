@@ -50,11 +50,9 @@ first node with the file."""
 GRAPH_SOURCES = 200
 """Number of sources whose floods are computed from the graph instead of simulated."""
 
-POINTS_GATE, WITHIN_TENTH, WITHIN_FIFTH = (
-    Tolerance(3, 3, is_share=False),
-    Tolerance(0.1, 0.1),
-    Tolerance(0.2, 0.2),
-)
+POINTS_GATE = Tolerance(3, 3, is_share=False)
+WITHIN_TENTH = Tolerance(0.1, 0.1)
+WITHIN_FIFTH = Tolerance(0.2, 0.2)
 TIGHT_GATE, EXACT_GATE = Tolerance(0.05, 0.05), Tolerance(0, 0)
 VARIANTS = ("coverage", "tree", "walks", "strategies")
 
@@ -111,15 +109,14 @@ def rows(
         raise LabError(reason)
     ttls = [ttl] if isinstance(ttl, int) else list(ttl)
     shares = [replication] if isinstance(replication, float) else list(replication)
-    net = {"nodes": nodes, "degree": degree}
+    net = {"nodes": nodes, "degree": degree, "kind": kind or "random"}
     if variant in (None, "coverage"):
-        yield from _coverage(seed, ttls, runs or 16, net | {"kind": kind or "random"})
+        yield from _coverage(seed, ttls, runs or 16, net)
     if variant in (None, "tree"):
         yield from _tree_rows(seed, round(degree), [one for one in ttls if one <= 7])
     if variant in (None, "walks"):
         late: dict[str, Any] = {} if late_s is None else {"late_s": late_s}
-        where = net | {"kind": kind or "random"}
-        yield from _walk_rows(seed, shares, runs or 40, where, late)
+        yield from _walk_rows(seed, shares, runs or 40, net, late)
     if variant in (None, "strategies"):
         where = net | {"kind": kind or "regular"}
         what = {"files": files, "copies": copies, "exponent": exponent}
@@ -159,11 +156,10 @@ def _tree_rows(seed: int, degree: int, ttls: Sequence[int]) -> Iterator[Row]:
     for one in experiments.tree_coverage(seed, degree, ttls or [7]):
         what = f"flood, TTL {one['ttl']}, tree with {degree} links each"
         law = float(tree_reach(degree, one["ttl"]))
-        yield row(
-            what, "others reached", [float(one["reached"])], law, source, EXACT_GATE
-        )
-        source_2 = "one message each: no duplicates in a tree"
-        yield row(what, "messages", [float(one["messages"])], law, source_2, EXACT_GATE)
+        reached, messages = [one["reached"]], [one["messages"]]
+        yield row(what, "others reached", reached, law, source, EXACT_GATE)
+        reason = "one message each: no duplicates in a tree"
+        yield row(what, "messages", messages, law, reason, EXACT_GATE)
 
 
 def _walk_rows(

@@ -5,6 +5,7 @@ published value or a closed form, at any size, loss rate and number of helpers.
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import product
 from math import ceil, e, inf, log, log10
 from statistics import fmean
 from typing import Any
@@ -24,14 +25,10 @@ from p2pkit.protocols.swim.messages import Dead
 from p2pkit.protocols.swim.updates import Suspicion
 
 WITHIN_TENTH, WITHIN_FIFTH = Tolerance(0.1, 0.1), Tolerance(0.2, 0.2)
-EXACT_GATE, PERIOD_GATE = (
-    Tolerance(0.0, 0.0, grain=1e-6),
-    Tolerance(1.0, 1.0, is_share=False),
-)
-AT_MOST_GATE, AT_LEAST_GATE = (
-    Tolerance(inf, 0.0, is_share=False),
-    Tolerance(0.0, inf, is_share=False),
-)
+EXACT_GATE = Tolerance(0.0, 0.0, grain=1e-6)
+PERIOD_GATE = Tolerance(1.0, 1.0, is_share=False)
+AT_MOST_GATE = Tolerance(inf, 0.0, is_share=False)
+AT_LEAST_GATE = Tolerance(0.0, inf, is_share=False)
 LIFEGUARD_FEATURES = ("local_health", "confirmations", "buddy")
 
 LIFEGUARD_REF: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
@@ -101,10 +98,9 @@ def round_robin(options: ExperimentOptions) -> Iterator[Row]:
 
 def false_alarms(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the false positive rate, against the paper's closed form."""
-    for n in options.sites or (32,):
-        for loss in options.loss or (0.05, 0.10):
-            for k in options.k or (0, 1, 3):
-                yield _false_alarms(n, loss, k, options.seeds(4))
+    sites, losses = options.sites or (32,), options.loss or (0.05, 0.10)
+    for n, loss, k in product(sites, losses, options.k or (0, 1, 3)):
+        yield _false_alarms(n, loss, k, options.seeds(4))
 
 
 def _false_alarms(n: int, loss: float, k: int, seeds: range) -> Row:
@@ -222,18 +218,14 @@ def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
     seeds, without = options.seeds(10), dict.fromkeys(LIFEGUARD_FEATURES, False)
     for n in options.sites or (32,):
         slow = max(1, n // 8)
-        found = [
-            [
-                float(swim.slow_members(n, slow, seed, **LIFEGUARD_REF, **off)["false"])
-                for seed in seeds
-            ]
-            for off in (without, {})
-        ]
+        before, after = (
+            [swim.slow_members(n, slow, seed, **settings)["false"] for seed in seeds]
+            for settings in (LIFEGUARD_REF | without, LIFEGUARD_REF)
+        )
         what = f"Lifeguard, {n} members, {slow} slow, {len(seeds)} runs"
-        yield row(what, "false deaths without", found[0])
-        yield row(what, "false deaths with it", found[1])
-        usual = max(fmean(found[0]), 1 / len(seeds))
-        remains = [one / usual for one in found[1]]
+        yield row(what, "false deaths without", before)
+        yield row(what, "false deaths with it", after)
+        remains = [one / max(fmean(before), 1 / len(seeds)) for one in after]
         gate = Tolerance(inf, 0.08, is_share=False)
         source = "> 50 times fewer (Lifeguard 2018); a tenth passes"
         yield row(what, "share that remains", remains, 0.02, source, gate)

@@ -139,11 +139,10 @@ def run(nodes: Sequence[Position], matrix: RttMatrix, cycles: int, rng: Rng) -> 
 
 def errors(nodes: Sequence[Position], matrix: RttMatrix) -> list[float]:
     """Return the relative error of the predicted RTT of each pair of nodes."""
-    found = []
-    for i, j in combinations(range(len(nodes)), 2):
-        predicted_s = distance_s(nodes[i].coordinate, nodes[j].coordinate)
-        found.append(abs(predicted_s - matrix[i][j]) / matrix[i][j])
-    return found
+    return [
+        abs(distance_s(a.coordinate, b.coordinate) - matrix[i][j]) / matrix[i][j]
+        for (i, a), (j, b) in combinations(enumerate(nodes), 2)
+    ]
 
 
 def rows(
@@ -195,9 +194,13 @@ def _case_rows(
         source = "the same rules in another program, 10 seeds"
         yield row(what, "mean error again", [median(means)], IID_ERRORS[name], source)
     if name == "circle":
-        yield from _height_rows(
-            what, [one for one, _ in found], case.far_s, is_published
-        )
+        # The errors in the heights of the circle's center node and of the others
+        heights = [[one.coordinate.height_s for one in nodes] for nodes, _ in found]
+        center = median(one[0] for one in heights) / case.far_s
+        others = median(max(one[1:]) for one in heights) / case.far_s
+        limit = 0.03 if is_published else None
+        yield _limit_row(what, "height missing", abs(1.0 - center), limit)
+        yield _limit_row(what, "height of others", others, limit)
 
 
 def _run_case(case: Case, cycles: int, seed: int) -> tuple[list[Position], RttMatrix]:
@@ -217,18 +220,6 @@ def _limit_row(what: str, quantity: str, value: float, limit: float | None) -> R
     gate = None if limit is None else Tolerance(inf, SLACK * limit, is_share=False)
     source = "" if limit is None else "limit of serf's tests for one seed; 1.5 times it"
     return row(what, quantity, [value], limit, source, gate)
-
-
-def _height_rows(
-    what: str, settled: list[list[Position]], radius_s: float, is_published: bool
-) -> Iterator[Row]:
-    """Yield the errors in the heights of the circle's center node and of the others."""
-    highest = [max(n.coordinate.height_s for n in one[1:]) for one in settled]
-    middle = [one[0].coordinate.height_s for one in settled]
-    missing = abs(1.0 - median(middle) / radius_s)
-    limit = 0.03 if is_published else None
-    yield _limit_row(what, "height missing", missing, limit)
-    yield _limit_row(what, "height of others", median(highest) / radius_s, limit)
 
 
 def _drift_rows(

@@ -37,15 +37,8 @@ def block_tree(
         x, y, alpha = one.height, -one.lane, 1.0 if name in followed else 0.3
         if parent := shown.get(one.parent):
             ax.plot([x - 1, x], [-parent.lane, y], color="black", alpha=alpha, zorder=0)
-        ax.scatter(
-            x,
-            y,
-            160,
-            block_color(one.number),
-            marker="s",
-            alpha=alpha,
-            edgecolors="black",
-        )
+        color = block_color(one.number)
+        ax.scatter(x, y, 160, color, marker="s", alpha=alpha, edgecolors="black")
         ax.text(x, y + 0.25, escape_mathtext(one.first), ha="center", fontsize=7)
         if name in tips:
             ax.text(x, y - 0.4, f"tip of {tips[name]}", ha="center", fontsize=8)
@@ -80,14 +73,8 @@ def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     ax.vlines(forks, -0.5, len(moves) - 0.5, "black", "dotted", label="fork")
     turns = [one for one in records if isinstance(one.event, Reorganized)]
     rows = [list(moves).index(one.node) for one in turns]
-    ax.plot(
-        [one.at_s for one in turns],
-        rows,
-        "kX",
-        mec="white",
-        ms=9,
-        label="reorganization",
-    )
+    times_s = [one.at_s for one in turns]
+    ax.plot(times_s, rows, "kX", mec="white", ms=9, label="reorganization")
     ax.set_yticks(range(len(moves)), list(map(escape_mathtext, moves)), fontsize=7)
     ax.set(xlim=(first_s, end_s), ylim=(len(moves) - 0.5, -0.5))
     say(ax, "", "seconds; a color is a tip", "node")

@@ -53,7 +53,7 @@ from p2pkit.systems.bittorrent.service import torrents
 from p2pkit.systems.bittorrent.service.trackers import join_dht, run_announcers
 from p2pkit.systems.bittorrent.service.video import VideoServer
 from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
-from p2pkit.systems.web import serving
+from p2pkit.systems.web import start_server
 
 T = TypeVar("T")
 
@@ -262,9 +262,8 @@ class Downloader:
     async def _serve(self, node: BitTorrent, http: Address) -> None:
         """Start the HTTP server for players, and print the largest file's URL."""
         videos = self._videos = VideoServer(node)
-        address = await self._servers.enter_async_context(serving(http, videos.answer))
+        root = await start_server(self._servers, http, videos.answer)
         largest = max(videos.files, key=lambda path: videos.files[path][1])
-        root = f"http://{format_address(address)}"
         say(json.dumps({"event": "playing", "url": root + quote(largest), "all": root}))
 
     async def _fetch_pieces(

@@ -28,7 +28,6 @@ from p2pkit.core import (
     Operation,
     P2PError,
     Record,
-    format_address,
 )
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
@@ -38,7 +37,7 @@ from p2pkit.systems.ipfs.protocol.cid import ContentError, parse_path
 from p2pkit.systems.ipfs.protocol.libp2p.identity import Multiaddress
 from p2pkit.systems.ipfs.protocol.unixfs import decode_name, encode_name
 from p2pkit.systems.ipfs.service import add_path, has_cid, open_blocks, write_path
-from p2pkit.systems.web import serving
+from p2pkit.systems.web import start_server
 
 
 def prepare(
@@ -75,9 +74,8 @@ def prepare(
             node.protocol.blocks = blocks
             line["multiaddress"] = node.protocol.multiaddress()
             if gateway:
-                server = serving(gateway, partial(answer, node))
-                address = await stack.enter_async_context(server)
-                line["gateway"] = f"http://{format_address(address)}"
+                handler = partial(answer, node)
+                line["gateway"] = await start_server(stack, gateway, handler)
             yield line
 
     return sharing
@@ -171,10 +169,5 @@ def _report(cid: Cid, path: Path, fetched_bytes: int) -> None:
     size = sum(
         one.stat().st_size for one in inside if one.is_file() and not one.is_symlink()
     )
-    fields = {
-        "cid": str(cid),
-        "path": str(path),
-        "bytes": size,
-        "fetched": fetched_bytes,
-    }
-    say(json.dumps({"event": "complete", **fields}))
+    fields = {"cid": str(cid), "path": str(path), "bytes": size}
+    say(json.dumps({"event": "complete", **fields, "fetched": fetched_bytes}))

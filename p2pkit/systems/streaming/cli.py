@@ -8,10 +8,10 @@ from typing import Any
 
 from p2pkit.cli.guard import warn
 from p2pkit.cli.node import NodePlan, Service
-from p2pkit.core import Address, LocalProtocolError, format_address
+from p2pkit.core import Address, LocalProtocolError
 from p2pkit.net.node import NetNode
 from p2pkit.systems.streaming.service import Camera, PlayerServer
-from p2pkit.systems.web import serving
+from p2pkit.systems.web import start_server
 
 
 def prepare(
@@ -29,10 +29,8 @@ def prepare(
         line: dict[str, Any] = {}
         async with AsyncExitStack() as stack:
             if http:
-                server = serving(http, PlayerServer(node.protocol).answer)
-                url = (
-                    f"http://{format_address(await stack.enter_async_context(server))}/"
-                )
+                player = PlayerServer(node.protocol)
+                url = await start_server(stack, http, player.answer) + "/"
                 line = {"event": "playing", "url": url, "playlist": f"{url}live.m3u8"}
             if source:
                 key = node.protocol.go_live(secrets.token_bytes(32))

@@ -53,11 +53,8 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
             [x for x, _ in outline], y + 0.45, tops, color=KNOWN_COLOR, lw=0
         )
     step = -(-len(names) // MAX_TICK_LABELS)
-    ax.set_yticks(
-        range(0, len(names), step),
-        list(map(escape_mathtext, names[::step])),
-        fontsize=7,
-    )
+    labels = list(map(escape_mathtext, names[::step]))
+    ax.set_yticks(range(0, len(names), step), labels, fontsize=7)
     ax.set_ylim(len(names) - 0.5, -0.5)
     ax.spines[["top", "right"]].set_visible(False)
     return say(ax, "", "seconds", f"buffer (a row is {full_s:.1f} s); cross: stall")

@@ -95,13 +95,11 @@ class Camera:
                 return
             self._next, self._last_segment_s = self._next + 1, self.now()
             await self._publish(file.parent, playlist, item)
+        deadline_s = self._last_segment_s + 5 + 2 * self._duration_s
         if playlist.has_ended and self._is_live:
             self._is_live = False
             self.relay.publish(b"")
-        elif (
-            self._is_live
-            and self.now() > self._last_segment_s + 5 + 2 * self._duration_s
-        ):
+        elif self._is_live and self.now() > deadline_s:
             stuck = SourceError(file, "gets no new segment")
             self._report(stuck, "check that the camera runs and makes key frames")
 
@@ -135,10 +133,8 @@ class Camera:
             self._follows_gap = True
             return
         self._check_timing(playlist, item)
-        follows_gap, duration_s = (
-            self._follows_gap or item.follows_gap,
-            self._duration_s,
-        )
+        follows_gap = self._follows_gap or item.follows_gap
+        duration_s = self._duration_s
         if not self._is_live:  # a wrong target duration must not delay players
             stated_s = playlist.target_s if playlist.target_s > 0 else 0
             longest_s = max(one.duration_s for one in playlist.items)

@@ -10,7 +10,7 @@ from typing import Any
 
 from p2pkit.cli.guard import warn
 from p2pkit.cli.node import NodePlan, Service
-from p2pkit.core import Address, LocalProtocolError, format_address
+from p2pkit.core import Address, LocalProtocolError
 from p2pkit.core.libraries import public_key
 from p2pkit.net.node import NetNode
 from p2pkit.systems.updates.protocol import Updates
@@ -20,7 +20,7 @@ from p2pkit.systems.updates.service import (
     PackageScanner,
     write_private,
 )
-from p2pkit.systems.web import serving
+from p2pkit.systems.web import start_server
 
 SCAN_INTERVAL_S = 2.0
 """Interval between scans of the shared folders."""
@@ -44,11 +44,8 @@ def prepare(
             raise LocalProtocolError(reason)
     if state:
         state.mkdir(parents=True, exist_ok=True)
-    secret = (
-        _load_secret(state / "secret")
-        if state and share and not plan.config.key
-        else b""
-    )
+    is_publisher = share and not plan.config.key
+    secret = _load_secret(state / "secret") if state and is_publisher else b""
     shelf = PackageScanner(share, warn)
     found = shelf.scan()
 
@@ -67,10 +64,7 @@ def prepare(
             depot.store.shared = {entry.id: path for entry, path in found.items()}
             depot.offer(tuple(found))
             if http:
-                server = serving(http, Mirror(node, warn).answer)
-                url = (
-                    f"http://{format_address(await stack.enter_async_context(server))}/"
-                )
+                url = await start_server(stack, http, Mirror(node, warn).answer) + "/"
                 apt = f"deb [trusted=yes] {url} ./"
                 line |= {"url": url, "pip": f"{url}simple/", "apt": apt}
             if share:

@@ -173,11 +173,8 @@ class Mirror:
 
     async def _entries(self) -> list[Entry]:
         """Wait for a pending join, refresh, and return the available packages."""
-        node, trust, timeout_s = (
-            self.node,
-            self.repo.trust,
-            self.node.config.patience_s,
-        )
+        node, trust = self.node, self.repo.trust
+        timeout_s = node.config.patience_s
         await self.network.run_until(lambda: not node.joining.operation, timeout_s)
         await self.network.run(node.refresh(), 10 * timeout_s)
         for name in sorted(trust.disputed.keys() - self._disputed.keys()):
@@ -192,22 +189,15 @@ class Mirror:
         proper = f"/simple/{project}/" if project else "/simple/"
         if request.path != proper:
             return Response(301, headers=(("Location", quote(proper)),))
-        entries, form = (
-            await self._entries(),
-            indexes.negotiate(request.header("accept")),
-        )
+        entries = await self._entries()
+        form = indexes.negotiate(request.header("accept"))
         if not project:
             page = indexes.projects_page(entries, form)
         elif files := [x for x in entries if indexes.project_of(x.name) == project]:
             page = indexes.project_page(project, files, form)
         else:
-            return text(
-                404,
-                (
-                    f"no peer offers {brief(project)}: /simple/ lists the available "
-                    "projects"
-                ),
-            )
+            hint = "/simple/ lists the available projects"
+            return text(404, f"no peer offers {brief(project)}: {hint}")
         return Response(
             200, page.encode(), (("Content-Type", form), ("Vary", "Accept"))
         )

@@ -253,10 +253,8 @@ def fee_market(demand: float, blocks: int = 20, seed: int = 7) -> list[tuple[int
 
     A block holds ten payments; `demand` times as many are made during `blocks` blocks.
     """
-    net, rng = (
-        Regtest(seed, max_block_bytes=2_550, halving_blocks=210_000),
-        seeded(seed, "fees"),
-    )
+    net = Regtest(seed, max_block_bytes=2_550, halving_blocks=210_000)
+    rng = seeded(seed, "fees")
     payer, each = net.add(), max(1, round(10 * demand))
     miner, made = net.add(payer), []
     payer.mine(each * blocks)  # one coin per payment, so that they are independent

@@ -27,11 +27,8 @@ REJECT_WAIT_S = 0.5
 
 class DeliveryTracker:
     def __init__(self, node: Bitcoin) -> None:
-        self.ctx, self.peers, self.timeout_s = (
-            node.ctx,
-            node.peers,
-            node.config.timeout_s,
-        )
+        self.ctx, self.peers = node.ctx, node.peers
+        self.timeout_s = node.config.timeout_s
         self.pending: dict[bytes, tuple[Operation[Any], Any]] = {}
 
     def begin(self, name: bytes, operation: Operation[T], result: T) -> None:

@@ -30,11 +30,9 @@ MAX_BLOCKS_IN_FLIGHT = 16
 class Download:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        self.chain, self.entries, self.peers = (
-            node.chain,
-            node.chain.entries,
-            node.peers,
-        )
+        self.chain = node.chain
+        self.entries = node.chain.entries
+        self.peers = node.peers
         self.requested: dict[bytes, Peer] = {}
         self._unannounced: list[Block] = []  # newly connected, not yet announced
         self._timer: Timer | None = None

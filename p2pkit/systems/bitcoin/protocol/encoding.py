@@ -115,7 +115,5 @@ HASH, COUNT = Field(bytes, Reader.hash), Field(varint, Reader.varint)
 U64 = Field(lambda x: uint(x, 8), lambda r: r.uint(8))
 FLAG = Field(lambda x: uint(x, 1), lambda r: bool(r.uint(1)))
 BYTE = Field(lambda x: uint(x, 1), lambda r: r.uint(1))
-TEXT, REST_BYTES = (
-    Field(var_bytes, Reader.var_bytes),
-    Field(bytes, lambda r: r.take(r.left)),
-)
+TEXT = Field(var_bytes, Reader.var_bytes)
+REST_BYTES = Field(bytes, lambda r: r.take(r.left))

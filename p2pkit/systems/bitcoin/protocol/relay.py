@@ -31,9 +31,8 @@ class Relay:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.peers = node, node.ctx, node.peers.ready
         self.chain, self.mempool = node.chain, node.mempool
-        self.requested = Recent[bytes, tuple[Address, float]](
-            MAX_TX_REQUESTS
-        )  # peer, deadline
+        # Peer, deadline
+        self.requested = Recent[bytes, tuple[Address, float]](MAX_TX_REQUESTS)
         self.orphans = Recent[bytes, tuple[Peer, Transaction]](node.config.max_orphans)
         self.handlers: Handlers = {m.Inv: self.on_inv, Transaction: self.on_transaction}
 

@@ -67,10 +67,8 @@ def _encode(message: Any) -> bytes:
     match message:
         case m.Version(magic, nonce, time, port, height, services, agent, version, txs):
             body = VERSION.pack(version, services, time, port.to_bytes(2), nonce)
-            command, body = (
-                b"version",
-                body + var_bytes(agent) + uint(height) + uint(txs, 1),
-            )
+            command = b"version"
+            body += var_bytes(agent) + uint(height) + uint(txs, 1)
         case Transaction():
             command, body = b"tx", message.pack()
         case m.Unknown(command, body):
@@ -91,11 +89,9 @@ def _decode(data: bytes) -> Any:
         require(sha256d(data[FRAME.size :])[:4] == checksum, "bad-checksum")
         if command == b"version":
             version, services, time, port, nonce = VERSION.unpack(r.take(VERSION.size))
-            agent, height, txs = (
-                r.var_bytes()[:256],
-                r.uint(),
-                not r.left or FLAG.read(r),
-            )
+            agent = r.var_bytes()[:256]
+            height = r.uint()
+            txs = not r.left or FLAG.read(r)
             who = (magic, nonce, time, int.from_bytes(port), height)
             return m.Version(*who, services, agent, version, txs)
         if kind := MESSAGE_TYPES.get(command):

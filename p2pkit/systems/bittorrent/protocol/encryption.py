@@ -130,12 +130,8 @@ class PeerStream:
         name = held[28:48]  # the infohash in our handshake
         self._encrypt = rc4(self._hash(b"keyA", name))
         self._decrypt = rc4(self._hash(b"keyB", name))
-        body = (
-            VERIFICATION
-            + CRYPTO_HEADER.pack(PLAINTEXT | ENCRYPTED, 0)
-            + len(held).to_bytes(2, "big")
-            + held
-        )
+        offer = VERIFICATION + CRYPTO_HEADER.pack(PLAINTEXT | ENCRYPTED, 0)
+        body = offer + len(held).to_bytes(2, "big") + held
         return self._hash(b"req1") + self._torrent_tag(name) + self._encrypt(body)
 
     def _key_exchange(self) -> Steps:
@@ -145,38 +141,34 @@ class PeerStream:
         yield [Secret.ASKED]
         if is_caller:
             yield from self._skip_past(self._decrypt(VERIFICATION))
-            method, padding = CRYPTO_HEADER.unpack(
-                self._decrypt((yield from self._take(CRYPTO_HEADER.size)))
-            )
-            self._decrypt((yield from self._take(padding)))
+            method = yield from self._read_methods()
         else:
             yield from self._skip_past(self._hash(b"req1"))
             mark = yield from self._take(20)
-            name = next(
-                (one for one in self._infohashes if self._torrent_tag(one) == mark),
-                None,
-            )
+            name = {self._torrent_tag(one): one for one in self._infohashes}.get(mark)
             if name is None:
                 raise RemoteProtocolError("another torrent")
             self._decrypt = rc4(self._hash(b"keyA", name))
             encrypt = rc4(self._hash(b"keyB", name))
             self._decrypt((yield from self._take(len(VERIFICATION))))
-            methods, padding = CRYPTO_HEADER.unpack(
-                self._decrypt((yield from self._take(CRYPTO_HEADER.size)))
-            )
-            self._decrypt((yield from self._take(padding)))
+            methods = yield from self._read_methods()
             length = self._decrypt((yield from self._take(2)))
             first = yield from self._take(int.from_bytes(length, "big"))
             self._decrypted += self._decrypt(first)
             method = ENCRYPTED if methods & ENCRYPTED else PLAINTEXT
-            self._pending, self._encrypt = (
-                encrypt(VERIFICATION + CRYPTO_HEADER.pack(method, 0)),
-                encrypt,
-            )
+            self._pending = encrypt(VERIFICATION + CRYPTO_HEADER.pack(method, 0))
+            self._encrypt = encrypt
         if method == PLAINTEXT:
             self._encrypt = self._decrypt = bytes
         if not is_caller:
             yield [Secret.ASKED, *self._framing.split(self._decrypted)]
+
+    def _read_methods(self) -> Generator[list[bytes], None, int]:
+        """Read the crypto method field, and skip the padding after it."""
+        header = self._decrypt((yield from self._take(CRYPTO_HEADER.size)))
+        methods, padding = CRYPTO_HEADER.unpack(header)
+        self._decrypt((yield from self._take(padding)))
+        return int(methods)
 
     def _take(self, size: int) -> Generator[list[bytes], None, bytes]:
         while len(self._inbox) < size:

@@ -194,11 +194,8 @@ class Metadata:
     def receive(self, peer: Neighbor, payload: bytes) -> None:
         """Handle a ``ut_metadata`` message: a request, a data part or a rejection."""
         fields, end = lenient.value_at(payload, 0)
-        kind, part = (
-            (fields.get(b"msg_type"), fields.get(b"piece"))
-            if isinstance(fields, dict)
-            else (None, None)
-        )
+        fields = fields if isinstance(fields, dict) else {}
+        kind, part = fields.get(b"msg_type"), fields.get(b"piece")
         if type(part) is not int or part < 0:
             raise RemoteProtocolError("malformed metadata")
         is_source = not self.info and peer is next(iter(self.sources), None)
@@ -244,7 +241,5 @@ class Metadata:
     def _send(
         self, peer: Neighbor, fields: dict[bytes, int], data: bytes = b""
     ) -> None:
-        self.ctx.send(
-            peer.stream,
-            Extended(peer.extension_ids[UT_METADATA], bencode(fields) + data),
-        )
+        number = peer.extension_ids[UT_METADATA]
+        self.ctx.send(peer.stream, Extended(number, bencode(fields) + data))

@@ -58,6 +58,5 @@ class Neighbor:
         self.last_block_s, self.unchoked_s = 0.0, NEVER_S
         self.silent_rounds = 0
         self.pex_sent = Recent[Address, None](500)  # addresses already sent to it
-        self.early_messages: list[
-            Any
-        ] = []  # messages received before we had the metadata
+        # Messages received before we had the metadata
+        self.early_messages: list[Any] = []

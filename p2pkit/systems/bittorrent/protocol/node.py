@@ -102,14 +102,12 @@ class BitTorrent(Protocol):
         self._banned = Recent[Address | bytes, None](MAX_KNOWN_PEERS)
         self._dialing: set[Address] = set()  # outbound, handshake not complete
         self._refused: set[Address] = set()  # failed; retried in the next round
-        self._needs_crypto = Recent[Address, None](
-            MAX_KNOWN_PEERS
-        )  # may require encryption
+        # May require encryption
+        self._needs_crypto = Recent[Address, None](MAX_KNOWN_PEERS)
         # Dialed once, even by a seeder
         self._dial_once = Recent[Address, None](MAX_KNOWN_PEERS)
-        self._handshaking: dict[
-            Address, int
-        ] = {}  # round in which each handshake began
+        # Round in which each handshake began
+        self._handshaking: dict[Address, int] = {}
         self.is_private = False  # if so, peers come only from its tracker (BEP 27)
         self._rounds = 0
         self._timer: Timer | None = None

@@ -164,10 +164,8 @@ class Tracker(Protocol):
         port, left = _parse_int(params.get("port")), _parse_int(params.get("left"))
         if len(infohash) != 20 or not 0 < port < 65_536:
             return {b"failure reason": b"info_hash has 20 bytes, and port is a number"}
-        want, event = (
-            _parse_int(params.get("numwant"), MAX_PEERS_PER_MESSAGE),
-            params.get("event", ""),
-        )
+        want = _parse_int(params.get("numwant"), MAX_PEERS_PER_MESSAGE)
+        event = params.get("event", "")
         found = self._record_announce(infohash, (host, port), left, event, want)
         seeders, _, leechers = self._counts(infohash)
         answer: dict[bytes, Bencodable] = {

@@ -226,10 +226,8 @@ class PathSanitizer:
             _refuse(
                 f"a path has {len(parts):,} parts, and 1 to {MAX_DEPTH} are allowed"
             )
-        path, attributes = (
-            self._unique_path(list(map(self.name, parts))),
-            _attributes(meta),
-        )
+        path = self._unique_path(list(map(self.name, parts)))
+        attributes = _attributes(meta)
         target = meta.get(b"symlink path")
         if b"l" not in attributes:
             yield File(path, _length(meta), False, root, b"x" in attributes)

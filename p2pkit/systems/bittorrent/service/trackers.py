@@ -131,10 +131,7 @@ class Announcer:
                 errors.append(error)
         self._idle.set()
         if not replies:  # a tracker may know only one of a hybrid's two infohashes
-            self._report(
-                web_client.describe_error(errors[0]),
-                isinstance(errors[0], web_client.PermanentError),
-            )
+            self._report(*web_client.describe_error(errors[0]))
             return 0.0
         self._is_listed, self._is_listed_as_leecher = True, not was_complete
         if event != "stopped":

@@ -54,10 +54,8 @@ async def get(url: str, node: NetNode, headers: str = "") -> Response:
             local_addr=(node.me.address[0], 0) if is_same else None,
         )  # fmt: skip
         try:
-            headers_ = (
-                f"Host: {format_address(place)}\r\nUser-Agent: p2pkit\r\n{headers}"
-            )
-            writer.write(f"GET {path} HTTP/1.0\r\n{headers_}\r\n".encode())
+            head = f"Host: {format_address(place)}\r\nUser-Agent: p2pkit\r\n{headers}"
+            writer.write(f"GET {path} HTTP/1.0\r\n{head}\r\n".encode())
             head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
             reply = Response(int(head.split(None, 2)[1]), head, reader, writer)
         except (ValueError, IndexError, EOFError, asyncio.LimitOverrunError) as error:
@@ -104,12 +102,13 @@ def is_loopback(host: str) -> bool:
         return False
 
 
-def describe_error(error: BaseException) -> str:
-    """Return why a request failed, in a few words."""
+def describe_error(error: BaseException) -> tuple[str, bool]:
+    """Return why a request failed, in a few words, and whether that is permanent."""
+    why = str(error) or type(error).__name__
     if isinstance(error, TimeoutError):
-        return f"no reply in {TIMEOUT_S:g} s"
-    if isinstance(error, EOFError):
-        return "the reply ends too early"
-    if isinstance(error, ConnectionError) and error.errno:
-        return os.strerror(error.errno).lower()
-    return str(error) or type(error).__name__
+        why = f"no reply in {TIMEOUT_S:g} s"
+    elif isinstance(error, EOFError):
+        why = "the reply ends too early"
+    elif isinstance(error, ConnectionError) and error.errno:
+        why = os.strerror(error.errno).lower()
+    return why, isinstance(error, PermanentError)

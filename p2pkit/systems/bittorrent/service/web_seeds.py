@@ -51,11 +51,7 @@ class WebSeed:
                     writer.close()
             except web_client.REQUEST_ERRORS as error:
                 if not self.node.protocol.is_banned(self._peer_id):
-                    report(
-                        source,
-                        web_client.describe_error(error),
-                        isinstance(error, web_client.PermanentError),
-                    )
+                    report(source, *web_client.describe_error(error))
             if self.node.protocol.is_banned(self._peer_id):
                 report(source, "its content does not match the torrent's hashes", True)
                 return

@@ -41,9 +41,8 @@ class Scheduler:
         self.needs_copy = OrderedDict[str, Unit]()  # started, and needs another copy
         self.backup_queue = OrderedDict[str, Unit]()  # could take a backup copy
         self.issued: dict[int, list[Task]] = defaultdict(list)  # all tasks, by host
-        self.unreported: dict[int, dict[str, Task]] = defaultdict(
-            dict
-        )  # those not reported
+        # Of these, the ones that are not reported yet
+        self.unreported: dict[int, dict[str, Task]] = defaultdict(dict)
         self.platforms = Counter(host.platform for host in db.hosts.values())
         self.idle: set[int] = set()  # hosts that got nothing since the last change
         for task in db.tasks.values():

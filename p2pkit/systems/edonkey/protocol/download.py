@@ -88,11 +88,9 @@ class Download:
     """The download of one file; `operation` ends when every part is verified."""
 
     def __init__(self, file: File, connections: Connections) -> None:
-        self.file, self.connections, self.session = (
-            file,
-            connections,
-            connections.session,
-        )
+        self.file = file
+        self.connections = connections
+        self.session = connections.session
         self.ctx, self.config = connections.ctx, self.session.config
         self.hash, self.name = file.link.hash, file.link.name
         self.operation: Operation[None] = Operation("download", began_s=self.ctx.now())

@@ -87,11 +87,9 @@ class Session:
             self.ctx.connect(self.stream)
             return
         tried = ", ".join(map(format_address, self._tried))
-        self.stream, self._tried, self.due_s = (
-            None,
-            [],
-            self.ctx.now() + self._backoff_s,
-        )
+        self.stream = None
+        self._tried = []
+        self.due_s = self.ctx.now() + self._backoff_s
         self._backoff_s = min(2 * self._backoff_s, MAX_RETRY_S)
         reason = f"cannot log in at {tried}: check that an eDonkey server runs there"
         self.joined.fail(PeerUnreachable(reason))

@@ -52,10 +52,8 @@ def _look(node: Storage) -> Look:
     others = [OTHER] * min(len(held) - (SHOWN_KEY in held), 16)
     if SHOWN_KEY not in held:
         return Look(SPARE, cells=others, group="spare nodes, for repair")
-    index, group = (
-        held[SHOWN_KEY].index,
-        f"'hello': any {k} of {n} fragments rebuild it",
-    )
+    index = held[SHOWN_KEY].index
+    group = f"'hello': any {k} of {n} fragments rebuild it"
     color, badge = (
         (DATA, f"D{index + 1}") if index < k else (PARITY, f"P{index - k + 1}")
     )

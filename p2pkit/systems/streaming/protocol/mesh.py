@@ -33,9 +33,8 @@ class Mesh:
     def __init__(self, relay: Relay) -> None:
         self.relay, self.ctx, self.peers = relay, relay.ctx, relay.peers
         self.requests: dict[Pull, tuple[Peer, float]] = {}  # peer and time of request
-        self.reply_timeout_s = (
-            2.5 * relay.config.round_s
-        )  # a full queue, and a round trip
+        # A full queue, and a round trip
+        self.reply_timeout_s = 2.5 * relay.config.round_s
 
     def wishes(self, peer: Peer) -> list[Pull]:
         """Return the chunks to request from a peer: urgent first, then rarest."""

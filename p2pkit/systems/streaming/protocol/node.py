@@ -162,9 +162,8 @@ class Relay:
         self.banned, self._past_keys = Recent[Address, None](64), deque[bytes](maxlen=8)
         self._last_seen_s: dict[Address, float] = {}  # of all neighbors
         self._silent: dict[Address, m.BufferMap] = {}  # their last buffer maps
-        self._sent_maps: dict[
-            Address, tuple[object, float]
-        ] = {}  # last map sent, and when
+        # Last map sent, and when
+        self._sent_maps: dict[Address, tuple[object, float]] = {}
         self._timer: Timer | None = None
 
     def publish(
@@ -377,10 +376,8 @@ class Relay:
         own, now_s = self._buffer_map(), self.ctx.now()
         for peer in self._last_seen_s:
             shown = self.strategy.map_for(peer, own)
-            state, (last, at_s) = (
-                shown.branches or shown,
-                self._sent_maps.get(peer, (0, 0)),
-            )
+            state = shown.branches or shown
+            last, at_s = self._sent_maps.get(peer, (0, 0))
             if state != last or now_s > at_s + self.config.patience_s / 3:
                 self._sent_maps[peer] = state, now_s
                 self.send(peer, shown)

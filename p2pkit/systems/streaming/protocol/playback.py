@@ -93,11 +93,9 @@ class Playback:
         wait_s = min(self.buffer_s, self.config.buffer_s + WINDOW * duration_s)
         if self.underrun_s is None:
             wait_s = self.config.buffer_s
-        self.playhead, self.is_stalled, self.underrun_s = (
-            segment.number + 1,
-            False,
-            None,
-        )
+        self.playhead = segment.number + 1
+        self.is_stalled = False
+        self.underrun_s = None
         if segment.header.size:
             self.underrun_s = now_s + wait_s + duration_s
             self.delay_s = now_s + wait_s - segment.created_s

@@ -50,10 +50,8 @@ def negotiate(accept: str) -> str:
     """
     weights = dict.fromkeys(("text/html", JSON, HTML), 0.0)
     for part in accept.lower().replace(".latest+", ".v1+").split(","):
-        kind, weight = (
-            part.partition(";")[0].strip(),
-            re.search(r"q=(\d(\.\d*)?)", part),
-        )
+        kind = part.partition(";")[0].strip()
+        weight = re.search(r"q=(\d(\.\d*)?)", part)
         if kind in weights:
             weights[kind] = float(weight[1]) if weight else 1.0
     return max(weights, key=weights.__getitem__)
