@@ -70,6 +70,7 @@ nav:
       - Test asyncio code: asyncio.md
       - Test a Maelstrom node: maelstrom.md
       - Test an external server: servers.md
+      - Bugs found in released libraries: real-bugs.md
   - Course:
       - Overview: lectures.md
   - Labs:
