@@ -121,6 +121,7 @@ def free_addresses(count: int) -> list[str]:
 
 ON_REAL_SOCKETS = """
 
+from random import Random
 from pysyncobj import SyncObjConf
 from pysyncobj.transport import TCPTransport
 from raft import Log
@@ -135,7 +136,7 @@ class Partitioned(TCPTransport):
 def start(own):
     conf = SyncObjConf(
         autoTick=False, useFork=False, connectionTimeout=600, leaderFallbackTimeout=600,
-        logCompactionMinEntries=6, logCompactionBatchSize=64,
+        logCompactionMinEntries=6,
     )
     others = [one for one in addresses if one != own]
     return Log(own, others, conf, transportClass=Partitioned)
@@ -159,12 +160,13 @@ until(lambda: "first" in acknowledged)
 isolated.add(old.selfNode.id)
 append(old, "lost")
 [new] = until(lambda: [one for one in nodes if one._isLeader() and one is not old])
-for item in range(20):
+for number in range(30):  # a snapshot that is too large to arrive within one tick
+    item = Random(number).randbytes(50_000)
     append(new, item)
     until(lambda: item in acknowledged)
 isolated.clear()
-until(lambda: "lost" in acknowledged and old.items == new.items)
-print(acknowledged["lost"], any("lost" in one.items for one in nodes))
+until(lambda: old.items == new.items)
+print(acknowledged.get("lost"), any("lost" in one.items for one in nodes))
 """
 
 
