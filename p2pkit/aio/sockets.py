@@ -33,7 +33,7 @@ def os_error(number: int, detail: str = "") -> OSError:
     return OSError(number, os.strerror(number) + (detail and f": {detail}"))
 
 
-def require_address(address: Any) -> Address:
+def require_address(address: Any) -> tuple[Any, int]:
     """Return a host and a port number, or raise what a real socket raises."""
     is_pair = isinstance(address, tuple) and len(address) == 2
     if not is_pair or not isinstance(address[0], (str, bytes)):

@@ -11,8 +11,14 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from p2pkit.core import Rng, topologies
-from p2pkit.harness.checkers import eventual
-from p2pkit.harness.checkers.eventual import violation
+from p2pkit.harness.checkers.eventual import (
+    counter_adds_up,
+    set_keeps_elements,
+    stable_latencies_s,
+    successful_calls,
+    unique_results,
+    violation,
+)
 from p2pkit.harness.checkers.logs import logs_are_consistent
 from p2pkit.harness.checkers.transactions import isolated
 from p2pkit.harness.maelstrom import registers, wire
@@ -107,7 +113,7 @@ class UniqueIds(Workload):
         yield Request("generate", {}, "id")
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
-        return [eventual.unique_results(calls, "generate")]
+        return [unique_results(calls, "generate")]
 
 
 def _final_read(read: Request) -> Script:
@@ -133,10 +139,10 @@ class GSet(Workload):
         return _final_read(self.read)
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
-        return [eventual.set_keeps_elements(calls, self.add, settled_s)]
+        return [set_keeps_elements(calls, self.add, settled_s)]
 
     def stable_latencies_s(self, calls: Sequence[Call]) -> list[float]:
-        return eventual.stable_latencies_s(calls, self.add)
+        return stable_latencies_s(calls, self.add)
 
 
 def _grid(size: int) -> list[tuple[int, int]]:
@@ -185,7 +191,7 @@ class Counter(Workload):
         return _final_read(self.read)
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
-        return [eventual.counter_adds_up(calls, settled_s)]
+        return [counter_adds_up(calls, settled_s)]
 
 
 class _Register:
@@ -341,7 +347,7 @@ class Kafka(Workload):
             if not offsets:
                 break
             if stalled and call.began_s - stalled[0].began_s >= self.options.recovery_s:
-                done = eventual.successful_calls(stalled, "poll")
+                done = successful_calls(stalled, "poll")
                 is_round = sum(len(one.args[0]) for one in done) >= len(offsets)
                 if is_round or len(stalled) - len(done) >= FINAL_ATTEMPTS:
                     break
