@@ -22,6 +22,10 @@ class SimulationEscape(Exception):  # not an OSError: retry loops must not catch
     """
 
 
+class Halt(SystemExit):  # which a task passes on to its loop
+    """Ends a turn in the middle of a callback, because the node is about to die."""
+
+
 class RunningLoop(threading.local):
     """The loop of the node running in this thread; other threads are not simulated."""
 

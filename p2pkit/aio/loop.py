@@ -28,7 +28,7 @@ from math import inf
 from random import Random
 from typing import Any, NoReturn
 
-from p2pkit.aio.escapes import THREAD_REFUSAL, escape_error, refuse, running
+from p2pkit.aio.escapes import THREAD_REFUSAL, Halt, escape_error, refuse, running
 from p2pkit.aio.executors import Executors
 from p2pkit.aio.host import FIRST_FD, Host
 from p2pkit.aio.sockets import SimSocket, os_error
@@ -130,6 +130,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     """
 
     host: Host
+    disk: Any = None  # follows the node's files, if a trial has power failures
     _ready: deque[Any]
     _default_executor: Any
 
@@ -236,6 +237,9 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
                     continue
                 try:
                     handle._context.run(handle._callback, *handle._args)
+                except Halt:
+                    if not self.is_dead:
+                        return
                 except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001
                     self._callback_failed(error, handle=handle)
             handle = None  # it may hold the last reference to a task

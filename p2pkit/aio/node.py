@@ -1,7 +1,6 @@
 """The adapter's base class: a `Protocol` whose methods run on the node's event loop."""
 
 import inspect
-import os
 from collections.abc import Sequence
 from functools import cached_property, wraps
 from pathlib import Path
@@ -10,7 +9,7 @@ from typing import Any, ClassVar, Self
 
 import msgspec
 
-from p2pkit.aio.process import OutsideContext, Process
+from p2pkit.aio.process import OutsideContext, Process, list_folder
 from p2pkit.aio.wire import MAX_SEGMENT_BYTES, WireCodec
 from p2pkit.core import Address, LocalProtocolError, Operation, Protocol
 
@@ -153,16 +152,10 @@ class AsyncioNode(Protocol):
         """Return the state that survives a restart: by default, the `folder`."""
         if (folder := self._aio.folder) is None:
             return b""
-        files: dict[str, bytes | str | None] = {}  # bytes, link target or folder
-        for path in sorted(folder.rglob("*")):
-            name = str(path.relative_to(folder))
-            if not path.is_symlink():
-                files[name] = None if path.is_dir() else path.read_bytes()
-            # The folder may move
-            elif (target := path.readlink()).is_relative_to(folder):
-                files[name] = os.path.relpath(target, path.parent)
-            else:
-                files[name] = str(target)
+        files = {
+            name: one.read_bytes() if isinstance(one, Path) else one
+            for name, one in list_folder(folder).items()
+        }
         return msgspec.msgpack.encode(files)
 
     def restore(self, saved: bytes) -> None:
@@ -181,6 +174,12 @@ class AsyncioNode(Protocol):
                 (self.folder / name).symlink_to(data)
             else:
                 (self.folder / name).write_bytes(data)
+        if self._aio.loop.disk:
+            self._aio.loop.disk.on_restored()
+
+    @property
+    def _durability(self) -> Any:
+        return self._aio.loop.disk if type(self).save is AsyncioNode.save else None
 
 
 def _wrap_on_loop(name: str, method: Any) -> Any:

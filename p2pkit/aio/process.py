@@ -7,6 +7,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Sequence
+from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -28,6 +29,9 @@ from p2pkit.core import (
 from p2pkit.core.context import done
 from p2pkit.core.driver import CLUSTER_FOLDER, LazyRng
 
+MAKE_DISK: ContextVar[Callable[[Any], Any] | None] = ContextVar("disk", default=None)
+"""Set by a trial with power failures: returns the `NodeLoop.disk` of a new process."""
+
 
 class CallFailed(P2PError):
     """A method raised an expected error; it may still have taken effect."""
@@ -47,16 +51,21 @@ class Process:
         self._starting: Operation[None] | None = None
         self._is_started = False
         self._restored = b""
+        if make_disk := MAKE_DISK.get():
+            self.loop.disk = make_disk(self)
         standins.installation.acquire(self)
 
     def make_folder(self) -> Path:
-        """Create the node's directory."""
-        parent = os.environ.get(CLUSTER_FOLDER)  # hosts exit without cleaning up
-        self.folder = Path(tempfile.mkdtemp(prefix="p2pkit-node-", dir=parent))
+        """Return the node's directory, which the first call creates."""
+        if self.folder is None:
+            parent = os.environ.get(CLUSTER_FOLDER)  # hosts exit without cleaning up
+            self.folder = Path(tempfile.mkdtemp(prefix="p2pkit-node-", dir=parent))
         return self.folder
 
     def dispose(self) -> None:
         """Release a dead node's tasks and folder."""
+        if self.loop.disk:
+            self.loop.disk.close()
         try:
             self.loop.dispose()
         finally:
@@ -182,6 +191,20 @@ class Process:
         address, adapter = self.host.node_at(self.host.resolve(ip)), self._adapter
         number = adapter.choose_id(LazyRng(address), address, adapter.config)
         return Edge("contact", Contact(number, address))
+
+
+def list_folder(folder: Path) -> dict[str, Path | str | None]:
+    """Return by name each file's path, each link's target, and None for a folder."""
+    entries: dict[str, Path | str | None] = {}
+    for path in sorted(folder.rglob("*")):
+        name = str(path.relative_to(folder))
+        if not path.is_symlink():
+            entries[name] = None if path.is_dir() else path
+        elif (target := path.readlink()).is_relative_to(folder):  # which may move
+            entries[name] = os.path.relpath(target, path.parent)
+        else:
+            entries[name] = str(target)
+    return entries
 
 
 def _waiting_line(task: Any) -> str:

@@ -258,11 +258,18 @@ def _system_fakes() -> Iterator[tuple[Any, Fake]]:
     for name in ("alarm", "pause", "raise_signal", "setitimer"):
         if hasattr(signal, name):
             yield getattr(signal, name), lambda *_: refuse(*SIGNAL_REFUSAL)
+    for name in ("fsync", "fdatasync", "sync"):
+        if real := getattr(os, name, None):
+            yield real, _sync_fake(real)
     yield os._exit, lambda loop, status: sys.exit(status)
     yield asyncio.new_event_loop, lambda _: refuse(*_OTHER_LOOP)
     yield asyncio.all_tasks, partial(_all_tasks, asyncio.all_tasks)
     yield asyncio.as_completed, partial(_as_completed, asyncio.as_completed)
     yield gc.collect, lambda *_, **__: 0  # it would finalize objects of other nodes
+
+
+def _sync_fake(real: Fake) -> Fake:
+    return lambda loop, *a, **k: (loop.disk.fsync if loop.disk else real)(*a, **k)
 
 
 def _all_tasks(real: Fake, own: NodeLoop, loop: Any = None) -> set[Any]:

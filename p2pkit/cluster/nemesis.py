@@ -215,6 +215,12 @@ def require_support(run: Run, do: str) -> None:
     """Raise `ClusterError` if a run's nodes or backend cannot have a kind of fault."""
     if do in ("clock", "clock_step") and is_external(run.task.protocol_class):
         raise ClusterError(NO_CLOCK_FAULT)
+    if do in POWER_FAULTS and not (run.is_virtual and _durability(run, 0)):
+        reason = (
+            f"{do} needs virtual time, and nodes that keep their state in files and "
+            "define no save(): a harness.DiskNode, or an AsyncioNode in a Trial"
+        )
+        raise ClusterError(reason)
 
 
 def _require_seconds(at_s: float, lasts_s: float) -> None:
@@ -265,6 +271,19 @@ def _kill(run: Run, node: int, keep_state: bool = True) -> EndFault | None:
 
 def _wipe(run: Run, node: int) -> EndFault | None:
     return _kill(run, node, keep_state=False)
+
+
+def _durability(run: Run, node: int) -> Any:
+    """Return what tracks a node's unsynced writes, see `harness.disk`; else None."""
+    carrier: Any = run.carrier
+    protocol = carrier.simulation.nodes[run.record_of(node).name].protocol
+    return getattr(protocol, "_durability", None)
+
+
+def _cut_power(run: Run, node: int, at_sync: bool = False) -> Any:
+    if run.record_of(node).state == "dead":
+        return None
+    return _durability(run, node).cut_power(run, node, at_sync=at_sync)
 
 
 def _restart(run: Run, node: int) -> None:
@@ -388,10 +407,18 @@ PROBABILITY_RANGE = 0.1, 0.6, 0.0, 1.0
 SECONDS_RANGE = 0.1, 1.0, 0.0, 60.0
 PACE_RANGE = 0.3, 3.0, 0.01, 100.0
 STEP_RANGE = -10.0, 10.0, -1e9, 1e9
+POWER_FAULTS = "power", "tear"
 
 FAULTS = {
     "kill": Fault("kill {0}", _kill, 1, stops_node=True),
     "wipe": Fault("kill {0} and lose its disk", _wipe, 1, stops_node=True),
+    "power": Fault("cut the power of {0}", _cut_power, 1, stops_node=True),
+    "tear": Fault(
+        "cut the power of {0} in its next sync",
+        partial(_cut_power, at_sync=True),
+        1,
+        stops_node=True,
+    ),
     "restart": Fault("restart {0}", _restart, 1),
     "pause": Fault("pause {0}", _pause, 1, stops_node=True),
     "slow": Fault(

@@ -13,6 +13,7 @@ from .checkers import (
     read_your_writes,
 )
 from .contract import check_contract
+from .disk import DiskNode
 from .mock import OneNode, Said, listed
 from .run import (
     Entry,
@@ -55,6 +56,7 @@ from .verdict import (
 
 __all__ = [
     "Act", "Aim", "Bands", "Broken", "Call", "Case", "Chaos", "Chart", "Curve", "Cut",
+    "DiskNode",
     "Entry", "Exchange", "Fate", "Finding", "Inconclusive", "Journal", "LocalSubject",
     "Model", "Nemesis", "NodeAt", "NotWritten", "OneNode", "Overlay", "Picture",
     "ProtocolSpec", "Rate", "Register", "Run", "Said", "Scenario", "Server", "Step",

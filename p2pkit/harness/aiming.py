@@ -274,8 +274,10 @@ class Injector:
         self._pending[number].discard(link)
         aim, fault, records = self.aims[number], FAULTS[step.do], self.run.records
         if fault.stops_node:
-            down = sum(one.state != "alive" for one in records)
-            if down >= self.at_once or records[step.nodes[0]].state != "alive":
+            down = {one.index for one in records if one.state != "alive"}
+            active = (self.steps[one.index] for one in self._active.values())
+            down |= {x.nodes[0] for x in active if x.do == "tear"}  # or about to be
+            if len(down) >= self.at_once or step.nodes[0] in down:
                 return
         if step.do == "repeat" and self.run.is_virtual:
             if self._copies_left <= 0:

@@ -23,8 +23,8 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
         Maximum duration of a fault. Durations are log-uniform down to a hundredth of
         this, because faults that peers never detect find other bugs than long ones.
     at_once : int
-        Maximum number of nodes that are killed, wiped or paused at the same time. A
-        fault that would exceed it is skipped.
+        Maximum number of nodes that are down or paused at the same time. A fault that
+        would exceed it is skipped.
 
     Examples
     --------
@@ -39,6 +39,8 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
 
     kill: int = 0
     wipe: int = 0
+    power: int = 0
+    tear: int = 0
     pause: int = 0
     slow: int = 0
     clock: int = 0
@@ -67,9 +69,10 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
             if not is_right:
                 reason = f"{name} of a Chaos must be {wanted}, not {brief(value)}"
                 raise ClusterError(reason)
-        if not self.at_once and (self.kill or self.wipe or self.pause):
+        stops = [x for x in FAULTS if FAULTS[x].stops_node and getattr(self, x)]
+        if stops and not self.at_once:
             reason = (
-                "with at_once=0 no node may be down, so kill, wipe and pause would "
+                f"with at_once=0 no node may be down, so {' and '.join(stops)} would "
                 "never happen: pass at_once=1 or more"
             )
             raise ClusterError(reason)

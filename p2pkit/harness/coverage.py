@@ -45,7 +45,8 @@ def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exp
             max_down = max(max_down, sum(x >= one.at_s for x in down.values()))
         if stops_node or one.do.startswith(("cut", "mute", "sever")):
             outage_s = max(outage_s, until_s - one.at_s)
-    killed = frozenset(one.args[0] for one in faults if one.do in ("kill", "wipe"))
+    kills = "kill", "wipe", "power"  # a tear kills only if the node syncs
+    killed = frozenset(one.args[0] for one in faults if one.do in kills)
     return Exposure(killed, outage_s, max_down, tuple(notes))
 
 

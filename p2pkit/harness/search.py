@@ -52,6 +52,7 @@ seed. Each length costs about the same in total, and 100 seeds are sure to have 
 OUTAGES = {"sever": 10, "cut": 1, "mute": 1, "kill": 3, "pause": 1, "wipe": 2}
 REBOOTS = {"kill": 1, "wipe": 1}
 STALE_FAULTS = {"delay": 1, "repeat": 1}
+POWER_FAULTS = {"power": 1, "tear": 1}
 LINK_FAULTS = {"cut_link": 1, "mute_link": 1}
 ALL_FAULTS = OUTAGES | {
     "sever": 3, "delay": 6, "repeat": 3, "slow": 2, "loss": 2, "clock": 3,
@@ -60,7 +61,7 @@ ALL_FAULTS = OUTAGES | {
 
 FAULT_OPTIONS = {
     "sever": "cut", "cut_link": "cut", "mute_link": "mute", "delay": "reordering",
-    "repeat": "duplication",
+    "repeat": "duplication", "tear": "power",
 }  # fmt: skip
 """The `Nemesis` parameter that enables each fault, where the names differ."""
 
@@ -81,6 +82,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         hit single links.
     wipe, clock, clock_step, corruption : bool
         Faults that most protocols do not claim to survive; off by default.
+    power : bool
+        Power failures, which lose and tear unsynced writes; off by default.
     at_once : int, optional
         Maximum number of nodes that are down at the same time; by default a minority,
         but at least one.
@@ -88,6 +91,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
 
     kill: bool = True
     wipe: bool = False
+    power: bool = False
     pause: bool = True
     slow: bool = True
     clock: bool = False
@@ -154,6 +158,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
                 aims += draw(LINK_FAULTS, rng.choice((rare, {})), hits=(2, 8))
         for _ in range(rng.choice((0, 1, 1, 2)) if self.clock_step else 0):
             aims += draw({"clock_step": 1}, rng.choice((rare, {})), hits=(2, 8))
+        for _ in range(rng.choice((1, 2, 4)) if self.power else 0):
+            aims += draw(POWER_FAULTS, rng.choice((rare, replies, {})), hits=(8, 30))
         return mix._replace(rate_hz=rate_hz, aims=tuple(aims), hop_s=survey.latency_s)
 
     def _draw_long_outage(self, seed: int, survey: ProtocolProfile) -> FaultMix | None:
@@ -206,7 +212,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         long = tuple(long_s * n for n in (1, 2, 3, 4))
         by_s = min(long_s * 2 ** rng.uniform(-3, 1), mix.settles_s / 4, MAX_LATENCY_S)
         is_reboot = weights is REBOOTS
-        is_short = is_reboot or (do in REBOOTS and rng.random() < 0.4)
+        is_short = is_reboot or (do in (*REBOOTS, "power") and rng.random() < 0.4)
         at_once = 1 if weights is STALE_FAULTS else 0.8 if is_reboot else 0.2
         amount = round(by_s, 3) if do in ("slow", "delay", "repeat") else None
         if do == "clock_step":

@@ -451,8 +451,10 @@ class Trial:
         cluster = Cluster(self.protocol, case.nodes, **options)
         # The report of a stuck handler takes several replays, which need not all wait.
         limit_s = self.max_handler_s / (10 if self._was_stuck else 1)
+        faults = chain(case.steps, (*self.aims, *mix.aims) if mix else ())
         with (
             warnings.catch_warnings(),
+            unmodified.disks(self.protocol, faults),
             event_limit(self.max_events_hz),
             watchdog.running() as guard,
             guard.watch(case.seed, cluster, limit_s if carrier == "virtual" else inf),

@@ -6,9 +6,12 @@ Python draws when a process starts. A seed gives the same run only under one has
 
 import os
 import sys
+from collections.abc import Iterable
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.nemesis import POWER_FAULTS
 from p2pkit.harness.signals import simulation_of
 
 AIO = "p2pkit.aio.node"
@@ -18,6 +21,15 @@ AIO = "p2pkit.aio.node"
 def is_asyncio(protocol: type[Any]) -> bool:
     """Return whether a class is an adapter of asyncio code."""
     return any(one.__module__ == AIO for one in protocol.__mro__)
+
+
+def disks(protocol: type[Any], faults: Iterable[Any]) -> AbstractContextManager[None]:
+    """Return a context that follows the nodes' files, if a step or an aim needs it."""
+    if not (is_asyncio(protocol) and any(one.do in POWER_FAULTS for one in faults)):
+        return nullcontext()
+    from p2pkit.harness.folder_disk import track_folders
+
+    return track_folders()
 
 
 def hash_seed() -> int | None:

@@ -1,0 +1,264 @@
+"""A disk that loses or tears unsynced writes when its power fails.
+
+A file's bytes are durable once that file is synced. Changes of names (create, rename,
+remove) become durable in order, at the latest with any sync, as in the journal of ext4.
+
+References
+----------
+T. Pillai et al., "All File Systems Are Not Created Equal", OSDI 2014.
+"""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import takewhile
+from operator import eq
+from typing import Any, Self
+
+import msgspec
+
+from p2pkit.cluster.nemesis import EndFault
+from p2pkit.cluster.run import Run
+from p2pkit.core import ClusterError, Event, Protocol, RemoteProtocolError, Rng
+from p2pkit.core.driver import seeded
+from p2pkit.harness.signals import simulation_of
+
+LOST_SHARE, TORN_SHARE = 0.4, 0.45
+"""Probabilities that a file loses all its unsynced bytes, or only the last ones."""
+
+
+class WriteLost(Event, frozen=True):
+    """A power failure undid a change to a file that was not synced."""
+
+    file: str
+    detail: str
+
+
+class _File:
+    """A file, under whichever name; `read` returns its current bytes."""
+
+    def __init__(self, read: Callable[[], bytes]) -> None:
+        self.read, self.synced = read, b""
+        self.was_emptied = False  # since the last sync
+
+    def after_failure(self, rng: Rng) -> bytes:
+        """Draw the bytes that survive a power failure."""
+        old, new = self.synced, self.read()
+        if old == new and not self.was_emptied:
+            return new
+        if (draw := rng.random()) >= LOST_SHARE + TORN_SHARE:
+            return new
+        if draw < LOST_SHARE:
+            return old
+        old = b"" if self.was_emptied else old
+        first = sum(takewhile(bool, map(eq, old, new)))  # byte that differs
+        end = first + int(rng.random() * (len(new) - first))
+        return new[:end] + old[end:]
+
+
+_Listing = dict[str, _File | str | None]
+"""By name: a file, the target of a symbolic link, or None for a directory."""
+
+
+class _Durability:
+    """Tracks which part of a node's files would survive a power failure.
+
+    `list_files` returns the current names, with the files in order of creation.
+    `abort` leaves the node's code by an exception, and has its argument called.
+    """
+
+    def __init__(
+        self,
+        list_files: Callable[[], _Listing],
+        abort: Callable[[Callable[[], None]], None],
+    ) -> None:
+        self._list_files, self._abort = list_files, abort
+        self._listings: list[_Listing] = [{}]  # the durable one, and each since
+        self._on_sync: Callable[[], None] | None = None
+        self._unsupported = ""  # why the files cannot be followed
+
+    def note_names(self) -> _Listing:
+        """Record and return the current names; call it before each change of them."""
+        if (listing := self._list_files()) != self._listings[-1]:
+            self._listings.append(listing)
+        return listing
+
+    def sync(self, files: Iterable[_File] | None = None) -> None:
+        """Make all names durable, and the bytes of these files or of all."""
+        if self._on_sync is not None:
+            self._on_sync()
+        self._listings = [listing := self._list_files()]
+        for one in listing.values() if files is None else files:
+            if isinstance(one, _File):
+                one.synced, one.was_emptied = one.read(), False
+
+    def cut_power(self, run: Run, node: int, *, at_sync: bool) -> EndFault:
+        """Fail the power now or in the next sync; return what restores it."""
+        record, has_failed = run.record_of(node), False
+        self.note_names()
+        if self._unsupported:
+            reason = f"cannot simulate a power failure, because {self._unsupported}"
+            raise ClusterError(reason)
+        # Not by node or restart count, which change while a run is shrunk.
+        rng = seeded(run.task.seed, "power", round(run.carrier.now(), 6))
+
+        def power_off(saved: bytes, losses: list[WriteLost]) -> None:
+            nonlocal has_failed
+            for one in losses:
+                simulation_of(run).nodes[record.name].emit(one)
+            run.kill(record)
+            record.disk, has_failed = saved, True
+
+        def on_sync() -> None:
+            self._on_sync = None
+            self._abort(partial(power_off, *self._draw_survivors(rng)))
+
+        def end() -> None:
+            if self._on_sync is on_sync:
+                self._on_sync = None
+            if has_failed and record.state == "dead":
+                run.rejoin(record, run.rng)
+
+        if at_sync:
+            self._on_sync = on_sync
+        else:
+            power_off(*self._draw_survivors(rng))
+        return end
+
+    def _draw_survivors(self, rng: Rng) -> tuple[bytes, list[WriteLost]]:
+        """Return the files after a power failure, as `save` does, and the losses."""
+        latest = self.note_names()
+        kept = rng.choice((self._listings[0], rng.choice(self._listings), latest))
+        losses = [
+            WriteLost(name, "its creation, renaming or removal is undone")
+            for name in sorted(kept | latest)
+            if kept.get(name, False) != latest.get(name, False)
+        ]
+        files: dict[str, Any] = dict(kept)
+        for name, one in kept.items():
+            if isinstance(one, _File):
+                files[name] = data = one.after_failure(rng)
+                if data != (written := one.read()):
+                    how = "as last synced" if data == one.synced else "torn"
+                    detail = f"{how}: {len(data)} bytes, of {len(written)} written"
+                    losses.append(WriteLost(name, detail))
+        return msgspec.msgpack.encode(dict(sorted(files.items()))), losses
+
+
+class _PowerFailure(RemoteProtocolError):  # which no driver takes for a crash
+    """Unwinds the handler of a node that has just died."""
+
+
+def _abort_handler(power_off: Callable[[], None]) -> None:
+    power_off()
+    reason = "power failure"
+    raise _PowerFailure(reason)
+
+
+class Disk:
+    """The files of a `DiskNode`, by name; writing to a missing file creates it.
+
+    Examples
+    --------
+    >>> disk = Disk()
+    >>> disk.append("log", b"x=1;")
+    >>> disk.sync("log")
+    >>> disk.read("log"), disk.names()
+    (b'x=1;', ['log'])
+    """
+
+    def __init__(self) -> None:
+        self._files: dict[str, tuple[_File, bytearray]] = {}
+        self._durability = _Durability(self._list_files, _abort_handler)
+
+    def names(self) -> list[str]:
+        """Return the sorted names of the files."""
+        return sorted(self._files)
+
+    def read(self, name: str) -> bytes:
+        """Return a file's bytes; a missing file has none."""
+        return bytes(self._files[name][1]) if name in self._files else b""
+
+    def write(self, name: str, data: bytes) -> None:
+        """Empty a file and then write to it, which is not atomic."""
+        self.truncate(name, 0)
+        self.append(name, data)
+
+    def append(self, name: str, data: bytes) -> None:
+        """Add bytes to the end of a file."""
+        self._open(name)[1].extend(data)
+
+    def truncate(self, name: str, size_bytes: int) -> None:
+        """Shorten a file to its first `size_bytes`."""
+        file, content = self._open(name)
+        file.was_emptied |= size_bytes == 0 and bool(content)
+        del content[size_bytes:]
+
+    def rename(self, name: str, to: str) -> None:
+        """Rename a file, atomically replacing any that is called `to`."""
+        self._require(name)
+        self._durability.note_names()
+        self._files[to] = self._files.pop(name)
+
+    def remove(self, name: str) -> None:
+        """Delete a file."""
+        self._require(name)
+        self._durability.note_names()
+        del self._files[name]
+
+    def sync(self, name: str | None = None) -> None:
+        """Make all names durable, and the bytes of this file or of all."""
+        self._durability.sync(None if name is None else [self._require(name)])
+
+    def _require(self, name: str) -> _File:
+        if name not in self._files:
+            reason = f"the disk has no file {name!r}, only {self.names()}"
+            raise FileNotFoundError(reason)
+        return self._files[name][0]
+
+    def _open(self, name: str) -> tuple[_File, bytearray]:
+        if not isinstance(name, str):
+            reason = f"a file's name must be a str, not {name!r}"
+            raise TypeError(reason)
+        if name not in self._files:
+            self._durability.note_names()
+            content = bytearray()
+            self._files[name] = _File(partial(bytes, content)), content
+        return self._files[name]
+
+    def _list_files(self) -> _Listing:
+        return {name: file for name, (file, _) in self._files.items()}
+
+
+class DiskNode(Protocol):
+    """The base class of a protocol that decides when its state becomes durable.
+
+    It writes to `disk`, and defines `recover` in place of `save` and `restore`. All
+    files survive ``kill``; ``power`` and ``tear`` spare only what was synced.
+    """
+
+    disk: Disk
+    _hooks = ("recover",)
+
+    def __new__(cls, *_: Any, **__: Any) -> Self:
+        """Create the disk before ``__init__``, which may use it."""
+        self = super().__new__(cls)
+        self.disk = Disk()
+        return self
+
+    @property
+    def _durability(self) -> _Durability | None:
+        return self.disk._durability if type(self).save is DiskNode.save else None
+
+    def recover(self) -> None:
+        """Read the state from `disk` after a restart; called before `bootstrap`."""
+
+    def save(self) -> bytes:
+        """Return the files."""
+        return msgspec.msgpack.encode({x: self.disk.read(x) for x in self.disk.names()})
+
+    def restore(self, saved: bytes) -> None:
+        """Load the files that `save` returned, and call `recover`."""
+        for name, data in msgspec.msgpack.decode(saved, type=dict[str, bytes]).items():
+            self.disk.write(name, data)
+        self.disk.sync()
+        self.recover()
