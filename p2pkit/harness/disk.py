@@ -215,7 +215,7 @@ class Disk:
             raise FileNotFoundError(reason)
         return self._files[name][0]
 
-    def _open(self, name: str) -> tuple[_File, bytearray]:
+    def _open(self, name: object) -> tuple[_File, bytearray]:
         if not isinstance(name, str):
             reason = f"a file's name must be a str, not {name!r}"
             raise TypeError(reason)
