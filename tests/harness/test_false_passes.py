@@ -22,7 +22,7 @@ from p2pkit.harness import (
     Nemesis,
     Step,
     Trial,
-    eventual,
+    eventually,
     linearizable,
     recovery,
 )
@@ -73,11 +73,11 @@ def test_an_eventual_property_gets_more_time_which_the_summary_counts():
     def seeds(*claims):
         return surveyed(forgetful(*claims)).seeds(1, 1)
 
-    found = seeds(eventual(nothing_written))
+    found = seeds(eventually(nothing_written))
 
     assert found.outcome == "holds"
     assert "In 1 of 1 seeds, the run needed more time" in repr(found)
-    assert seeds(eventual(nothing_written), nothing_written).outcome == "fails"
+    assert seeds(eventually(nothing_written), nothing_written).outcome == "fails"
 
 
 class Locked(Local):

@@ -22,7 +22,7 @@ from p2pkit.harness import (
     Step,
     Trial,
     converges,
-    eventual,
+    eventually,
     evidence,
     last_write,
 )
@@ -303,7 +303,7 @@ def test_final_reads_wait_for_a_slow_repair_only_if_declared_eventual():
     steps = Step(0.0, "cut", (0,), 1.0), Step(0.1, "call", (0, "write", 7))
 
     assert play(claim).wrong
-    assert play(eventual(claim)).holds
+    assert play(eventually(claim)).holds
 
 
 def test_shrinking_does_not_end_at_a_run_that_is_only_slow(monkeypatch):

@@ -23,7 +23,7 @@ from p2pkit.observe.verdict import Verdict
 
 __all__ = [
     "Call", "History", "Model", "Operations", "Register", "Single", "Undecided",
-    "brief", "budget", "converges", "eventual", "last_write", "linearizable",
+    "brief", "budget", "converges", "eventually", "last_write", "linearizable",
     "monotonic_reads", "read_your_writes", "whole",
 ]  # fmt: skip
 
@@ -274,13 +274,13 @@ def _register(name: str, given: Any, *functions: Any) -> Register:
     return model
 
 
-def eventual(claim: Callable[[Any], Any]) -> Claim:
+def eventually(claim: Callable[[Any], Any]) -> Claim:
     """Declare that a property need only hold in the end, as `converges` does.
 
     A `Nemesis` gives such a property, and no other, more time if it fails. Never
     declare a safety property eventual: its evidence may expire in that time.
     """
-    _require(callable(claim), "eventual takes a function of the cluster", claim)
+    _require(callable(claim), "eventually takes a function of the cluster", claim)
     declared = wraps(getattr(claim, "func", claim))(lambda run: claim(run))
     vars(declared).update(is_eventual=True, __wrapped__=claim)
     return declared
@@ -314,7 +314,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
         )
         return Verdict(name, len(seen) - len(others), len(seen), detail, seen)
 
-    return eventual(claim)
+    return eventually(claim)
 
 
 def budget(
@@ -363,6 +363,6 @@ def budget(
 
 PROPERTY_FACTORIES: tuple[object, ...] = (
     linearizable, last_write, read_your_writes, monotonic_reads, converges, budget,
-    eventual,
+    eventually,
 )  # fmt: skip
 """Functions that return a property, and are not properties themselves."""
