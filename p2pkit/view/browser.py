@@ -138,20 +138,21 @@ def vis_model(picture: Picture) -> dict[str, Any]:
     size = max(3.0, min(10.0, 1000 / max(len(picture.dots), 1)))
     for dot in picture.dots:
         network.add_node(dot.name, **_node_options(dot, size))
-    poisoned = {
-        x
-        for one in picture.edge_groups
-        if one.kind == POISONED_LABEL
-        for x in one.pairs
-    }
+    groups = (one for one in picture.edge_groups if one.kind == POISONED_LABEL)
+    poisoned = {pair for one in groups for pair in one.pairs}
     for a, b in picture.edges:
         color = ATTACKER_COLOR if (a, b) in poisoned else EDGE_COLOR
         network.add_edge(a, b, id=f"{a}-{b}", color=color, width=1, arrows="")
     for line in picture.path:
         network.add_edge(line.source, line.target, **_step_options(line))
     nodes, edges, *_ = network.get_network_data()
+    if picture.target is not None:
+        color = {"background": "#cc3311", "border": "#cc3311"}
+        look = {"shape": "star", "size": 10, "color": color, "title": "the key"}
+        key = {"id": "the key", "label": "key", **_scaled(picture.target), **look}
+        nodes = [*nodes, key]
     return {
-        "nodes": [*nodes, *_target_nodes(picture)],
+        "nodes": nodes,
         "edges": edges,
         "options": OPTIONS,
         "legend": [entry._asdict() for entry in picture.legend],
@@ -159,12 +160,15 @@ def vis_model(picture: Picture) -> dict[str, Any]:
     }
 
 
+def _scaled(place: Position) -> dict[str, float]:
+    return {"x": round(place[0] * SCALE, 1), "y": round(place[1] * SCALE, 1)}
+
+
 def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
     return {
         "label": dot.label or " ",  # pyvis shows the name if the label is empty
         "title": dot.title,
-        "x": round(dot.place[0] * SCALE, 1),
-        "y": round(dot.place[1] * SCALE, 1),
+        **_scaled(dot.place),
         "size": size,
         "shape": dot.shape if dot.shape in ("square", "star") else "dot",
         "borderWidth": dot.ring_width,
@@ -185,15 +189,6 @@ def _step_options(line: Line) -> dict[str, Any]:
     }
 
 
-def _target_nodes(picture: Picture) -> list[dict[str, Any]]:
-    if picture.target is None:
-        return []
-    x, y = (round(part * SCALE, 1) for part in picture.target)
-    color = {"background": "#cc3311", "border": "#cc3311"}
-    look = {"shape": "star", "size": 10, "color": color, "title": "the key"}
-    return [{"id": "the key", "label": "key", "x": x, "y": y, **look}]
-
-
 def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any]:
     """Return a live view's initial nodes, edges and options, in pyvis format.
 
@@ -201,12 +196,9 @@ def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any
     """
     network = load("pyvis.network", "view").Network(directed=True)
     for node in scene.nodes.values():
-        x, y = places.get(node.name, (0.0, 0.0))
+        place = _scaled(places.get(node.name, (0.0, 0.0)))
         title = f"{node.name} {short(node.id)}"
-        network.add_node(
-            node.name, label=" ", title=title, x=round(x * SCALE, 1),
-            y=round(y * SCALE, 1),
-        )  # fmt: skip
+        network.add_node(node.name, label=" ", title=title, **place)
     pairs = dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges)
     for a, b in pairs:
         if a in scene.nodes and b in scene.nodes:

@@ -109,9 +109,8 @@ class Add(Change, frozen=True):
 
     @classmethod
     def is_supported(cls, session: Session) -> bool:
-        return (
-            super().is_supported(session) and session.controller.run.adjacency is None
-        )
+        desk = session.controller
+        return super().is_supported(session) and desk.run.adjacency is None
 
     def apply(self, desk: Controller) -> str:
         text = f"Added {desk.cluster.add()[0].name}."
@@ -296,19 +295,16 @@ class Step(Command, frozen=True):
         first = flying[0]
         states = {one.name: one.state for one in desk.cluster}
         if states.get(first["target"]) != "alive":  # `step` would skip past it
-            for span_s in list(
-                decimal_steps(desk.cluster.now(), first["arrives_s"])
-            ) or [0]:
+            spans_s = list(decimal_steps(desk.cluster.now(), first["arrives_s"]))
+            for span_s in spans_s or [0]:
                 desk.cluster.advance(span_s)
-            return "{label} from {source} reached {target}, which is down.".format_map(
-                first
-            )
+            text = "{label} from {source} reached {target}, which is down."
+            return text.format_map(first)
         with suppress(RequestTimeout):  # dropped on arrival; detected below
             desk.cluster.step()
         left = {one.entry[1] for one in in_flight(desk.run)}
-        if sum(one["id"] not in left for one in flying) > 1 or (
-            desk.cluster.now() != first["arrives_s"]
-        ):
+        gone = sum(one["id"] not in left for one in flying)
+        if gone > 1 or desk.cluster.now() != first["arrives_s"]:
             return "{target} did not accept {label} from {source}.".format_map(first)
         return "{target} received {label} from {source}.".format_map(first)
 

@@ -182,10 +182,8 @@ class Clock:
 
     def _last_call_s(self) -> float:
         journal = self.cluster.journal
-        last_s = (
-            journal.entries[-1].after.at_s if journal.entries else journal.started_s
-        )
-        return float(last_s)
+        entries = journal.entries
+        return float(entries[-1].after.at_s if entries else journal.started_s)
 
     def _tick_loop(self) -> None:
         try:

@@ -162,16 +162,14 @@ def _repulsion(mine: Points, places: Points) -> Points:
     pushes = np.empty_like(mine)
     across, down = places[:, 0], places[:, 1]
     for start in range(0, len(mine), BLOCK_SIZE):
-        rows = mine[start : start + BLOCK_SIZE]
-        x, y = rows[:, :1] - across, rows[:, 1:] - down
+        block = slice(start, start + BLOCK_SIZE)
+        x, y = mine[block, :1] - across, mine[block, 1:] - down
         weights = x * x
         weights += y * y
         np.maximum(weights, np.float32(MIN_SQUARED_DISTANCE), out=weights)
         np.reciprocal(weights, out=weights)
         for axis, apart in enumerate((x, y)):
-            pushes[start : start + BLOCK_SIZE, axis] = np.einsum(
-                "ij,ij->i", apart, weights
-            )
+            pushes[block, axis] = np.einsum("ij,ij->i", apart, weights)
     return pushes
 
 

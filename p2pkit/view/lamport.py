@@ -147,9 +147,7 @@ class Arrow(NamedTuple):
     @property
     def at_s(self) -> float:
         """The time at which the message was first seen."""
-        if self.sent_s is not None:
-            return self.sent_s
-        return self.heard_s or 0.0
+        return (self.heard_s or 0.0) if self.sent_s is None else self.sent_s
 
 
 def arrows_of(
@@ -227,23 +225,13 @@ def choose_arrows(
     if nodes is None:
         taking_part = {one for arrow in drawn for one in (arrow.source, arrow.target)}
         lanes = [name for name in lanes if name in taking_part]
-    return drawn, lanes, _caption(drawn, len(arrows) + let_go, lanes, all_nodes)
-
-
-def _caption(
-    drawn: Sequence[Arrow],
-    messages_in_all: int,
-    lanes: Sequence[str],
-    all_nodes: Sequence[str],
-) -> str:
-    messages = f"{messages_in_all:,} messages"
-    if len(drawn) < messages_in_all:
+    total = len(arrows) + let_go
+    messages = f"{total:,} messages"
+    if len(drawn) < total:
         messages = f"{len(drawn):,} of {messages} shown"
-    nodes = f"{len(lanes):,} nodes"
-    shown = sum(name in set(all_nodes) for name in lanes)
-    if shown < len(all_nodes):
-        nodes = f"{shown:,} of {len(all_nodes):,} nodes"
-    return f"{messages}, {nodes}"
+    seen = sum(name in all_nodes for name in lanes)
+    count = f"{seen:,} of {len(all_nodes):,}" if seen < len(all_nodes) else len(lanes)
+    return drawn, lanes, f"{messages}, {count} nodes"
 
 
 def _by_first_appearance(arrows: Iterable[Arrow]) -> list[str]:
@@ -296,16 +284,18 @@ class Chart:
         ends_s = [one for one in times if one is not None] or [0.0]
         self._begin_s = min(ends_s)
         self._span_s = (max(ends_s) - self._begin_s) or 1e-3
-        took = [one for arrow in self.arrows if (one := _latency_s(arrow)) is not None]
+        took = [
+            one.heard_s - one.sent_s
+            for one in self.arrows
+            if not one.lost and one.sent_s is not None and one.heard_s is not None
+        ]
         self._median_s = median(took) if took else self._span_s / 20
         self._span_s += self._median_s / 2
         # A note is reported when it begins and again when it ends; keep the latest.
         latest = {(note.at_s, note.text): note for note in notes}
         self.notes = [note for note in latest.values() if self._is_visible(note)]
         self._has_few_losses = sum(bool(a.lost) for a in self.arrows) <= MAX_LOSS_LABELS
-        self._left = 16 + CHAR_WIDTH * max(
-            (len(name) for name in self.lanes), default=1
-        )
+        self._left = 16 + CHAR_WIDTH * max(map(len, self.lanes), default=1)
         self._levels = self._note_levels()
         self._top = TOP_MARGIN + NOTE_HEIGHT * max(self._levels.values(), default=0)
         self.colors = message_colors(arrow.kind for arrow in self.arrows)
@@ -320,9 +310,8 @@ class Chart:
     def x(self, at_s: float) -> float:
         """Return the x coordinate of a time, given in seconds of the run."""
         share = (at_s - self._begin_s) / self._span_s
-        return self._left + min(max(share, 0.0), 1.0) * (
-            WIDTH - self._left - RIGHT_MARGIN
-        )
+        width = WIDTH - self._left - RIGHT_MARGIN
+        return self._left + min(max(share, 0.0), 1.0) * width
 
     def _y(self, name: str) -> float:
         return self._top + LANE_HEIGHT * self.lanes.index(name) + LANE_HEIGHT / 2
@@ -335,10 +324,8 @@ class Chart:
         """Return the diagram as SVG; `live` is as for `to_svg`."""
         legend, height = self._legend(self._bottom + 52)
         groups = [self._arrow_group(i, x, live) for i, x in enumerate(self.arrows, 1)]
-        shapes = self._layers(
-            [*self._draw_lanes(), *self._draw_axis(), *groups, *legend]
-        )
-        return to_svg(shapes, WIDTH, height, self.caption, live)
+        diagram = [*self._draw_lanes(), *self._draw_axis(), *groups, *legend]
+        return to_svg(self._layers(diagram), WIDTH, height, self.caption, live)
 
     def _layers(self, diagram: list[str]) -> list[str]:
         """Return all shapes, from back to front, given those of the diagram itself."""
@@ -409,9 +396,7 @@ class Chart:
             x = self._text_x(note)
             free = (i for i, end in enumerate(ends) if end < x)
             level = next(free, len(ends))
-            if level == len(ends):
-                ends.append(0.0)
-            ends[level] = x + CHAR_WIDTH * len(note.text)
+            ends[level : level + 1] = [x + CHAR_WIDTH * len(note.text)]  # or append
             levels[note] = level
         return levels
 
@@ -426,7 +411,8 @@ class Chart:
         end = (self.x(heard_s), self._y(arrow.target))
         title = escape(self.title(number), quote=True)
         if arrow.lost or arrow.heard_s is None:
-            end = _interpolate(begin, end, 0.6)
+            (x, y), (to_x, to_y) = begin, end
+            end = x + (to_x - x) * 0.6, y + (to_y - y) * 0.6
         dashes = "" if arrow.sent_s is not None and arrow.heard_s is not None else "4 3"
         inside = stroke((begin, end), color, 1.3, dashes)
         if arrow.lost:
@@ -486,17 +472,6 @@ def nice_step(least: float) -> float:
     power = 10.0 ** floor(log10(least))
     steps = (round(power * one, 12) for one in (1, 2, 5, 10))
     return next(step for step in steps if step >= least * (1 - 1e-9))
-
-
-def _latency_s(arrow: Arrow) -> float | None:
-    if arrow.lost or arrow.sent_s is None or arrow.heard_s is None:
-        return None
-    return arrow.heard_s - arrow.sent_s
-
-
-def _interpolate(begin: Point, end: Point, share: float) -> Point:
-    across, down = end[0] - begin[0], end[1] - begin[1]
-    return begin[0] + across * share, begin[1] + down * share
 
 
 def _arrowhead(begin: Point, end: Point) -> tuple[Point, ...]:

@@ -11,7 +11,7 @@ import re
 import threading
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from math import atan2, cos, hypot, isqrt, pi, sin
 from typing import TYPE_CHECKING, Any
 
@@ -86,8 +86,16 @@ def choose_layout(graph: Overlay) -> str:
     if "bucket" in kinds or not graph.edges:
         return "circle"
     in_layers = "tree" if len(graph) <= MAX_LAYERED_NODES else "radial"
-    has_tree = EAGER in kinds and _has_tree(graph)
-    return in_layers if has_tree else _choose_by_shape(graph, in_layers)
+    if EAGER in kinds and _has_tree(graph):
+        return in_layers
+    links = undirected_links(graph)
+    if nx.is_tree(links):
+        return in_layers
+    if find_grid(links) is not None:
+        return "grid"
+    names = _natural_sort(links)
+    linked = sum(links.has_edge(a, b) for a, b in pairwise([*names, names[0]]))
+    return "loop" if linked >= MIN_LOOP_SHARE * len(names) else "force"
 
 
 def _has_eager_edges(shown: Any) -> bool:
@@ -98,18 +106,6 @@ def _has_tree(graph: Overlay) -> bool:
     """Return whether the broadcast tree's (eager) edges span most linked nodes."""
     largest = max(map(len, nx.connected_components(undirected_links(graph, EAGER))))
     return largest > MIN_TREE_SHARE * sum(degree > 0 for _, degree in graph.degree)
-
-
-def _choose_by_shape(graph: Overlay, in_layers: str) -> str:
-    links = undirected_links(graph)
-    if nx.is_tree(links):
-        return in_layers
-    if find_grid(links) is not None:
-        return "grid"
-    names = sorted(links, key=natural_key)
-    near = zip(names, names[1:] + names[:1], strict=True)
-    linked = sum(links.has_edge(a, b) for a, b in near)
-    return "loop" if linked >= MIN_LOOP_SHARE * len(names) else "force"
 
 
 def key_position(
@@ -129,9 +125,7 @@ def key_position(
     if name == "id-circle":
         turn = key / (1 << id_bits(graph))
     elif name == "circle" and len(graph):
-        there = sorted(
-            (id_of(graph, name), angle_in_turns(where[name])) for name in graph
-        )
+        there = sorted((id_of(graph, x), angle_in_turns(where[x])) for x in graph)
         turn = _gap_midpoint(there, bisect_left(there, (key, -1.0)))
     else:
         return None
@@ -206,10 +200,8 @@ class IdAxis:
         if self.is_row:  # an id stays on its own side of the fork between two leaves
             forks = [_fork_between(a, b) for a, b in pairwise(self.ids)]
             middles = [(a + b) / 2 for (a, _), (b, _) in pairwise(points)]
-            self._ids, self._stops = (
-                sorted(self._ids + forks),
-                sorted(self._stops + middles),
-            )
+            self._ids = sorted(self._ids + forks)
+            self._stops = sorted(self._stops + middles)
         elif self.is_ring:
             self._ids = [self.ids[-1] - 1, *self.ids, self.ids[0] + 1]
             self._stops = [stops[-1] - 1, *stops, stops[0] + 1]
@@ -341,11 +333,8 @@ class Layouter:
         self.places: Positions = {}
         self.layout: str | None = None
         self.ids: dict[str, float] = {}  # places in the id space, from the looks
-        if isinstance(layout, Mapping):
-            self._pinned: Mapping[str, Position] = layout
-            self._requested = None
-        else:
-            self._pinned, self._requested = {}, layout_name(layout)
+        self._pinned = layout if isinstance(layout, Mapping) else {}
+        self._requested = None if isinstance(layout, Mapping) else layout_name(layout)
         self._id_bits, self._last_layout_size = id_bits, 0
         self._shown: Any = None
         self._lock = threading.Lock()
@@ -377,7 +366,8 @@ class Layouter:
             if is_open or self._needs_relayout(len(newcomers)):
                 return self._arrange(self._graph(shown))
             # On a circle a newcomer's edges do not matter, and there may be many.
-            graph = self._graph(shown, self._is_circular())
+            is_round = self.layout in ("circle", "id-circle", "loop")
+            graph = self._graph(shown, is_round and not self._pinned)
             # Sybils all fall into one gap, where they would cover each other.
             roles = (graph.nodes[name].get("role") for name in newcomers)
             if self.layout == "circle" and not self._pinned and ATTACKER in roles:
@@ -414,9 +404,6 @@ class Layouter:
             graph = self._graph(self._shown, is_bare=True)
             return key_position(graph, key, self.layout, self.places)
 
-    def _is_circular(self) -> bool:
-        return self.layout in ("circle", "id-circle", "loop") and not self._pinned
-
     def _needs_relayout(self, newcomers: int) -> bool:
         there = len(self.places) + newcomers
         has_doubled = newcomers >= MIN_NEW_NODES and there >= 2 * self._last_layout_size
@@ -445,11 +432,7 @@ class Layouter:
                 self.places = dict(zip(graph, map(round_point, even), strict=True))
             self.layout = name if self._requested or graph.edges else None
         self._last_layout_size = len(graph)
-        return {
-            name: place
-            for name, place in self.places.items()
-            if before.get(name) != place
-        }
+        return {name: at for name, at in self.places.items() if before.get(name) != at}
 
     def _add_nodes(self, graph: Overlay, newcomers: list[str]) -> Positions:
         found = {name: self._pinned[name] for name in newcomers if name in self._pinned}
@@ -543,9 +526,7 @@ def spread_on_circle(turns: list[float], gaps: list[float]) -> list[float] | Non
     wide = max(range(count), key=lambda i: (turns[i] - turns[i - 1]) % 1 or i == 0)
     order = [*range(wide, count), *range(wide)]
     line = [turns[i] + (i < wide) for i in order]
-    needs = [0.0]
-    for i in order[:-1]:
-        needs.append(needs[-1] + gaps[i])
+    needs = list(accumulate((gaps[i] for i in order[:-1]), initial=0.0))
     level = _isotonic_fit([a - need for a, need in zip(line, needs, strict=True)])
     apart = [flat + need for flat, need in zip(level, needs, strict=True)]
     if apart[-1] + gaps[order[-1]] > apart[0] + 1:  # the ends meet: fill the circle
@@ -621,13 +602,9 @@ def prefix_branches(
         if end - first > 1:
             depth = bits - (ids[first] ^ ids[end - 1]).bit_length()
             across = (first + end - 1) / 2
-            split = bisect_left(
-                ids, ids[end - 1] >> (bits - depth - 1) << (bits - depth - 1)
-            )
-            parts += [
-                (first, split, spot(across, depth)),
-                (split, end, spot(across, depth)),
-            ]
+            shift, fork = bits - depth - 1, spot(across, depth)
+            split = bisect_left(ids, ids[end - 1] >> shift << shift)
+            parts += [(first, split, fork), (split, end, fork)]
         if above is not None:
             found.append((above, spot(across, depth)))
     return tuple(found)
@@ -649,8 +626,7 @@ def prefix_depths(ids: list[int], bits: int) -> list[int]:
     if not ids:
         return []
     shared = [bits - (a ^ b).bit_length() for a, b in pairwise(ids)]
-    edges = [-1, *shared, -1]
-    around = pairwise(edges)
+    around = pairwise([-1, *shared, -1])
     return [min(max(left, right) + 1, bits) for left, right in around]
 
 
@@ -660,9 +636,7 @@ def find_grid(links: Links) -> dict[str, tuple[int, int]] | None:
     Needs two rows and columns at least. From a corner and the next corner along a
     side, distances add up to row and column.
     """
-    corners = sorted(
-        (name for name in links if links.degree(name) == 2), key=natural_key
-    )
+    corners = _natural_sort(name for name in links if links.degree(name) == 2)
     if len(corners) < 4 or not nx.is_connected(links):
         return None
     first = corners[0]
@@ -746,13 +720,11 @@ def _tree_positions(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
     )
     for part in parts:
         root = graph_center(links.subgraph(part))
-        order = [root, *(child for _, child in _bfs_edges(links, root))]
-        parent = {child: name for name, child in _bfs_edges(links, root)}
-        children: dict[str, list[str]] = {name: [] for name in order}
+        children: dict[str, list[str]] = {name: [] for name in part}
         depths[root] = 0
-        for name in order[1:]:
-            children[parent[name]].append(name)
-            depths[name] = depths[parent[name]] + 1
+        for name, child in _bfs_edges(links, root):
+            children[name].append(child)
+            depths[child] = depths[name] + 1
         leaves = _assign_columns(root, children, across, leaves)
     return across, depths
 
@@ -829,10 +801,7 @@ def _scene_graph(scene: Scene, edges: Iterable[Link]) -> Overlay:
         )  # fmt: skip
     for source, target, kind in edges:
         if source in graph and target in graph:
-            kinds = graph.edges[source, target]["kinds"] if (
-                graph.has_edge(source, target)
-            ) else ()  # fmt: skip
-            kinds = (*kinds, kind)
+            kinds = (*graph[source].get(target, {}).get("kinds", ()), kind)
             graph.add_edge(source, target, kind=kinds[0], kinds=kinds)
     return graph
 
@@ -865,9 +834,6 @@ def natural_key(name: Any) -> tuple[Any, ...]:
 def edge_indices(graph: Overlay, names: list[str]) -> NDArray[np.int64]:
     """Return the edges as two rows of indices into `names`, each pair once."""
     number = {name: i for i, name in enumerate(names)}
-    pairs = {
-        (min(a, b), max(a, b))
-        for a, b in ((number[x], number[y]) for x, y in graph.edges)
-        if a != b
-    }
+    ends = ((number[a], number[b]) for a, b in graph.edges if a != b)
+    pairs = {(min(one), max(one)) for one in ends}
     return np.array(sorted(pairs), np.int64).reshape(-1, 2).T

@@ -109,16 +109,14 @@ def _resolve_where(where: str) -> str:
     shell = notebook_shell()
     if shell is None:
         return "browser"
-    return "cell" if has_front_end(shell) and _has_widgets() else "still"
-
-
-def _has_widgets() -> bool:
-    try:
-        load("anywidget", "notebook")
-    except ModuleNotFoundError as error:
-        warnings.warn(f"a still picture, since {error}", stacklevel=4)
-        return False
-    return True
+    if has_front_end(shell):
+        try:
+            load("anywidget", "notebook")
+        except ModuleNotFoundError as error:
+            warnings.warn(f"a still picture, since {error}", stacklevel=3)
+        else:
+            return "cell"
+    return "still"
 
 
 class LiveView:
@@ -150,23 +148,19 @@ class LiveView:
         self._session = Session(cluster, layout, settings, speed)
         self._session.start()
         try:
-            self._open(port)
+            if form == "browser":
+                self._page = Page(self._session, port).__enter__()
+            else:
+                load("anywidget", "notebook")
+                from p2pkit.view.widget import OverlayWidget
+
+                self._cell.widget = OverlayWidget(self._session)
+                self._session.subscribe(StillSaver(self._cell.name, self._cell.html))
+                # The widget dies with the kernel, so replace it with a still at exit.
+                atexit.register(self.freeze)
         except BaseException:
             self._session.close()
             raise
-
-    def _open(self, port: int) -> None:
-        assert self._session is not None
-        if self._where == "browser":
-            self._page = Page(self._session, port).__enter__()
-        else:
-            load("anywidget", "notebook")
-            from p2pkit.view.widget import OverlayWidget
-
-            self._cell.widget = OverlayWidget(self._session)
-            self._session.subscribe(StillSaver(self._cell.name, self._cell.html))
-            # The widget dies with the kernel, so replace it with a still at exit.
-            atexit.register(self.freeze)
 
     def _record(self, folder: Path) -> None:
         """Save a playable recording to `folder`, and embed it instead of the image."""

@@ -136,42 +136,35 @@ class Settings:
         Raises `LocalProtocolError` for an unknown setting or an invalid value.
         """
         for name, value in changes.items():
-            validate_setting(name, value)
+            _validate_setting(name, value)
         self._values.update(changes)
 
 
-def validate_setting(name: str, value: Any) -> None:
+def _validate_setting(name: str, value: Any) -> None:
     """Raise `LocalProtocolError` unless a setting may have this value."""
-    match name, value:
-        case "color_by", str() if value in QUANTITIES:
-            return
-        case "size_by", None:
-            return
-        case "size_by", str() if value in QUANTITIES[1:]:
-            return
-        case (("paused" | "show_dead"), bool()):
-            return
-        case (("at_s" | "selected" | "kinds"), None):
-            return
-        case "at_s", (int() | float()):
-            return
-        case "selected", str():
-            return
-        case "kinds", list() if all(isinstance(one, str) for one in value):
-            return
-    raise LocalProtocolError(_setting_error(name, value))
-
-
-def _setting_error(name: str, value: Any) -> str:
-    if name not in DEFAULTS:
-        return f"a view has no setting {name!r}; it has {', '.join(DEFAULTS)}"
-    allowed = {
-        "color_by": f"one of {', '.join(QUANTITIES)}",
-        "size_by": f"None, or one of {', '.join(QUANTITIES[1:])}",
-        "paused": "True or False",
-        "show_dead": "True or False",
-        "at_s": "seconds of the run, or None for now",
-        "selected": "the name of a node, two names with a space, or None",
-        "kinds": "a list of kinds of edges, or None for all",
-    }[name]
-    return f"{name} cannot be {brief(value)}: say {allowed}"
+    is_text = isinstance(value, str)
+    match name:
+        case "color_by":
+            is_valid = is_text and value in QUANTITIES
+            allowed = f"one of {', '.join(QUANTITIES)}"
+        case "size_by":
+            is_valid = value is None or (is_text and value in QUANTITIES[1:])
+            allowed = f"None, or one of {', '.join(QUANTITIES[1:])}"
+        case "paused" | "show_dead":
+            is_valid, allowed = isinstance(value, bool), "True or False"
+        case "at_s":
+            is_valid = isinstance(value, int | float | None)
+            allowed = "seconds of the run, or None for now"
+        case "selected":
+            is_valid = value is None or is_text
+            allowed = "the name of a node, two names with a space, or None"
+        case "kinds":
+            is_list = isinstance(value, list) and all(isinstance(x, str) for x in value)
+            is_valid = value is None or is_list
+            allowed = "a list of kinds of edges, or None for all"
+        case _:
+            reason = f"a view has no setting {name!r}; it has {', '.join(DEFAULTS)}"
+            raise LocalProtocolError(reason)
+    if not is_valid:
+        reason = f"{name} cannot be {brief(value)}: say {allowed}"
+        raise LocalProtocolError(reason)

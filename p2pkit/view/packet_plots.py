@@ -17,7 +17,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
 from p2pkit.view.layout import natural_key
 from p2pkit.view.plots import (
-    RECEIVED_COLOR,
+    _BAR_STYLES,
     SENT_COLOR,
     axes_or_new,
     draw_rates,
@@ -49,8 +49,7 @@ def bytes_per_second(
     `step_s` is the bin width, by default 1/50 of the duration.
     """
     ax = draw_rates(byte_rates(packets, step_s), axes_or_new(ax))
-    ax.set_ylabel("bytes/s on the wire")
-    ax.set_title("Bytes per second by type")
+    ax.set(ylabel="bytes/s on the wire", title="Bytes per second by type")
     return ax
 
 
@@ -84,14 +83,9 @@ def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
     """Draw what each node sent and received, in kB on the wire."""
     found = node_bytes(packets)
     ax = axes_or_new(ax)
-    rows = range(len(found))
-    up = [one.up / 1000 for one in found.values()]
-    down = [one.down / 1000 for one in found.values()]
-    ax.bar([row - 0.2 for row in rows], up, width=0.38, color=SENT_COLOR, label="sent")
-    ax.bar(
-        [row + 0.2 for row in rows], down, width=0.38, color=RECEIVED_COLOR,
-        edgecolor="#333333", hatch="//", label="received",
-    )  # fmt: skip
+    for side, (offset, style) in enumerate(zip((-0.2, 0.2), _BAR_STYLES, strict=True)):
+        heights = [one[side] / 1000 for one in found.values()]
+        ax.bar(np.arange(len(found)) + offset, heights, width=0.38, **style)
     _set_node_ticks(ax.set_xticks, list(found), rotation=90)
     ax.set_ylabel("kB on the wire")
     ax.set_title(f"Upload and download by node (n = {len(found):,})")
@@ -105,8 +99,7 @@ def sizes(packets: Any, ax: Axes | None = None) -> Axes:
     ax = axes_or_new(ax)
     whole = sum(found.values())
     ax.hist(list(found), bins=40, weights=list(found.values()), color=SENT_COLOR)
-    ax.set_xlabel("bytes of a packet on the wire")
-    ax.set_ylabel("packets")
+    ax.set(xlabel="bytes of a packet on the wire", ylabel="packets")
     mean = sum(size * count for size, count in found.items()) / max(whole, 1)
     ax.set_title(f"Sizes of packets (n = {whole:,}, mean {mean:.0f} bytes)")
     return ax
@@ -118,10 +111,8 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
     ax = axes_or_new(ax)
     rows = range(len(found))
     ax.barh(rows, [size / 1000 for *_, size in found], color=SENT_COLOR, height=0.7)
-    ax.set_yticks(
-        list(rows),
-        [escape_mathtext(f"{first} and {second}") for first, second, *_ in found],
-    )
+    pairs = [escape_mathtext(f"{first} and {second}") for first, second, *_ in found]
+    ax.set_yticks(list(rows), pairs)
     for row, (_, _, count, size) in zip(rows, found, strict=True):
         ax.annotate(f" {count:,}", (size / 1000, row), va="center", fontsize=8)
     ax.margins(x=0.12)  # leave space for the counts
@@ -143,8 +134,7 @@ def matrix(packets: Any, ax: Axes | None = None) -> Axes:
     _set_node_ticks(ax.set_xticks, names, rotation=90)
     _set_node_ticks(ax.set_yticks, names)
     ax.figure.colorbar(image, ax=ax, label="kB on the wire")
-    ax.set_xlabel("to")
-    ax.set_ylabel("from")
+    ax.set(xlabel="to", ylabel="from")
     return ax
 
 
@@ -152,12 +142,8 @@ def _set_node_ticks(set_ticks: Any, names: list[str], rotation: int = 0) -> None
     """Label an axis with node names, skipping some if there are too many."""
     step = -(-len(names) // MAX_TICK_LABELS) or 1
     places = list(range(0, len(names), step))
-    set_ticks(
-        places,
-        [escape_mathtext(names[i]) for i in places],
-        rotation=rotation,
-        fontsize=7,
-    )
+    labels = [escape_mathtext(name) for name in names[::step]]
+    set_ticks(places, labels, rotation=rotation, fontsize=7)
 
 
 # --- the data behind the plots --------------------------------------------------------
@@ -207,13 +193,11 @@ def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
     steps = int(wide_s / step_s) + 1
     place = np.minimum(((table.at_s - first_s) / step_s).astype(int), steps - 1)
     kinds = kinds_of(table)
-    rows = {
-        str(kind): np.bincount(
-            place[mine], table.wire_bytes[mine] / step_s, minlength=steps
-        ).tolist()
-        for kind in kinds.unique()
-        for mine in (kinds == kind,)
-    }
+    rows = {}
+    for kind in kinds.unique():
+        mine = kinds == kind
+        row = np.bincount(place[mine], table.wire_bytes[mine] / step_s, minlength=steps)
+        rows[str(kind)] = row.tolist()
     edges_s = [first_s + i * step_s for i in range(steps + 1)]
     return Rates(edges_s, dict(sorted(rows.items(), key=lambda row: -sum(row[1]))))
 

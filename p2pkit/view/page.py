@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
+    _Handler = Callable[[Request], Awaitable[Response]]
+
 HOST = "127.0.0.1"
 THREAD_TIMEOUT_S = 10.0
 """Timeout for the server's thread to start listening, or to stop."""
@@ -109,7 +111,18 @@ class Page:
         return f"http://{HOST}:{self.port}/?token={self.token}"
 
     def __enter__(self) -> Self:
-        listener = self._listen()
+        listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            listener.bind((HOST, self.port))
+        except OSError as error:
+            listener.close()
+            reason = (
+                f"cannot serve the live view on {HOST}:{self.port}: {error.strerror}; "
+                "pass port=0 to pick a free port"
+            )
+            raise TransportError(reason) from error
+        self.port = listener.getsockname()[1]
         started = threading.Event()
         self._server = _make_server(self._application(), started)
         self._thread = threading.Thread(
@@ -134,39 +147,22 @@ class Page:
             self._thread.join(THREAD_TIMEOUT_S)
             self._thread = None
 
-    def _listen(self) -> socket.socket:
-        listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            listener.bind((HOST, self.port))
-        except OSError as error:
-            listener.close()
-            reason = (
-                f"cannot serve the live view on {HOST}:{self.port}: {error.strerror}; "
-                "pass port=0 to pick a free port"
-            )
-            raise TransportError(reason) from error
-        self.port = listener.getsockname()[1]
-        return listener
-
-    def _application(self) -> Starlette:
+    def _application(self) -> Any:
         routing = load("starlette.routing", "view")
         routes = [
             routing.Route("/", self._with_auth(self._on_page), methods=["GET"]),
             routing.Route("/events", self._with_auth(self._on_events), methods=["GET"]),
             routing.Route("/say", self._with_auth(self._on_post), methods=["POST"]),
         ]
-        application: Starlette = load("starlette.applications", "view").Starlette(
-            routes=routes
-        )
-        return application
+        return load("starlette.applications", "view").Starlette(routes=routes)
 
-    def _with_auth(
-        self, handle: Callable[[Request], Awaitable[Response]]
-    ) -> Callable[[Request], Awaitable[Response]]:
+    def _with_auth(self, handle: _Handler) -> _Handler:
+        from starlette.responses import PlainTextResponse
+
         async def guarded(request: Request) -> Response:
-            refused = self._rejection_reason(request)
-            return _forbidden(refused) if refused else await handle(request)
+            if why := self._rejection_reason(request):
+                return PlainTextResponse(f"{why}\n", status_code=403, headers=HEADERS)
+            return await handle(request)
 
         return guarded
 
@@ -263,12 +259,6 @@ def is_loopback(host: str) -> bool:
         return name == "localhost" or ip_address(name).is_loopback
     except ValueError:
         return False
-
-
-def _forbidden(why: str) -> Response:
-    from starlette.responses import PlainTextResponse
-
-    return PlainTextResponse(f"{why}\n", status_code=403, headers=HEADERS)
 
 
 def _make_server(application: Starlette, started: threading.Event) -> Any:

@@ -51,20 +51,15 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
         cells = [f"{one.at_s:.3f} s", kind, f"{way} {peer}", f"{len(one.data):,}"]
         rows.append({"cells": cells, "nodes": [peer], "message": message})
     recent = {"title": "Latest messages", "columns": ["time", "type", "peer", "bytes"]}
-    return [
-        *desk.director.tables(index),
-        recent | {"rows": rows},
-        _counters(counters),
-    ]
+    return [*desk.director.tables(index), recent | {"rows": rows}, _counters(counters)]
 
 
 def link_sections(desk: Controller, a: str, b: str) -> list[Section]:
     """Return the traffic between two nodes, and their packets if they are captured."""
     tallies = desk.cluster.traffic(desk.index(a), desk.index(b))
     rows = [(kind, x.messages, x.payload_bytes) for kind, x in tallies.items()]
-    sections = [
-        _table("Traffic in both directions", ("type", "messages", "bytes"), rows)
-    ]
+    columns = ("type", "messages", "bytes")
+    sections = [_table("Traffic in both directions", columns, rows)]
     if (packets := getattr(desk.cluster, "captured", None)) is not None:
         text = packets.recent(desk.address(a), desk.address(b))
         sections.append({"title": "Packets, the latest first", "text": text})
@@ -91,9 +86,8 @@ def _table(
 
 def mark_content(desk: Controller, mark: Mark) -> dict[str, Any]:
     """Return the fields and bytes of a message that was recorded."""
-    return message_content(desk, mark.data, mark.size_bytes, mark.fields) | {
-        "label": mark.label
-    }
+    content = message_content(desk, mark.data, mark.size_bytes, mark.fields)
+    return content | {"label": mark.label}
 
 
 def message_content(
@@ -134,9 +128,8 @@ def _format_value(value: Any, names: Any) -> str:
             return f"{short(value)}… ({name})" if name else f"{short(value)}…"
         case bytes() if len(value) > 4 and value.isascii():
             text = value.decode()
-            return (
-                repr(text[:80]) + "…" * (len(text) > 80) if text.isprintable() else ""
-            )
+            shown = repr(text[:80]) + "…" * (len(text) > 80)
+            return shown if text.isprintable() else ""
         case [_, *_] if not isinstance(value, Mapping):
             parts = [_format_value(one, names) for one in value[:20]]
             return ", ".join(parts) + ", …" * (len(value) > 20) if all(parts) else ""

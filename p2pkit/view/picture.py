@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from math import hypot
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -157,22 +158,24 @@ def picture(
     strands, edge_caption = _edge_groups(graph, kinds)
     key = key_of(path)
     target = None
-    if key is not None:
-        target = (
-            layout.get(KEY_MARKER)
-            if isinstance(layout, Mapping)
-            else key_position(graph, key, layout, where)
-        )
-    dots, legend = _node_markers(
-        graph, where, color_by, size_by, _node_borders(hops, lines)
-    )
+    if key is not None and isinstance(layout, Mapping):
+        target = layout.get(KEY_MARKER)
+    elif key is not None and isinstance(layout, str):
+        target = key_position(graph, key, layout, where)
+    borders = _node_borders(hops, lines)
+    dots, legend = _node_markers(graph, where, color_by, size_by, borders)
     if scene and color_by == "state":
         dots, legend = _own_colors(scene, dots, legend, lines, is_by_id)
-    legend += _edge_legend(strands) + path_legend(hops, lines)
+    if len(strands) > 1 or any(one.kind == POISONED_LABEL for one in strands):
+        for kind, color, dashes, _ in strands:
+            legend += (Swatch("edge", f"{color},{dashes}", kind or "edge"),)
+    legend += path_legend(hops, lines)
     if key is not None and target is not None:
         legend += (Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}"),)
     nodes = sum(data.get("state") != "foreign" for _, data in graph.nodes(data=True))
-    caption = f"{nodes:,} nodes, {edge_caption}{_path_caption(hops, lines)}"
+    caption = f"{nodes:,} nodes, {edge_caption}"
+    if len(lines) != len(hops):
+        caption += f"; {len(lines):,} of {len(hops):,} steps are drawn"
     edges = tuple(pair for strand in strands for pair in strand.pairs)
     name = layout if isinstance(layout, str) else ""
     is_tree = name in ("prefix-tree", "id-tree")
@@ -232,11 +235,10 @@ def _own_colors(
 ) -> tuple[tuple[NodeMarker, ...], tuple[Swatch, ...]]:
     viewer = viewer_of(scene, path)
     sees = viewer.sees if viewer else None
+    painted = scene.living_looks() if sees is None else scene.looks
     fills = {
         name: look_color(scene, (sees or {}).get(name, look.color))
-        for name, look in (
-            scene.living_looks() if sees is None else scene.looks
-        ).items()
+        for name, look in painted.items()
         if scene.nodes[name].role != ATTACKER
     }
     dots = tuple(dot._replace(fill=fills.get(dot.name) or dot.fill) for dot in dots)
@@ -285,9 +287,8 @@ def _node_markers(
     if size_by is not None:
         values, label = measure_nodes(graph, size_by)
         sizes = normalize(values)
-        legend += (
-            Swatch("sizes", FAILED_COLOR, _range_label(values, label or "size")),
-        )
+        text = _range_label(values, label or "size")
+        legend += (Swatch("sizes", FAILED_COLOR, text),)
     bits = id_bits(graph)
     names_fit = len(graph) <= MAX_LABELS
     marked = rings if len(rings) <= MAX_LABELS else {}
@@ -342,7 +343,10 @@ def _fill_colors(
 ) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     """Return each node's color, and the legend that explains them."""
     if color_by != "state":
-        return _ramp_fills(graph, color_by)
+        values, label = measure_nodes(graph, color_by)
+        found = {name: ramp_color(share) for name, share in normalize(values).items()}
+        ramp = Swatch("ramp", ",".join(COLOR_RAMP), _range_label(values, label))
+        return {name: found.get(name, "#ffffff") for name in graph}, (ramp,)
     states = {name: data.get("state", "alive") for name, data in graph.nodes.items()}
     marks = {"foreign": "square", "dead": "ghost", "paused": "diamond"}
     used = [state for state in STATE_COLORS if state in states.values()]
@@ -364,15 +368,6 @@ def _fill_colors(
 def block_color(number: int) -> str:
     """Return the color of a chain's block, and of the nodes whose tip it is."""
     return BLOCK_COLORS[number % len(BLOCK_COLORS)]
-
-
-def _ramp_fills(
-    graph: Overlay, by: ColorBy
-) -> tuple[dict[str, str], tuple[Swatch, ...]]:
-    values, label = measure_nodes(graph, by)
-    found = {name: ramp_color(share) for name, share in normalize(values).items()}
-    fills = {name: found.get(name, "#ffffff") for name in graph}
-    return fills, (Swatch("ramp", ",".join(COLOR_RAMP), _range_label(values, label)),)
 
 
 def _range_label(values: Mapping[str, float], label: str) -> str:
@@ -433,22 +428,6 @@ def _edge_style(number: int, kinds: int) -> tuple[str, str]:
     return KIND_COLORS[number % len(KIND_COLORS)], dashes
 
 
-def _edge_legend(strands: Sequence[EdgeGroup]) -> tuple[Swatch, ...]:
-    """Return legend entries for the edge kinds, if there are several."""
-    if len(strands) < 2 and all(one.kind != POISONED_LABEL for one in strands):
-        return ()
-    return tuple(
-        Swatch("edge", f"{one.color},{one.dashes}", one.kind or "edge")
-        for one in strands
-    )
-
-
-def _path_caption(hops: Sequence[Hop], lines: Sequence[Line]) -> str:
-    if len(lines) == len(hops):
-        return ""
-    return f"; {len(lines):,} of {len(hops):,} steps are drawn"
-
-
 # Per-node measures that can be shown by color or size.
 
 
@@ -481,7 +460,7 @@ def measure_nodes(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
         )
         raise LocalProtocolError(reason)
     label, measure = MEASURES[by]
-    members = [name for name, data in graph.nodes.data() if _is_cluster_node(data)]
+    members = [name for name, state in graph.nodes.data("state") if state != "foreign"]
     return {name: float(measure(graph, name)) for name in members}, label
 
 
@@ -489,9 +468,7 @@ def normalize(values: Mapping[str, float]) -> dict[str, float]:
     """Return the values rescaled to the range 0 (lowest) to 1 (highest)."""
     low, high = min(values.values(), default=0.0), max(values.values(), default=0.0)
     wide = high - low
-    return {
-        name: (value - low) / wide if wide else 0.0 for name, value in values.items()
-    }
+    return {name: (x - low) / wide if wide else 0.0 for name, x in values.items()}
 
 
 def _sum_counters(graph: Overlay, name: str, *quantities: str) -> float:
@@ -503,10 +480,6 @@ def _sum_counters(graph: Overlay, name: str, *quantities: str) -> float:
         )
         raise LocalProtocolError(reason)
     return float(sum(counted.get(one, 0.0) for one in quantities))
-
-
-def _is_cluster_node(data: Mapping[str, Any]) -> bool:
-    return data.get("state") != "foreign"
 
 
 # The lines of a path: one per hop, colored by depth or time.
@@ -550,34 +523,22 @@ def _names_by_id(graph: Overlay) -> dict[Any, str]:
     for name, data in graph.nodes.data():
         if "id" in data:
             named[data["id"]] = name
-        try:
+        with suppress(LocalProtocolError):  # a user's own graph may have no addresses
             named[parse_address(str(data.get("address", "")))] = name
-        except LocalProtocolError:
-            continue  # a user's own graph may have no addresses
     return named
 
 
 def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
     """Return lines for the first `MAX_LINES` hops between nodes of the graph."""
     known = [hop for hop in hops if hop.source in graph and hop.target in graph]
-    colors = _hop_colors(known)
-    thin = width_factor(len(known))
-    return tuple(
-        Line(
-            hop.source,
-            hop.target,
-            OTHER_COLOR
-            if hop.role in ROLE_TEXTS
-            else colors[i]
-            if hop.ok
-            else FAILED_COLOR,
-            thin * (max(1.4, 3.4 - 0.5 * hop.depth) if hop.depth else 1.8),
-            not hop.ok,
-            hop.number,
-            _hop_title(hop),
-        )
-        for i, hop in enumerate(known[:MAX_LINES])
-    )
+    thin, lines = width_factor(len(known)), []
+    for hop, color in zip(known[:MAX_LINES], _hop_colors(known), strict=False):
+        if hop.role in ROLE_TEXTS or not hop.ok:
+            color = OTHER_COLOR if hop.role in ROLE_TEXTS else FAILED_COLOR
+        width = thin * (max(1.4, 3.4 - 0.5 * hop.depth) if hop.depth else 1.8)
+        ends, title = (hop.source, hop.target), _hop_title(hop)
+        lines.append(Line(*ends, color, width, not hop.ok, hop.number, title))
+    return tuple(lines)
 
 
 def width_factor(lines: int) -> float:
@@ -616,7 +577,11 @@ def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[Swatch, ...
     if not lines:
         return ()
     deepest = max(hop.depth for hop in hops)
-    entries = _depth_legend(hops, lines) if deepest else _time_legend(hops)
+    if deepest:
+        entries = _depth_legend(hops, lines)
+    else:
+        times = "from {:.3f} s to {:.3f} s".format(*_time_range(hops))
+        entries = [Swatch("wave", ",".join(SPREAD_RAMP), times)]
     if roles := [x for k, x in ROLE_TEXTS.items() if any(y.role == k for y in hops)]:
         entries.append(Swatch("line", OTHER_COLOR, " or ".join(roles)))
     if any(line.dashed for line in lines):
@@ -635,11 +600,6 @@ def _depth_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> list[Swatch]:
         Swatch("line", color, f"hop {low}" if low == high else f"hops {low} to {high}")
         for color, low, high in label[:MAX_LEGEND_DEPTHS]
     ]
-
-
-def _time_legend(hops: Sequence[Hop]) -> list[Swatch]:
-    begin, end = _time_range(hops)
-    return [Swatch("wave", ",".join(SPREAD_RAMP), f"from {begin:.3f} s to {end:.3f} s")]
 
 
 # The shared palette. Colors also differ in lightness, or come with shapes and dashes.

@@ -23,6 +23,10 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 SENT_COLOR, RECEIVED_COLOR = "#31688e", "#b8c9d6"
+_BAR_STYLES: tuple[dict[str, Any], ...] = (
+    {"label": "sent", "color": SENT_COLOR},
+    {"label": "received", "color": RECEIVED_COLOR, "edgecolor": "#333", "hatch": "//"},
+)
 DASHES = ("-", "--", "-.", ":")
 MAX_CURVES = len(MESSAGE_COLORS)
 """Maximum number of curves; the least frequent message types are summed into one."""
@@ -58,8 +62,7 @@ def latency(trace: Trace, verb: str | None = None, ax: Axes | None = None) -> Ax
         top = ax.get_ylim()[1]
         ax.set_ylim(0, top * 1.15)  # leave space for the label above the bars
         ax.annotate(f" median {median:.3g} ms", (median, top * 1.05))
-    ax.set_xlabel("milliseconds")
-    ax.set_ylabel(f"{verb or 'operation'}s")
+    ax.set(xlabel="milliseconds", ylabel=f"{verb or 'operation'}s")
     ax.set_title(f"Latency (n = {len(took):,})")
     return ax
 
@@ -69,26 +72,14 @@ def bytes_by_message(counters: Counters, ax: Axes | None = None) -> Axes:
 
     `counters` are one node's, or ``cluster.snapshot().totals()``.
     """
-    names = sorted(
-        {*counters.sent, *counters.received},
-        key=lambda name: (_bytes(counters, name, sent=True), name),
-    )
+    up = Counter({name: one.payload_bytes for name, one in counters.sent.items()})
+    down = Counter({name: one.payload_bytes for name, one in counters.received.items()})
+    names = sorted({*up, *down}, key=lambda name: (up[name], name))
     ax = axes_or_new(ax)
-    sent = [_bytes(counters, name, sent=True) / 1000 for name in names]
-    received = [_bytes(counters, name, sent=False) / 1000 for name in names]
     rows = range(len(names))
-    ax.barh(
-        [row + 0.2 for row in rows], sent, height=0.38, color=SENT_COLOR, label="sent"
-    )
-    ax.barh(
-        [row - 0.2 for row in rows],
-        received,
-        height=0.38,
-        color=RECEIVED_COLOR,
-        edgecolor="#333333",
-        hatch="//",
-        label="received",
-    )
+    for offset, sizes, style in zip((0.2, -0.2), (up, down), _BAR_STYLES, strict=True):
+        widths = [sizes[name] / 1000 for name in names]
+        ax.barh([row + offset for row in rows], widths, height=0.38, **style)
     ax.set_yticks(list(rows), list(map(escape_mathtext, names)))
     ax.set_xlabel("payload in kB (headers not counted)")
     ax.set_title("Bytes by type of message")
@@ -105,8 +96,7 @@ def traffic(
     """Plot the sending rate by message type; see `series.rates`."""
     ax = draw_rates(series.rates(source, what, step_s), axes_or_new(ax))
     unit = "messages/s" if what == "messages" else "payload bytes/s"
-    ax.set_ylabel(unit)
-    ax.set_title(f"{what.capitalize()} per second by type")
+    ax.set(ylabel=unit, title=f"{what.capitalize()} per second by type")
     return ax
 
 
@@ -133,10 +123,8 @@ def _limit_curves(by_kind: dict[str, list[float]]) -> dict[str, list[float]]:
     if len(by_kind) <= MAX_CURVES:
         return by_kind
     rows = list(by_kind.items())
-    rest = [
-        sum(parts)
-        for parts in zip(*(row for _, row in rows[MAX_CURVES - 1 :]), strict=True)
-    ]
+    others = (row for _, row in rows[MAX_CURVES - 1 :])
+    rest = [sum(parts) for parts in zip(*others, strict=True)]
     name = f"{len(rows) - MAX_CURVES + 1} others"
     return {**dict(rows[: MAX_CURVES - 1]), name: rest}
 
@@ -166,8 +154,7 @@ def coverage(
         ax.axhline(nodes, color="#888888", linestyle=":", linewidth=1)
         ax.annotate(f"all {nodes:,}", (0, nodes), va="bottom", color="#555555")
         ax.set_ylim(0, nodes * 1.12)
-    ax.set_xlabel("seconds since it began")
-    ax.set_ylabel("nodes that know")
+    ax.set(xlabel="seconds since it began", ylabel="nodes that know")
     ax.set_title(f"Coverage ({steps[-1][1]:,} nodes reached)")
     if label:
         legend_beside(ax)
@@ -187,10 +174,11 @@ def degrees(overlay: Any, log: bool = False, ax: Axes | None = None) -> Axes:
         ax.loglog(*zip(*points, strict=True), "o", color=SENT_COLOR)
     else:
         ax.bar(list(found), list(found.values()), color=SENT_COLOR, width=0.8)
-        ax.xaxis.set_major_locator(_integer_locator())
-        ax.yaxis.set_major_locator(_integer_locator())
-    ax.set_xlabel("neighbors" + (" (logarithmic)" if log else ""))
-    ax.set_ylabel("nodes" + (" (logarithmic)" if log else ""))
+        ticker = load_module("matplotlib.ticker", "view")
+        for axis in (ax.xaxis, ax.yaxis):
+            axis.set_major_locator(ticker.MaxNLocator(integer=True))
+    scale = " (logarithmic)" if log else ""
+    ax.set(xlabel=f"neighbors{scale}", ylabel=f"nodes{scale}")
     count = sum(found.values())
     mean = sum(degree * nodes for degree, nodes in found.items()) / max(count, 1)
     ax.set_title(f"Degrees (n = {count:,}, mean {mean:.3g})")
@@ -233,8 +221,7 @@ def _load_bars(ax: Axes, values: list[float], label: str) -> None:
     ax.axhline(mean, color="#000000", linestyle="--", linewidth=1)
     ax.annotate("mean ", (1, mean), xycoords=("axes fraction", "data"), ha="right",
                 va="bottom")  # fmt: skip
-    ax.set_xlabel("nodes, the busiest first")
-    ax.set_ylabel(label)
+    ax.set(xlabel="nodes, the busiest first", ylabel=label)
     ax.set_title(f"Load per node (n = {len(values):,})")
 
 
@@ -250,24 +237,14 @@ def _load_lorenz(ax: Axes, values: list[float], label: str) -> None:
 
 def _load_cdf(ax: Axes, values: list[float], label: str) -> None:
     ax.ecdf(values, color=SENT_COLOR)
-    ax.set_xlabel(f"{label}, at most")
-    ax.set_ylabel("share of the nodes")
+    ax.set(xlabel=f"{label}, at most", ylabel="share of the nodes")
     ax.set_title(f"Load per node (n = {len(values):,})")
-
-
-def _integer_locator() -> Any:
-    return load_module("matplotlib.ticker", "view").MaxNLocator(integer=True)
 
 
 def legend_beside(ax: Axes) -> None:
     """Put the legend to the right of the axes."""
     # Inside the axes it could cover data in any corner.
     ax.legend(frameon=False, loc="upper left", bbox_to_anchor=(1.0, 1.0), fontsize=9)
-
-
-def _bytes(counters: Counters, name: str, *, sent: bool) -> int:
-    tallies = counters.sent if sent else counters.received
-    return tallies[name].payload_bytes if name in tallies else 0
 
 
 def axes_or_new(ax: Axes | None) -> Axes:

@@ -113,10 +113,8 @@ def _totals(counters: Counters, what: str) -> dict[str, float]:
 def _film_samples(film: Film, what: str) -> list[tuple[float, dict[str, float]]]:
     first_s, last_s = film.span()
     quantity = "sent" if what == "messages" else "sent_bytes"
-    scene = film.scene(first_s)
-    nodes = {
-        name: node.quantities.get(quantity, 0.0) for name, node in scene.nodes.items()
-    }
+    first = film.scene(first_s).nodes
+    nodes = {name: node.quantities.get(quantity, 0.0) for name, node in first.items()}
     samples = [(first_s, {ALL_TYPES_LABEL: sum(nodes.values())})]
     least_s = (last_s - first_s) / DEFAULT_BINS
     for frame in film.between(first_s, last_s):
@@ -156,9 +154,7 @@ def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
 def degrees(overlay: Any) -> dict[int, int]:
     """Return the degree distribution, treating links as undirected."""
     links = overlay_of(overlay).to_undirected(as_view=True)
-    members = [
-        name for name, data in links.nodes.data() if data.get("state") != "foreign"
-    ]
+    members = [name for name, state in links.nodes.data("state") if state != "foreign"]
     return dict(sorted(Counter(links.degree(name) for name in members).items()))
 
 

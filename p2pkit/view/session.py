@@ -156,9 +156,8 @@ class Session:
     def offer(self, menu: ProtocolMenu) -> None:
         """Show a menu of protocols."""
         self.menu = menu
-        self.broadcast(
-            {"type": "about", "changes": self._metadata(live=not self.has_ended)}
-        )
+        changes = self._metadata(live=not self.has_ended)
+        self.broadcast({"type": "about", "changes": changes})
 
     def follow_rewind(self) -> bool:
         """Switch to the new run after a rewind; return whether there was one."""
@@ -234,12 +233,11 @@ class Session:
     ) -> dict[str, Any]:
         """Return a view's full initial state, with `frames` or the latest frames."""
         with self._lock:
+            frames = frames or self.frame_store.last_frames()
             return {
                 "type": "hello",
                 "about": self._metadata(live=live and not self.has_ended),
-                **self.frame_store.initial_state(
-                    frames or self.frame_store.last_frames()
-                ),
+                **self.frame_store.initial_state(frames),
                 "settings": self.settings.as_dict(),
                 "play": self._playing,
             }
@@ -250,7 +248,11 @@ class Session:
         """Handle a message from a view; a command's reply goes to `answer`."""
         match message:
             case {"type": "set", "changes": dict() as changes}:
-                self._on_set(changes, str(message.get("from", "")))
+                try:
+                    self.set(changes, str(message.get("from", "")))
+                except LocalProtocolError as error:
+                    text = messages.error_message(error)
+                    self.broadcast({"type": "lost", "text": text})
             case {"type": "command"} if not self.has_ended:
                 self._workers.submit(message, answer)
             case {"type": "clear"}:
@@ -265,12 +267,6 @@ class Session:
         if name not in QUERY_COMMANDS:
             self.refresh()
         return answer
-
-    def _on_set(self, changes: dict[str, Any], sender: str) -> None:
-        try:
-            self.set(changes, sender)
-        except LocalProtocolError as error:
-            self.broadcast({"type": "lost", "text": messages.error_message(error)})
 
     def set(self, changes: dict[str, Any], sender: str = "") -> None:
         """Change settings in the session and in every view."""
@@ -291,9 +287,8 @@ class Session:
         return len(hops)
 
     def _hops(self, what: Any) -> list[Hop]:
-        return hops_of(
-            what, getattr(self.cluster, "trace", ()), self.frame_store.node_names()
-        )
+        trace = getattr(self.cluster, "trace", ())
+        return hops_of(what, trace, self.frame_store.node_names())
 
     def _show_path(
         self, path: Any, message: dict[str, Any], key: int | None = None
@@ -304,9 +299,8 @@ class Session:
             number = self._playing["number"] + 1
             label = "" if key is None else f"key {short(key, self._id_bits)}"
             self._playing = {**message, "number": number, "key": label}
-            self.broadcast(
-                {"type": "places", "places": self.frame_store.key_position()}
-            )
+            places = self.frame_store.key_position()
+            self.broadcast({"type": "places", "places": places})
             self.broadcast(self._playing)
 
     def relayout(self, layout: str | None = None) -> None:
@@ -366,10 +360,8 @@ class Session:
     def _follow(self, follower: Follower) -> None:
         """Poll an action until it is complete, which also ends the hosts' logging."""
         desk, (before, polled_s, shown) = self.controller, self._followed
-        now_s, is_stepping = (
-            desk.run.carrier.now(),
-            desk.clock and not desk.clock.is_running,
-        )
+        now_s = desk.run.carrier.now()
+        is_stepping = desk.clock and not desk.clock.is_running
         if follower is before and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
             return
         report = follower.report()
@@ -387,7 +379,7 @@ class Session:
         self._dismissed = director and director.follower
 
     def _metadata(self, *, live: bool) -> dict[str, Any]:
-        menu = self.menu if live else None
+        desk, menu = self.controller, self.menu if live else None
         return {
             "title": "Overlay",
             **self._description,
@@ -395,10 +387,9 @@ class Session:
             "scene": self._scene,
             "palette": messages.COLORS,
             "live": live,
-            "virtual": self.controller.clock is not None,
-            "sockets": self.controller.clock is None
-            and self.controller.run is not None,
-            "paced": self.controller.is_paced,
+            "virtual": desk.clock is not None,
+            "sockets": desk.clock is None and desk.run is not None,
+            "paced": desk.is_paced,
             "can": commands.commands_for(self) if live else [],
             "menu": menu
             and {"titles": menu.titles, "topics": menu.topics, "current": menu.current},

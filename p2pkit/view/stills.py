@@ -12,7 +12,6 @@ from typing import Any
 
 from p2pkit.cluster import Cluster
 from p2pkit.core import Record
-from p2pkit.core.libraries import notebook_shell
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.meters import Meter
@@ -76,10 +75,8 @@ def still(
     if (scene := _scene_with_looks(overlay)).looks:
         graph = graph.copy()
         graph.graph.update(scene=scene, looks=scene.looks)
-    drawn = picture(
-        graph, path, layout, color_by, source, size_by, events if path is not None
-        else (), kinds,
-    )  # fmt: skip
+    events = events if path is not None else []
+    drawn = picture(graph, path, layout, color_by, source, size_by, events, kinds)
     meter_labels = (
         f"{x.label.lower()} {x.share:.0%}"
         for x in _attack_meters(overlay)
@@ -104,9 +101,8 @@ def _attack_meters(overlay: Any) -> tuple[Meter, ...]:
     """Return the gauges of an attack's effect; empty for a graph or a snapshot."""
     if isinstance(overlay, Scene):
         return overlay.meters
-    return (
-        overlay.run.frame_builder.read_meters() if isinstance(overlay, Cluster) else ()
-    )
+    is_cluster = isinstance(overlay, Cluster)
+    return overlay.run.frame_builder.read_meters() if is_cluster else ()
 
 
 class Still(Drawn):
@@ -120,7 +116,6 @@ class Still(Drawn):
 
     def __init__(self, picture: Picture) -> None:
         self.picture = picture
-        self._shown_in: int | None = None  # the cell that `watch` showed it in
 
     def svg(self) -> str:
         """Return the picture as SVG, sharp at any size."""
@@ -135,9 +130,6 @@ class Still(Drawn):
         return svg_image(self.svg(), self.picture.caption)
 
     def _ipython_display_(self) -> None:
-        shell = notebook_shell()
-        if shell is not None and self._shown_in == shell.execution_count:
-            return  # already displayed in this cell
         from IPython.display import display
 
         bundle = {"text/html": self._repr_html_(), "text/plain": repr(self)}

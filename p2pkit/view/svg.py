@@ -69,15 +69,15 @@ class Drawing:
     def __init__(self, picture: Picture) -> None:
         self.picture = picture
         self._is_round = picture.is_circular
-        reach = CIRCLE_RADIUS if self._is_round else HALF_WIDTH
-        self._scale = reach
+        self._scale = CIRCLE_RADIUS if self._is_round else HALF_WIDTH
         usual = max(2.5, min(9.0, 300 / max(len(picture.dots), 1)))
         if picture.layout == "id-tree":
-            usual = min(usual, 0.8 * reach / max(len(picture.dots), 1))
+            usual = min(usual, 0.8 * self._scale / max(len(picture.dots), 1))
         self.points = {dot.name: self.point(dot.place) for dot in picture.dots}
         self.radii = {dot.name: usual * dot.size for dot in picture.dots}
         self._repeats = _repeat_counts(picture.path)
-        self.labels = self._labels()
+        place_labels = labels_on_circle if self._is_round else labels_beside_dots
+        self.labels = place_labels(picture.dots, self.points, self.radii)
         boxes = [label_bounds(label) for label in self.labels] or [(0.0, 0.0, 0.0, 0.0)]
         self.left = -ceil(max(0.0, *(-box[0] + 4 for box in boxes)))
         self.top = -ceil(max(0.0, *(-box[1] + 4 for box in boxes)))
@@ -133,25 +133,16 @@ class Drawing:
         found: list[tuple[Line, Position]] = []
         for line in path if len(path) <= MAX_NUMBERED_HOPS else ():
             curve = self.curve(line)
-            spots = (_point_on_curve(curve, share) for share in NUMBER_POSITIONS)
-            free = (
-                at for at in spots if all(dist(at, other) > 16 for _, other in found)
-            )
-            at = next(free, None)
-            if at is not None:
-                found.append((line, at))
+            for at in (_point_on_curve(curve, share) for share in NUMBER_POSITIONS):
+                if all(dist(at, other) > 16 for _, other in found):
+                    found.append((line, at))
+                    break
         return found
 
     def opacity(self, strand: EdgeGroup) -> float:
         """Return the opacity of an edge group: the more edges, the fainter."""
         faint = 0.3 if self.picture.backdrop else 1.0
         return faint * max(0.15, min(0.8, 150 / max(len(strand.pairs), 1)))
-
-    def _labels(self) -> list[Label]:
-        dots = self.picture.dots
-        if self._is_round:
-            return labels_on_circle(dots, self.points, self.radii, (CENTER, CENTER))
-        return labels_beside_dots(dots, self.points, self.radii)
 
     def _legend(self, y: int) -> tuple[list[LegendSlot], int]:
         spots, x = [], 20.0
@@ -209,21 +200,6 @@ class Label(NamedTuple):
     leader: tuple[Point, Point] | None = None
 
 
-class _Box(NamedTuple):
-    left: float
-    top: float
-    right: float
-    bottom: float
-
-    def overlaps(self, other: _Box) -> bool:
-        return (
-            self.left < other.right
-            and other.left < self.right
-            and self.top < other.bottom
-            and other.top < self.bottom
-        )
-
-
 def label_bounds(label: Label) -> tuple[float, float, float, float]:
     """Return the pixels that a label covers: left, top, right, bottom."""
     long = CHAR_WIDTH * len(label.text)
@@ -233,24 +209,16 @@ def label_bounds(label: Label) -> tuple[float, float, float, float]:
 
 
 def labels_on_circle(
-    dots: Sequence[NodeMarker],
-    at: dict[str, Point],
-    radii: dict[str, float],
-    center: Point,
+    dots: Sequence[NodeMarker], at: dict[str, Point], radii: dict[str, float]
 ) -> list[Label]:
     """Return the labels of dots on a circle, or none if they do not all fit."""
-    named = sorted(
-        (dot for dot in dots if dot.label), key=lambda x: angle_in_turns(x.place)
-    )
+    named = sorted((x for x in dots if x.label), key=lambda x: angle_in_turns(x.place))
     if not named:
         return []
-    rims = [dist(at[dot.name], center) for dot in named]
+    rims = [dist(at[dot.name], (CENTER, CENTER)) for dot in named]
     radius = max(rims) + max(radii[d.name] for d in named) + LABEL_GAP
     turns = [angle_in_turns(dot.place) for dot in named]
-    gaps = [
-        _label_angle(turn, dot.label, radius)
-        for turn, dot in zip(turns, named, strict=True)
-    ]
+    gaps = [_label_angle(dot, radius) for dot in named]
     moved = spread_on_circle(turns, gaps)
     if moved is None:
         return []
@@ -260,50 +228,54 @@ def labels_on_circle(
     out = radius + (10.0 if any(far) else 0.0)
     found = []
     for dot, turn, is_moved in zip(named, moved, far, strict=True):
-        end = _polar(turn, out - 3, center)
+        end = _polar(turn, out - 3)
         leader = (at[dot.name], end) if is_moved else None
-        x, y = _polar(turn, out, center)
+        x, y = _polar(turn, out)
         across = sin(2 * pi * turn)
         anchor = "start" if across > 0.5 else "end" if across < -0.5 else "middle"
         if anchor == "middle":  # shift gradually from one side to the other
             x += across * CHAR_WIDTH * len(dot.label)
-        found.append(
-            Label(dot.label, x, y + 4 - 3 * cos(2 * pi * turn), anchor, leader)
-        )
+        y = y + 4 - 3 * cos(2 * pi * turn)
+        found.append(Label(dot.label, x, y, anchor, leader))
     return found
 
 
-def _label_angle(turn: float, text: str, radius: float) -> float:
+def _label_angle(dot: NodeMarker, radius: float) -> float:
     """Return the angle in turns that a label needs, by its height or its width."""
-    wide, high = CHAR_WIDTH * len(text) + 4, LINE_HEIGHT + 2
-    along = (abs(cos(2 * pi * turn)), abs(sin(2 * pi * turn)))
-    steps = [
-        size / part for size, part in zip((wide, high), along, strict=True) if part
-    ]
-    return min(steps) / (2 * pi * radius)
+    wide, high = CHAR_WIDTH * len(dot.label) + 4, LINE_HEIGHT + 2
+    angle = 2 * pi * angle_in_turns(dot.place)
+    along = (wide, abs(cos(angle))), (high, abs(sin(angle)))
+    return min(size / part for size, part in along if part) / (2 * pi * radius)
+
+
+def _polar(turn: float, radius: float, center: Point = (CENTER, CENTER)) -> Point:
+    angle = 2 * pi * turn
+    return center[0] + radius * sin(angle), center[1] - radius * cos(angle)
 
 
 def labels_beside_dots(
     dots: Sequence[NodeMarker], at: dict[str, Point], radii: dict[str, float]
 ) -> list[Label]:
     """Return the labels that fit next to their dots without overlapping."""
-    taken = [_dot_box(at[dot.name], radii[dot.name]) for dot in dots]
+    discs = ((*at[dot.name], radii[dot.name]) for dot in dots)
+    taken = [(x - r, y - r, x + r, y + r) for x, y, r in discs]
     found: list[Label] = []
     # Label the nodes of a path first, since the reader looks for those.
     for dot in sorted(dots, key=lambda dot: -dot.ring_width):
         if not dot.label:
             continue
         for label in _label_candidates(dot.label, at[dot.name], radii[dot.name] + 3):
-            box = _Box(*label_bounds(label))
-            if not any(box.overlaps(other) for other in taken):
+            box = label_bounds(label)
+            if not any(_overlap(box, other) for other in taken):
                 taken.append(box)
                 found.append(label)
                 break
     return found
 
 
-def _dot_box(at: Point, radius: float) -> _Box:
-    return _Box(at[0] - radius, at[1] - radius, at[0] + radius, at[1] + radius)
+def _overlap(a: Sequence[float], b: Sequence[float]) -> bool:
+    """Return whether two boxes, each as from `label_bounds`, overlap."""
+    return a[0] < b[2] and b[0] < a[2] and a[1] < b[3] and b[1] < a[3]
 
 
 def _label_candidates(text: str, at: Point, away: float) -> list[Label]:
@@ -321,18 +293,14 @@ def _label_candidates(text: str, at: Point, away: float) -> list[Label]:
     ]
 
 
-def _polar(turn: float, radius: float, center: Point) -> Point:
-    angle = 2 * pi * turn
-    return center[0] + radius * sin(angle), center[1] - radius * cos(angle)
-
-
-SHAPE_POLYGONS = {
-    "diamond": (4, 0.0, 1.25),
-    "triangle": (3, 0.0, 1.3),
-    "triangleDown": (3, 0.5, 1.3),
-    "hexagon": (6, 0.0, 1.1),
+SHAPE_POLYGONS: dict[str, tuple[Sequence[float], float]] = {
+    "diamond": ((1.25,) * 4, 0.0),
+    "triangle": ((1.3,) * 3, 0.0),
+    "triangleDown": ((1.3,) * 3, 0.5),
+    "hexagon": ((1.1,) * 6, 0.0),
+    "star": ((1.4, 0.6) * 5, 0.0),
 }
-"""Each polygon shape's number of corners, rotation in turns, and radius factor."""
+"""Each polygon shape's radius factor for every corner, and its rotation in turns."""
 
 TEXT_HALO = 'paint-order="stroke" stroke="#fff" stroke-width="3"'
 """A white outline that keeps a label legible on top of edges."""
@@ -354,7 +322,7 @@ def write_svg(picture: Picture) -> str:
         *(_edge_group(strand, drawing) for strand in picture.edge_groups),
         *(decorations.below_nodes(drawing, scene) if scene else ()),
         *(_hop_svg(line, drawing) for line in picture.path),
-        *(_leader_line(label) for label in drawing.labels),
+        *(_leader_line(*label.leader) for label in drawing.labels if label.leader),
         *(_node_svg(dot, drawing) for dot in picture.dots),
         *(decorations.above_nodes(drawing, scene) if scene else ()),
         *(decorations.chart(scene, drawing.chart_y) if scene else ()),
@@ -430,28 +398,16 @@ def shape(kind: str, at: Position, radius: float, style: str, title: str = "") -
         corner = f'x="{x - radius:.1f}" y="{y - radius:.1f}"'
         side = f'width="{2 * radius:g}" height="{2 * radius:g}"'
         return f"<rect {corner} {side} {style}{inside}rect>"
-    if kind in SHAPE_POLYGONS or kind == "star":
-        points = " ".join(
-            f"{a:.1f},{b:.1f}" for a, b in shape_corners(kind, at, radius)
+    if kind in SHAPE_POLYGONS:
+        factors, turned = SHAPE_POLYGONS[kind]
+        corners = (
+            _polar(i / len(factors) + turned, radius * factor, at)
+            for i, factor in enumerate(factors)
         )
+        points = " ".join(f"{a:.1f},{b:.1f}" for a, b in corners)
         return f'<polygon points="{points}" {style}{inside}polygon>'
     style += _dashes("3 3" if kind == "ghost" else "")
     return f'<circle cx="{x:.1f}" cy="{y:.1f}" r="{radius:g}" {style}{inside}circle>'
-
-
-def shape_corners(kind: str, at: Position, radius: float) -> list[Position]:
-    """Return the corners of a node's mark."""
-    if kind == "star":
-        radii: Sequence[float] = (1.4, 0.6) * 5
-        turned = 0.0
-    else:
-        count, turned, out = SHAPE_POLYGONS[kind]
-        radii = (out,) * count
-    angles = [2 * pi * (i / len(radii) + turned) for i in range(len(radii))]
-    return [
-        (at[0] + radius * part * sin(angle), at[1] - radius * part * cos(angle))
-        for part, angle in zip(radii, angles, strict=True)
-    ]
 
 
 def _label_svg(label: Label) -> str:
@@ -461,10 +417,8 @@ def _label_svg(label: Label) -> str:
     )
 
 
-def _leader_line(label: Label) -> str:
-    if label.leader is None:
-        return ""
-    (x1, y1), (x2, y2) = label.leader
+def _leader_line(begin: Point, end: Point) -> str:
+    (x1, y1), (x2, y2) = begin, end
     return f'<path d="M{x1:.1f} {y1:.1f}L{x2:.1f} {y2:.1f}" stroke="#aaaaaa"/>'
 
 
@@ -478,12 +432,9 @@ def _cross_svg(at: Position, arm: float, color: str, width: float) -> str:
 
 
 def _legend_entry(spot: LegendSlot) -> str:
-    x = spot.x + 16 + EXTRA_WIDTH.get(spot.entry.mark, 0)
-    text = (
-        f'<text x="{x:.0f}" y="{spot.y + 4:.0f}" font-size="12">'
-        f"{escape(spot.entry.text)}</text>"
-    )
-    return _legend_symbol(spot) + text
+    x, y = spot.x + 16 + EXTRA_WIDTH.get(spot.entry.mark, 0), spot.y + 4
+    style = f'x="{x:.0f}" y="{y:.0f}" font-size="12"'
+    return f"{_legend_symbol(spot)}<text {style}>{escape(spot.entry.text)}</text>"
 
 
 def _legend_symbol(spot: LegendSlot) -> str:
@@ -496,7 +447,11 @@ def _legend_symbol(spot: LegendSlot) -> str:
     if mark == "cross":
         return _cross_svg(at, 5, color, 3)
     if mark in ("ramp", "wave"):
-        return _ramp_svg(at, color.split(","))
+        return "".join(
+            f'<rect x="{spot.x - 6 + 14 * i:.0f}" y="{spot.y - 6:.0f}" width="14" '
+            f'height="12" fill="{fill}" stroke="#999" stroke-width="0.5"/>'
+            for i, fill in enumerate(color.split(","))
+        )
     if mark == "sizes":
         return "".join(
             shape("dot", (at[0] + 12 * i, at[1]), 3 + 2 * i, f'fill="{color}"')
@@ -506,19 +461,9 @@ def _legend_symbol(spot: LegendSlot) -> str:
 
 
 def _legend_line(at: Position, color: str, width: float, dashes: str) -> str:
-    ends = (
-        f'x1="{at[0] - 10:.0f}" y1="{at[1]:.0f}" x2="{at[0] + 10:.0f}" y2="{at[1]:.0f}"'
-    )
+    x, y = at
+    ends = f'x1="{x - 10:.0f}" y1="{y:.0f}" x2="{x + 10:.0f}" y2="{y:.0f}"'
     return f'<line {ends} stroke="{color}" stroke-width="{width:g}"{_dashes(dashes)}/>'
-
-
-def _ramp_svg(at: Position, colors: list[str]) -> str:
-    x, y = at[0] - 6, at[1] - 6
-    return "".join(
-        f'<rect x="{x + 14 * i:.0f}" y="{y:.0f}" width="14" height="12" '
-        f'fill="{color}" stroke="#999" stroke-width="0.5"/>'
-        for i, color in enumerate(colors)
-    )
 
 
 def svg_image(svg: str, alt: str) -> str:

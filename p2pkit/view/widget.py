@@ -5,6 +5,7 @@ Everything else travels as custom messages, which reach the page while a cell ru
 """
 
 import secrets
+from types import SimpleNamespace
 from typing import Any
 
 import anywidget
@@ -55,7 +56,8 @@ class OverlayWidget(anywidget.AnyWidget):
         self.on_msg(self._on_message)
         self.observe(self._on_trait, list(DEFAULTS))
         session.listeners.append(self._on_settings)
-        self._port = _WidgetConnection(self)
+        # A separate `ViewConnection`, since the widget's `send` is taken by ipywidgets.
+        self._port: Any = SimpleNamespace(send=self.send_text)
         session.subscribe(self._port)
 
     def _on_message(self, _: Any, content: Any, __: Any) -> None:
@@ -90,13 +92,3 @@ class OverlayWidget(anywidget.AnyWidget):
 
     def __repr__(self) -> str:
         return "<OverlayWidget>"
-
-
-class _WidgetConnection:
-    """A `ViewConnection` to a widget, whose own `send` is taken by ipywidgets."""
-
-    def __init__(self, widget: OverlayWidget) -> None:
-        self._widget = widget
-
-    def send(self, text: str) -> None:
-        self._widget.send_text(text)

@@ -6,7 +6,6 @@ which is loaded only when a cluster starts. Read next: ``fleet.py``.
 
 import importlib
 import socket
-import tempfile
 import threading
 import time
 import uuid
@@ -16,6 +15,7 @@ from ipaddress import ip_address
 from math import inf
 from numbers import Integral, Real
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -215,14 +215,9 @@ def _run_agent(
         return worker.status.name not in ("closing", "closed", "failed")
 
     try:
-        ip = (
-            dask.utils.get_ip_interface(interface)
-            if interface
-            else _ip_of(worker.address)
-        )
-        with tempfile.TemporaryDirectory(
-            "", "p2pkit-", worker.local_directory
-        ) as folder:
+        ip_at = dask.utils.get_ip_interface
+        ip = ip_at(interface) if interface else _ip_of(worker.address)
+        with TemporaryDirectory("", "p2pkit-", worker.local_directory) as folder:
             agent.serve(handover, identity, ip, Path(folder), should_run)
     except (ClusterError, OSError, ValueError) as error:
         return str(error)  # do not raise: Dask would log the arguments, our keys

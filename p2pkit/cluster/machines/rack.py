@@ -98,12 +98,9 @@ class Rack:
                 f"link add cable{machine} type veth peer name eth0 netns {there}",
                 f"link set cable{machine} master switch up",
             )
-            with in_namespace(self._machines[machine]):
-                run_ip(
-                    f"address add {ip}/24 dev eth0",
-                    "link set eth0 up",
-                    "link set lo up",
-                )
+            with in_namespace(there):
+                address = f"address add {ip}/24 dev eth0"
+                run_ip(address, "link set eth0 up", "link set lo up")
             self.start_worker(machine)
 
     def _start_dask(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:

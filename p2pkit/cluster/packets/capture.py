@@ -89,26 +89,23 @@ class Capture:
 
     def __enter__(self) -> Packets:
         with reserved(self.packets.path, overwrite=self._overwrite):
-            self._begin()
+            self.packets.protocol = self._run.wire_class
+            self._run.captured = weakref.ref(self.packets)
+            self._first_nodes = self._spec.nodes
+            self._first_departed = self._accounting.departed()
+            try:
+                self._source = open_source(self._spec, self._source_name)
+            except OSError as error:
+                reason = f"{self.packets.path} cannot be written: {error.strerror}"
+                raise CaptureError(reason) from error
+            try:
+                with self._run.carrier.lock, suspend_hosts(self._run) as held:
+                    self._accounting.begin(held)
+                    self._source.begin(held)
+            except BaseException:
+                self._source.close()
+                raise
         return self.packets
-
-    def _begin(self) -> None:
-        self.packets.protocol = self._run.wire_class
-        self._run.captured = weakref.ref(self.packets)
-        self._first_nodes = self._spec.nodes
-        self._first_departed = self._accounting.departed()
-        try:
-            self._source = open_source(self._spec, self._source_name)
-        except OSError as error:
-            reason = f"{self.packets.path} cannot be written: {error.strerror}"
-            raise CaptureError(reason) from error
-        try:
-            with self._run.carrier.lock, suspend_hosts(self._run) as held:
-                self._accounting.begin(held)
-                self._source.begin(held)
-        except BaseException:
-            self._source.close()
-            raise
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
         source, accounting = self._source, self._accounting
@@ -116,9 +113,8 @@ class Capture:
             with self._run.carrier.lock, suspend_hosts(self._run) as held:
                 source.stop(held)
                 accounting.end(held)
-            report = source.finish(
-                accounting.names(accounting.departed() | self._spec.nodes)
-            )
+            nodes = accounting.departed() | self._spec.nodes
+            report = source.finish(accounting.names(nodes))
         except BaseException:
             source.close()
             raise
@@ -352,31 +348,27 @@ class RingSource(Recorder):
         if wanted.run.routers is not None:
             reason = "among routers no one interface sees all packets"
             raise CaptureError(reason)
+        family = getattr(socket, "AF_PACKET", -1)
         try:
-            sock = wanted.run.carrier.open_socket(
-                getattr(socket, "AF_PACKET", -1), socket.SOCK_RAW, 0
-            )
+            sock = wanted.run.carrier.open_socket(family, socket.SOCK_RAW, 0)
         except TransportError as error:
             raise CaptureError(str(error)) from error
         try:
-            self._open(wanted, sock)
+            self.interface, self.filter = LOOPBACK, ""
+            self.link = interface_at(sock, self.interface)
+            if wanted.network == "private":
+                self.why = "the cluster has a private network"
+            else:
+                self.why = "this user may capture the host's loopback"
+                self.filter, program = cluster_filter(wanted.run, wanted.nodes)
+                ring.attach(sock, program)
+            wanted.begin_file(self.interface, self.filter)
+            self._recording = Recording(
+                sock, wanted.path, self.interface, wanted.nodes, wanted.limit_bytes
+            )
         except BaseException:
             sock.close()
             raise
-
-    def _open(self, wanted: CaptureSpec, sock: socket.socket) -> None:
-        self.interface, self.filter = LOOPBACK, ""
-        self.link = interface_at(sock, self.interface)
-        if wanted.network == "private":
-            self.why = "the cluster has a private network"
-        else:
-            self.why = "this user may capture the host's loopback"
-            self.filter, program = cluster_filter(wanted.run, wanted.nodes)
-            ring.attach(sock, program)
-        wanted.begin_file(self.interface, self.filter)
-        self._recording = Recording(
-            sock, wanted.path, self.interface, wanted.nodes, wanted.limit_bytes
-        )
 
 
 class DumpcapSource(Recorder):

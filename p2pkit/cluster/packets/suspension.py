@@ -45,9 +45,8 @@ class SuspendedHosts:
 
     def request_all(self, command: str, *args: Any) -> list[Any]:
         """Send a command to each suspended host, and return the replies."""
-        return self.call_each(
-            lambda host: self._run.carrier.begin(host, command, *args)
-        )
+        begin = self._run.carrier.begin
+        return self.call_each(lambda host: begin(host, command, *args))
 
     def call_each(self, begin: Callable[[int], Future[Any]]) -> list[Any]:
         """Call `begin` for each host; return the results that arrive in time."""
@@ -63,11 +62,8 @@ def suspend_hosts(run: Run) -> Iterator[SuspendedHosts]:
     futures = {host: carrier.begin(host, "hold") for host in run.hosts.responsive()}
     try:
         carrier.wait(futures.values(), SUSPEND_TIMEOUT_S)
-        suspended = [
-            host
-            for host, one in futures.items()
-            if one.done() and one.exception() is None
-        ]
+        replied = (host for host, one in futures.items() if one.done())
+        suspended = [host for host in replied if futures[host].exception() is None]
         yield SuspendedHosts(run, suspended)
     finally:
         for host in futures:

@@ -173,10 +173,8 @@ def _router_per_node(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
 
 def _indexes(nodes: Any, size: int) -> list[int]:
     is_many = isinstance(nodes, Iterable) and not isinstance(nodes, str)
-    found = [
-        require_int("a node behind a router", one)
-        for one in (nodes if is_many else [nodes])
-    ]
+    given = nodes if is_many else [nodes]
+    found = [require_int("a node behind a router", one) for one in given]
     for one in found:
         if not -size <= one < size:
             reason = f"there is no node {one} for a router: they are 0 to {size - 1}"

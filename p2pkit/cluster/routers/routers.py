@@ -79,9 +79,8 @@ class Routers:
 
         It queries the first rendezvous node, or `server`.
         """
-        found: Discovered = self._call_traversal(
-            node, "discover", server or self._layer.rendezvous[0]
-        )
+        server = server or self._layer.rendezvous[0]
+        found: Discovered = self._call_traversal(node, "discover", server)
         return found
 
     def path(self, node: int | str, peer: int | str) -> str:
@@ -108,12 +107,10 @@ class Routers:
         home = self._nat_index(node)
         sides = RouterCaptures(empty_packets(None), empty_packets(None))
         with ExitStack() as stack:
-            recordings = [
-                stack.enter_context(
-                    closing(self._start_recording(home, interface, packets))
-                )
-                for interface, packets in zip(("lan", "wan"), sides, strict=True)
-            ]
+            recordings = []
+            for interface, packets in zip(("lan", "wan"), sides, strict=True):
+                recording = self._start_recording(home, interface, packets)
+                recordings.append(stack.enter_context(closing(recording)))
             for one in recordings:
                 one.begin()
             yield sides

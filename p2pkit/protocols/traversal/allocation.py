@@ -31,9 +31,7 @@ class Allocation:
     """A relayed socket, with its permissions and channel bindings."""
 
     to_client: Callable[[Any], None]  # set when it is granted
-    granted: tuple[
-        bytes, stun.Values
-    ]  # transaction id and response, for retransmissions
+    granted: tuple[bytes, stun.Values]  # transaction id and response, to retransmit
 
     def __init__(self, ctx: BindContext, listen: Address, max_peers: int) -> None:
         self.ctx, self.max_peers = ctx, max_peers
@@ -52,11 +50,8 @@ class Allocation:
 
     def bind_channel(self, number: int, peer: Address) -> None:
         known, _ = self.channels.get(number, (peer, 0.0))
-        if (
-            number not in stun.CHANNELS
-            or known != peer
-            or self.channel_of.get(peer, number) != number
-        ):
+        is_taken = known != peer or self.channel_of.get(peer, number) != number
+        if number not in stun.CHANNELS or is_taken:
             raise Rejected(400)
         if number not in self.channels and len(self.channels) >= self.max_peers:
             raise Rejected(508)

@@ -114,9 +114,8 @@ class Layer:
                 self.stun.answer(self.ctx.me.address, sender, message)
             case stun.DataIndication() if sender == self.relay.server:
                 route = Route(message.address(Attribute.XOR_PEER_ADDRESS), True)
-                self._from_peer(
-                    route, self.codec.decode(message.get(Attribute.DATA) or b"")
-                )
+                data = message.get(Attribute.DATA) or b""
+                self._from_peer(route, self.codec.decode(data))
             case stun.Stun(kind=stun.SUCCESS | stun.ERROR):
                 self.relay.on_answer(sender, message)
             case stun.ChannelBind():  # their first bytes may be those of the protocol

@@ -80,9 +80,8 @@ class Paths:
             raise RemoteProtocolError("answer nobody waits for")
         if punch.challenge:
             asked = b"" if punch.echo else cookie
-            self.send(
-                route, Punch(self.name, route.by_our_relay, asked, punch.challenge)
-            )
+            answer = Punch(self.name, route.by_our_relay, asked, punch.challenge)
+            self.send(route, answer)
         if punch.echo:
             self.names.put(route, punch.name)
             self._use_route(punch.name, route, route.by_our_relay or punch.is_relayed)

@@ -93,9 +93,8 @@ class Punching:
 
     def _request_intro(self, peer: Address, unanswered: int) -> None:
         places = rendezvous_servers(peer, self.config)
-        for i in sorted(
-            {unanswered % REGISTRATIONS % len(places), unanswered % len(places)}
-        ):
+        choices = {unanswered % REGISTRATIONS % len(places), unanswered % len(places)}
+        for i in sorted(choices):
             self.ctx.send(places[i], Introduce(self.ctx.me.address, peer))
 
     def _offer_relay(

@@ -73,9 +73,8 @@ class TurnClient:
                 self._permit(peer)
             tid = COOKIE + self.ctx.rng.randbytes(12)
             values: Values = {Attribute.XOR_PEER_ADDRESS: peer, Attribute.DATA: data}
-            self.ctx.send(
-                self.server, stun.SendIndication.of(stun.INDICATION, tid, values)
-            )
+            indication = stun.SendIndication.of(stun.INDICATION, tid, values)
+            self.ctx.send(self.server, indication)
 
     def on_answer(self, sender: Address, answer: Stun) -> None:
         if not answer.error and not answer.is_signed_with(self.key):
@@ -129,9 +128,8 @@ class TurnClient:
                 then(self.address)
 
         self.permitted.put(peer[0], self.ctx.now())
-        self._request(
-            stun.CreatePermission, {Attribute.XOR_PEER_ADDRESS: peer}, answered
-        )
+        values = {Attribute.XOR_PEER_ADDRESS: peer}
+        self._request(stun.CreatePermission, values, answered)
 
     def _request(
         self,

@@ -113,9 +113,8 @@ class Stream:
     def _reset_timer(self) -> None:
         resend_s = min(MIN_RESEND_S + 2 * self.round_trip_s, MAX_RESEND_S)
         self.timer.cancel()
-        self.timer = self.ctx.after(
-            resend_s if self.unacked else IDLE_S, self._on_timer
-        )
+        wait_s = resend_s if self.unacked else IDLE_S
+        self.timer = self.ctx.after(wait_s, self._on_timer)
 
 
 class Streams:
@@ -192,9 +191,8 @@ class Streams:
         for payload in payloads:
             try:
                 if self.open.get(stream.address) is stream:
-                    self.protocol.receive_stream(
-                        stream.address, self.codec.decode(payload)
-                    )
+                    message = self.codec.decode(payload)
+                    self.protocol.receive_stream(stream.address, message)
             except RemoteProtocolError as error:
                 refused = error
         if refused is not None:

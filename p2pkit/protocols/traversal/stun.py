@@ -202,9 +202,8 @@ class StunCodec:
     def encode(self, message: Stun | ChannelData) -> bytes:
         if isinstance(message, ChannelData):
             return struct.pack("!HH", message.channel, len(message.data)) + message.data
-        data = (
-            struct.pack("!H2x", METHOD_IDS[type(message)] | message.kind) + message.tid
-        )
+        first = METHOD_IDS[type(message)] | message.kind
+        data = struct.pack("!H2x", first) + message.tid
         data += b"".join(_attribute(*one) for one in message.attributes)
         if message.key:
             digest, size = DIGESTS[message.integrity]

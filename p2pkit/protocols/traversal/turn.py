@@ -21,13 +21,8 @@ from p2pkit.protocols.traversal.allocation import Allocation, Rejected
 from p2pkit.protocols.traversal.messages import Allocated, TurnConfig
 from p2pkit.protocols.traversal.stun import Attribute, Stun, Values
 
-LIFETIME_S, MAX_LIFETIME_S, NONCE_LIFETIME_S, RESERVED_S, SWEEP_S = (
-    600,
-    3600,
-    3600,
-    30,
-    1.0,
-)
+LIFETIME_S, MAX_LIFETIME_S, NONCE_LIFETIME_S = 600, 3600, 3600
+RESERVED_S, SWEEP_S = 30, 1.0
 UDP, PORT_TRIES = 17, 32
 
 
@@ -50,10 +45,8 @@ class TurnServer:
 
     def receive(self, client: Client, message: Stun | stun.ChannelData) -> None:
         if isinstance(message, Stun) and message.kind == stun.REQUEST:
-            client.send(
-                client.address,
-                self._challenge(client, message) or self._answer(client, message),
-            )
+            answer = self._challenge(client, message) or self._answer(client, message)
+            client.send(client.address, answer)
         elif (allocation := self.allocations.get(client)) is None:
             raise RemoteProtocolError("no allocation")
         elif isinstance(message, stun.ChannelData):
@@ -83,9 +76,8 @@ class TurnServer:
 
     def _answer(self, client: Client, request: Stun) -> Stun:
         if unknown := request.unknown:
-            return request.answer(
-                {Attribute.UNKNOWN_ATTRIBUTES: unknown}, self.key, 420
-            )
+            values = {Attribute.UNKNOWN_ATTRIBUTES: unknown}
+            return request.answer(values, self.key, 420)
         try:
             return request.answer(self._serve(client, request), self.key)
         except Rejected as refused:
