@@ -170,7 +170,7 @@ def test_packets_addressed_outside_the_cluster_are_not_sent(
 def test_one_forbidden_packet_blocks_the_whole_batch(private: Any) -> None:
     good, bad = IP() / UDP() / ping("g1"), IP(dst=UNUSED_HOST) / UDP() / ping()
 
-    sniffer = private.sniffer(lfilter=lambda one: b"g1" in bytes(one))
+    sniffer = private.sniffer(lfilter=lambda one: b"1:t2:g1" in bytes(one))
     with sniffer, pytest.raises(ForbiddenTarget):
         private.send_packet([good, bad], node=1)
 
