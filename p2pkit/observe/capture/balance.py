@@ -76,12 +76,16 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
 
         Based on the nodes that reported their counters; False if none did.
         """
+        streams_match = (
+            self.stream_sent == self.stream_from_nodes
+            and self.stream_received == self.stream_to_nodes
+        )
         return (
             self.asked > 0
             and self.seen == self.kept + self.lost
             and 0 <= self.missing <= self.lost
             and -self.lost <= self.unheard <= 0
-            and (self.lost > 0 or self.broken > 0 or not self._stream_mismatch())
+            and (self.lost > 0 or self.broken > 0 or streams_match)
         )
 
     def __str__(self) -> str:
@@ -91,7 +95,21 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
         ]
         if self.unsaved:
             parts[0] += f", not kept {self.unsaved:,}"
-        parts += [*self._datagrams(), *self._streams()]
+        if self.sent or self.from_nodes or self.to_nodes or self.received:
+            absent = f", {self.to_absent:,} to absent nodes" if self.to_absent else ""
+            parts += [
+                f"nodes sent {self.sent:,}, received {self.received:,}, socket drops "
+                f"{self.socket_drops:,}, waiting {self.in_flight:,}{absent}",
+                f"sent - kept = {self.missing:,}, kept - received - drops - waiting = "
+                f"{self.unheard:,}",
+            ]
+        if self.stream_sent or self.stream_from_nodes or self.stream_received:
+            broken = f", {self.broken} broken off" if self.broken else ""
+            parts.append(
+                f"streams: {self.stream_sent:,} bytes sent, {self.stream_from_nodes:,} "
+                f"kept; {self.stream_received:,} received, {self.stream_to_nodes:,} "
+                f"kept{broken}"
+            )
         if self.unasked:
             names = ", ".join(self.unasked[:3]) + ", ..." * (len(self.unasked) > 3)
             parts.append(f"not asked: {names}")
@@ -100,37 +118,6 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
         if self.trouble:
             parts.append(self.trouble)
         return "; ".join(parts)
-
-    def _datagrams(self) -> list[str]:
-        if not (self.sent or self.from_nodes or self.to_nodes or self.received):
-            return []
-        absent = f", {self.to_absent:,} to absent nodes" if self.to_absent else ""
-        return [
-            f"nodes sent {self.sent:,}, received {self.received:,}, socket drops "
-            f"{self.socket_drops:,}, waiting {self.in_flight:,}{absent}",
-            f"sent - kept = {self.missing:,}, kept - received - drops - waiting = "
-            f"{self.unheard:,}",
-        ]
-
-    def _streams(self) -> list[str]:
-        if not (self.stream_sent or self.stream_from_nodes or self.stream_received):
-            return []
-        broken = f", {self.broken} broken off" if self.broken else ""
-        return [
-            f"streams: {self.stream_sent:,} bytes sent, {self.stream_from_nodes:,} "
-            f"kept; {self.stream_received:,} received, {self.stream_to_nodes:,} kept"
-            f"{broken}"
-        ]
-
-    def _stream_mismatch(self) -> tuple[int, ...]:
-        return tuple(
-            residue
-            for residue in (
-                self.stream_sent - self.stream_from_nodes,
-                self.stream_received - self.stream_to_nodes,
-            )
-            if residue
-        )
 
 
 def compute_balance(

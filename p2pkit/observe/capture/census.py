@@ -10,6 +10,7 @@ import socket
 import struct
 from collections import Counter
 from collections.abc import Hashable, Mapping
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
@@ -60,9 +61,8 @@ class StreamNames:
     """Resolves a stream endpoint's address to a node name."""
 
     def __init__(self, names: Names) -> None:
-        hosts = Counter(
-            host for host, _ in {(at[0], x) for at, x in names.nodes.items()}
-        )
+        pairs = {(host, name) for (host, _), name in names.nodes.items()}
+        hosts = Counter(host for host, _ in pairs)
         # A node with a unique host address opens streams from any port on it; 127.0.0.1
         # is shared by all.
         self._hosts = {
@@ -77,21 +77,15 @@ class StreamNames:
         return self._ports.get(end) or self._hosts.get(end[0], "")
 
 
+@dataclass(slots=True)
 class Flow:
     """The packets that share a source, a destination and a transport protocol."""
 
-    __slots__ = ("comment", "packets", "source", "stream", "target")
-
-    def __init__(
-        self,
-        ending: bytes = b"",
-        source: str = "",
-        target: str = "",
-        stream: StreamBytes | None = None,
-    ) -> None:
-        self.comment, self.source, self.target = ending, source, target
-        self.stream = stream
-        self.packets = 0
+    comment: bytes = b""
+    source: str = ""
+    target: str = ""
+    stream: StreamBytes | None = None
+    packets: int = 0
 
 
 class StreamBytes:
@@ -194,9 +188,7 @@ class FlowTable:
             name or format_address(end) for name, end in zip(names, ends, strict=True)
         ]
         stream = self._stream(source, target) if protocol == TCP else None
-        source_name, target_name = names
-        ending = pcapng.comment(" > ".join(labels))
-        return Flow(ending, source_name, target_name, stream)
+        return Flow(pcapng.comment(" > ".join(labels)), names[0], names[1], stream)
 
     def _stream(self, source: Address, target: Address) -> StreamBytes:
         found = self._directions[source, target] = StreamBytes()

@@ -132,7 +132,11 @@ class DumpcapRecording:
             ready, _, _ = select.select([stderr_fd], [], [], left_s)
             more = os.read(stderr_fd, 4096) if ready else b""
             if not more:
-                raise CaptureError(_start_error(output.decode(errors="replace")))
+                found = re.search(
+                    r"(?m)^dumpcap: (.*)", output.decode(errors="replace")
+                )
+                reason = f"dumpcap refused: {found[1] if found else 'it did not begin'}"
+                raise CaptureError(reason)
             output += more
 
     def _send_marker(self) -> bool:
@@ -161,12 +165,6 @@ class DumpcapRecording:
         for index, at_ns in enumerate(records.at_ns.tolist()):
             if self._began_ns <= at_ns < self._ended_ns:
                 yield at_ns, int(records.wire[index]), records.packet(index)
-
-
-def _start_error(output: str) -> str:
-    lines = [line for line in output.splitlines() if line.startswith("dumpcap: ")]
-    why = lines[0].removeprefix("dumpcap: ") if lines else "it did not begin"
-    return f"dumpcap refused: {why}"
 
 
 def _tail(path: Path) -> bytes:

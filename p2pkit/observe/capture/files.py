@@ -165,23 +165,21 @@ def _decompress(path: Path, packed_bytes: int) -> tuple[Bytes, str]:
 
 def _decompress_into(path: Path, whole: IO[bytes], max_bytes: int) -> str:
     """Decompress a file into `whole`; return an error message if it stops early."""
-    template = (
-        f"{path.name} is packed, and only its first {{:,}} bytes could be read: {{}}"
-    )
-    size = 0
+    size, why = 0, "it comes to a hundred times its size; unpack it yourself"
     with gzip.open(path) as packed:
         while size <= max_bytes:
             try:
                 data = packed.read1(UNPACK_BYTES)
             except (EOFError, gzip.BadGzipFile, zlib.error) as error:
-                return template.format(size, str(error).rstrip("."))
+                why = str(error).rstrip(".")
+                break
             if not data:
                 return ""
             if not size:
                 _require_capture(data[:SIGNATURE_BYTES], path.name)
             size += whole.write(data)
-    return template.format(
-        size, "it comes to a hundred times its size; unpack it yourself"
+    return (
+        f"{path.name} is packed, and only its first {size:,} bytes could be read: {why}"
     )
 
 
@@ -305,12 +303,9 @@ def read_pcapng(data: Bytes, name: str, most_rings: int = 0) -> Records:
 def _concat_columns(parts: list[PacketColumns]) -> PacketColumns:
     if not parts:
         return PacketColumns(*(ints([]) for _ in PacketColumns._fields))
-    if len(parts) == 1:
-        whole = parts[0]
-    else:
-        whole = PacketColumns(
-            *(np.concatenate(columns) for columns in zip(*parts, strict=True))
-        )
+    whole = parts[0]
+    if len(parts) > 1:
+        whole = PacketColumns(*map(np.concatenate, zip(*parts, strict=True)))
         order = np.argsort(whole.start, kind="stable")
         whole = PacketColumns(*(column[order] for column in whole))
     timed = np.where(whole.at_ns == NO_TIME, 0, np.arange(len(whole.at_ns)))
@@ -330,13 +325,13 @@ class PacketColumns(NamedTuple):
 class InterfaceBlock(NamedTuple):
     """An Interface Description Block: link type, snap length and clock.
 
-    Timestamps count units of ``10**-unit`` seconds (``2**-unit`` if `is_binary`).
+    Timestamps count units of ``10**-resolution`` seconds; if the top bit of the
+    `resolution` byte is set, its other bits are a negative power of 2 instead.
     """
 
     link: int
     most_bytes: int
-    unit: int
-    is_binary: bool
+    resolution: int
     offset_s: int
 
 
@@ -361,15 +356,10 @@ class BlockParser:
 
     def run(self) -> None:
         """Parse all blocks."""
-        at, size = 0, len(self.data)
-        while at < size:
-            step = self._section(at)
-            if not step:
-                break
+        at = 0
+        while at < len(self.data) and not self.damage and (step := self._section(at)):
             at = self._blocks(at + step)
             self.sections.append((self.first_interface, len(self.interfaces)))
-            if self.damage:
-                break
 
     def _section(self, at: int) -> int:
         """Start a pcapng section; return its header's length, or 0 if damaged."""
@@ -399,6 +389,8 @@ class BlockParser:
                 self.packets[self.order].append((row, len(self.sections)))
                 at = int(row[-1])
                 (length,) = self.field(at + 4, "I")
+            elif kind == RING_BLOCK:
+                self.rings.append((at, length, len(self.sections)))
             elif kind in READERS:
                 READERS[kind](self, at, length)
             at += length
@@ -480,9 +472,8 @@ class BlockRuns:
         found = found[found + 1 < len(self.words)]
         length = self.words[found + 1].astype(np.int64)
         ends = found + length // 4
-        fits = (
-            (length % 4 == 0) & (length >= MIN_BLOCK_BYTES) & (ends <= len(self.words))
-        )
+        fits = (length % 4 == 0) & (length >= MIN_BLOCK_BYTES)
+        fits &= ends <= len(self.words)
         found, length, ends = found[fits], length[fits], ends[fits]
         same = self.words[ends - 1] == length
         found, ends = found[same], ends[same]
@@ -512,7 +503,7 @@ def _read_enhanced(
 
 def _timestamps_ns(walk: BlockParser, interface: Ints, units: Ints) -> Ints:
     """Convert timestamps from each interface's units to nanoseconds."""
-    clocks = ints([one.unit | one.is_binary << 7 for one in walk.interfaces] or [0])
+    clocks = ints([one.resolution for one in walk.interfaces] or [0])
     offsets = ints([one.offset_s for one in walk.interfaces] or [0])
     at_ns, mine = offsets[interface] * 1_000_000_000, clocks[interface]
     for clock in np.unique(mine).tolist():
@@ -564,23 +555,19 @@ def _read_obsolete(walk: BlockParser, at: int, length: int) -> None:
 # --- metadata blocks ---
 
 
-def _read_ring(walk: BlockParser, at: int, length: int) -> None:
-    walk.rings.append((at, length, len(walk.sections)))
-
-
 def _read_interface(walk: BlockParser, at: int, length: int) -> None:
     if length < 20:
         return
     link, _, max_bytes = walk.field(at + 8, "HHI")
-    unit, is_binary, offset_s = 6, False, 0
+    resolution, offset_s = 6, 0
     for code, value in _options(walk, at + 16, at + length - 4):
         if code == RESOLUTION and value:
-            unit, is_binary = value[0] & 0x7F, bool(value[0] & 0x80)
+            resolution = value[0]
         elif code == OFFSET and len(value) == 8:
             (offset_s,) = struct.unpack(walk.order + "q", value)
     max_s = 1 << 33  # nanoseconds since 1970 fit 63 bits up to the year 2262
     offset_s = offset_s if -max_s < offset_s < max_s else 0
-    walk.interfaces.append(InterfaceBlock(link, max_bytes, unit, is_binary, offset_s))
+    walk.interfaces.append(InterfaceBlock(link, max_bytes, resolution, offset_s))
 
 
 def _options(walk: BlockParser, at: int, end: int) -> Iterator[tuple[int, bytes]]:
@@ -610,7 +597,6 @@ READERS: dict[int, Callable[[BlockParser, int, int], None]] = {
     OLD_PACKET: _read_obsolete,
     SIMPLE_PACKET: _read_simple,
     NAMES: _read_names,
-    RING_BLOCK: _read_ring,
 }
 
 

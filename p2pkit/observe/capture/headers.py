@@ -125,8 +125,8 @@ def _read(records: Records) -> Headers:
     head = np.where(carried > 0, head, 0)
     payload = np.maximum(whole - size - head, 0)
     behind = transport.skip(head)
-    has_ports = (
-        (carried == TCP) | (carried == UDP) | _is_first_fragment(network, size, carried)
+    has_ports = np.isin(carried, (TCP, UDP)) | _is_first_fragment(
+        network, size, carried
     )
     ports, length = np.divmod(np.where(has_ports, transport.uint_be(0, 6), 0), 1 << 16)
     # Bytes beyond the UDP length are UDP options: RFC 9868.
@@ -134,7 +134,11 @@ def _read(records: Records) -> Headers:
     if is_less.any():
         payload = np.where(is_less, length - 8, payload)
         head = np.where(is_less, whole - size - payload, head)
-    sequence, acknowledged, flags = _tcp_fields(transport, carried)
+    numbers = np.zeros((3, len(transport)), np.int64)
+    if len(some := np.flatnonzero(carried == TCP)):
+        tcp = transport[some]
+        numbers[:, some] = tcp.uint_be(4, 4), tcp.uint_be(8, 4), tcp.byte(13)
+    sequence, acknowledged, flags = numbers
     return Headers(
         records,
         records.wire - size - head - payload,
@@ -165,17 +169,6 @@ def _is_first_fragment(network: ByteSlices, size: Ints, carried: Ints) -> Mask:
         inside = np.where(is_4, header.byte(9), header.byte(end - 8))
         found[some] = (place < 8) & np.isin(inside, (TCP, UDP))
     return np.asarray(found)
-
-
-def _tcp_fields(transport: ByteSlices, carried: Ints) -> tuple[Ints, Ints, Ints]:
-    """Return the TCP sequence numbers, acknowledgment numbers and flags."""
-    some = np.flatnonzero(carried == TCP)
-    columns = np.zeros((3, len(transport)), np.int64)
-    if len(some):
-        mine = transport[some]
-        columns[:, some] = mine.uint_be(4, 4), mine.uint_be(8, 4), mine.byte(13)
-    sequence, acknowledged, flags = columns
-    return sequence, acknowledged, flags
 
 
 # --- networks ------------------------------------------------------------------------
@@ -235,9 +228,7 @@ def _skip_extension(
     # An atomic fragment is a complete packet: RFC 6946.
     is_cut &= network.uint_be(size + 2, 2) & 0xFFF9 != 0
     follows = np.where(is_cut, FRAGMENT, network.byte(size).astype(np.int64))
-    return (
-        np.where(extended, size + more, size), np.where(extended, follows, carried)
-    )  # fmt: skip
+    return np.where(extended, size + more, size), np.where(extended, follows, carried)
 
 
 # --- endpoints -----------------------------------------------------------------------
@@ -286,11 +277,9 @@ def read_endpoints(headers: Headers) -> Endpoints:
         _endpoint_keys(headers, hosts, 16, 24, headers.destination_port),
     ]
     codes, found = load("pandas", "view").factorize(np.concatenate(numbers))
-    addresses, texts, wide = [], [], list(hosts)
-    for number in found.tolist():
-        address, text = _decode_endpoint(number, wide)
-        addresses.append(address)
-        texts.append(text)
+    wide = list(hosts)
+    ends = [_decode_endpoint(number, wide) for number in found.tolist()]
+    addresses, texts = [address for address, _ in ends], [text for _, text in ends]
     codes = codes.astype(np.int64)
     return Endpoints(codes[: len(headers)], codes[len(headers) :], addresses, texts)
 
@@ -321,14 +310,12 @@ def _endpoint_keys(
 def _decode_endpoint(number: int, hosts: list[bytes]) -> tuple[Address, str]:
     if number == IPV6_FLAG * 2:
         return ("", 0), NO_ENDPOINT
-    is_wide, portless = bool(number & IPV6_FLAG), bool(number & NO_PORT)
     high, port = (number & (NO_PORT - 1)) >> 16, number & 0xFFFF
-    packed, family = (
-        (hosts[high], socket.AF_INET6) if is_wide
-        else (high.to_bytes(4, "big"), socket.AF_INET)
-    )  # fmt: skip
-    host = socket.inet_ntop(family, packed)
-    return (host, port), host if portless else format_address((host, port))
+    if number & IPV6_FLAG:
+        host = socket.inet_ntop(socket.AF_INET6, hosts[high])
+    else:
+        host = socket.inet_ntoa(high.to_bytes(4, "big"))
+    return (host, port), host if number & NO_PORT else format_address((host, port))
 
 
 def host_of(text: str) -> str:
@@ -468,8 +455,7 @@ def reassemble(
         parts.add(packet, one, data)
         if parts.received_bytes >= min(parts.whole_bytes, MAX_DATAGRAM_BYTES):
             del waiting[one.key]
-            whole = parts.joined(packet)
-            if whole is not None:
+            if (whole := parts.joined(packet)) is not None:
                 found.append(whole)
         elif len(waiting) > MAX_INCOMPLETE:
             del waiting[next(iter(waiting))]

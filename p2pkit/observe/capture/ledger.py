@@ -20,7 +20,7 @@ import numpy as np
 from p2pkit.core import Counters, Tally
 from p2pkit.core.libraries import load
 from p2pkit.observe.capture import headers as h
-from p2pkit.observe.capture.files import Mask
+from p2pkit.observe.capture.files import Ints, Mask
 from p2pkit.observe.capture.headers import host_of
 from p2pkit.observe.capture.messages import Messages
 from p2pkit.observe.capture.packets import Note
@@ -177,7 +177,6 @@ class _LedgerBuilder:
         self.is_node = _node_mask(messages, note)
         self.note = note
         counted = counter_totals(note)
-        self.restarted = restarted_nodes(note)
         self.is_counted = counted is not None
         dropped = {} if counted is None else counted.dropped
         self.lost = {why: n for why, n in dropped.items() if why not in RECEIVER_DROPS}
@@ -225,9 +224,10 @@ class _LedgerBuilder:
         reasons = [f"{why}: {n:,}" for why, n in self.lost.items()]
         # Nodes count drops by injected faults; any excess is due to duplication.
         doubled = count + sum(self.lost.values())
-        if doubled > 0 and not (self.messages.streams or self.restarted):
+        restarted = restarted_nodes(self.note) if self.note is not None else []
+        if doubled > 0 and not (self.messages.streams or restarted):
             reasons.append(f"doubled: {doubled:,}")
-        reasons += [f"{name} was started anew" for name in self.restarted]
+        reasons += [f"{name} was started anew" for name in restarted]
         why = ", ".join(reasons)
         return [Line(PRE_WIRE, "lost, doubled or waiting", count, size, why)]
 
@@ -257,11 +257,8 @@ class _LedgerBuilder:
             "no message, or a part of one": [way.unread_bytes for way in ways],
             "cut short by the capture": [way.direction.truncated_bytes for way in ways],
         }
-        lines = [
-            Line(
-                STREAMS, "framing", int(framed.sum()), int(messages.framing_bytes.sum())
-            )
-        ]
+        framing_bytes = int(messages.framing_bytes.sum())
+        lines = [Line(STREAMS, "framing", int(framed.sum()), framing_bytes)]
         for what, found in sizes.items():
             lines.append(Line(STREAMS, what, sum(map(bool, found)), sum(found)))
         missing = [way.direction.missing_bytes for way in ways]
@@ -276,11 +273,10 @@ class _LedgerBuilder:
             cut = [one for one in self.reassembled if one.carried == carried]
             fragments = sum(len(one.packets) for one in cut)
             why = f"{len(cut):,} in {fragments:,} fragments"
-            carried_bytes = self.columns.payload_bytes
             size = sum(
-                int(carried_bytes[list(one.packets)].sum()) - len(one.data)
-                for one in cut
+                int(columns.payload_bytes[list(one.packets)].sum()) for one in cut
             )
+            size -= sum(len(one.data) for one in cut)
             found.append(Line(HEADERS, f"{what} of what was cut", len(cut), size, why))
         for what, mask, layer in (
             ("UDP", self.is_udp, columns.transport_bytes),
@@ -288,7 +284,7 @@ class _LedgerBuilder:
             ("IP", data, columns.network_bytes),
             ("link", data, columns.link_bytes),
         ):
-            found.append(Line(HEADERS, what, int(mask.sum()), int(layer[mask].sum())))
+            found.append(_masked_line(HEADERS, what, mask, layer))
         return found
 
     def control(self) -> list[Line]:
@@ -301,7 +297,7 @@ class _LedgerBuilder:
         ):  # fmt: skip
             mask = left & ((flags & bits != 0) if bits else True)
             left = left & ~mask
-            lines.append(self._packet_line(CONTROL, what, mask))
+            lines.append(_masked_line(CONTROL, what, mask, self.reading.records.wire))
         return lines
 
     def others(self) -> list[Line]:
@@ -317,21 +313,18 @@ class _LedgerBuilder:
         strangers = is_udp & ~(is_ours & self.is_node[source])
         spoken = messages.is_stream & ~self.is_node[messages.source]
         lines = [
-            Line(OTHERS, what, int(mask.sum()), int(sizes[mask].sum()))
-            for what, mask, sizes in (
-                ("datagrams of others", strangers, payload),
-                ("messages of others", spoken, messages.payload_bytes),
-            )
+            _masked_line(OTHERS, "datagrams of others", strangers, payload),
+            _masked_line(OTHERS, "messages of others", spoken, messages.payload_bytes),
         ]
         is_known = self.is_udp | self.is_tcp | self.is_fragment
         for code, name in enumerate(self.reading.protocols.names):
             mask = ~is_known & (self.reading.protocols.codes == code)
-            lines.append(self._packet_line(OTHERS, name, mask))
+            lines.append(_masked_line(OTHERS, name, mask, self.reading.records.wire))
         return lines
 
-    def _packet_line(self, group: str, what: str, mask: Mask) -> Line:
-        wire = self.reading.records.wire
-        return Line(group, what, int(mask.sum()), int(wire[mask].sum()))
+
+def _masked_line(group: str, what: str, mask: Mask, sizes: Ints) -> Line:
+    return Line(group, what, int(mask.sum()), int(sizes[mask].sum()))
 
 
 def _node_mask(messages: Messages, note: Note | None) -> Mask:
@@ -346,11 +339,10 @@ def _node_mask(messages: Messages, note: Note | None) -> Mask:
     listening = {text for text, name in note.listening.items() if name in counted}
     hosts = {host_of(text) for text in listening}
     streams = {end for one in messages.streams for end in one.ends}
+    endpoints = zip(ends.texts, ends.addresses, strict=True)
     found = [
         text in listening or (code in streams and address[0] in hosts)
-        for code, (text, address) in enumerate(
-            zip(ends.texts, ends.addresses, strict=True)
-        )
+        for code, (text, address) in enumerate(endpoints)
     ]
     return np.array(found or [False])
 
@@ -372,16 +364,10 @@ def counter_totals(note: Note | None) -> Counters | None:
     )
 
 
-def restarted_nodes(note: Note | None) -> list[str]:
+def restarted_nodes(note: Note) -> list[str]:
     """Return the nodes whose counters were reset during the capture."""
-    if note is None:
-        return []
-    pairs = ((name, note.before.get(name), after) for name, after in note.after.items())
-    return [
-        name
-        for name, before, after in pairs
-        if before is not None and _was_reset(before, after)
-    ]
+    known = (name for name in note.after if name in note.before)
+    return [name for name in known if _was_reset(note.before[name], note.after[name])]
 
 
 def _was_reset(before: Counters, after: Counters) -> bool:

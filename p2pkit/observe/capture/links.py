@@ -52,20 +52,16 @@ def read_links(frame: ByteSlices, kinds: Ints) -> Link:
 
 def unsupported_links(kinds: Ints) -> list[str]:
     """Return the names of the unsupported link types among `kinds`."""
-    unread = sorted(
-        set(np.unique(kinds).tolist()) - LINK_READERS.keys() - OUTER_HEADERS.keys()
-    )
-    return [f"{NAMES.get(kind, 'no name')} ({kind})" for kind in unread]
+    unread = set(np.unique(kinds).tolist()) - LINK_READERS.keys() - OUTER_HEADERS.keys()
+    return [f"{NAMES.get(kind, 'no name')} ({kind})" for kind in sorted(unread)]
 
 
 def _read_link_headers(frame: ByteSlices, kinds: Ints) -> Link:
     size = np.zeros(len(frame), np.int64)
     follows = np.full(len(frame), UNKNOWN_LINK, np.int64)
-    for kind in np.unique(kinds):
-        read = LINK_READERS.get(int(kind))
-        if read is not None:
-            mine = kinds == kind
-            size[mine], follows[mine] = read(frame[mine])
+    for kind in LINK_READERS.keys() & np.unique(kinds).tolist():
+        mine = kinds == kind
+        size[mine], follows[mine] = LINK_READERS[kind](frame[mine])
     return size, follows
 
 
@@ -220,15 +216,10 @@ LINK_READERS: dict[int, Callable[[ByteSlices], Link]] = {
 # --- headers that wrap another link type ---
 
 
-def _ppi(frame: ByteSlices) -> Link:
-    return frame.uint_le(2, 2), frame.uint_le(4, 4)
-
-
-def _pktap(frame: ByteSlices) -> Link:
-    return frame.uint_le(0, 4), frame.uint_le(8, 4)
-
-
-OUTER_HEADERS: dict[int, Callable[[ByteSlices], Link]] = {192: _ppi, 258: _pktap}
+OUTER_HEADERS: dict[int, Callable[[ByteSlices], Link]] = {
+    192: lambda frame: (frame.uint_le(2, 2), frame.uint_le(4, 4)),  # PPI
+    258: lambda frame: (frame.uint_le(0, 4), frame.uint_le(8, 4)),  # PKTAP
+}
 """Readers of a wrapper's length and inner link type, by link type."""
 
 
@@ -238,12 +229,9 @@ OUTER_HEADERS: dict[int, Callable[[ByteSlices], Link]] = {192: _ppi, 258: _pktap
 def _skip_wrappers(frame: ByteSlices, size: Ints, follows: Ints) -> Link:
     """Skip all VLAN tags, MPLS labels, and PPP and LLC headers."""
     for _ in range(MAX_WRAPPERS):
-        wrapped = (follows != IPV4) & (follows != IPV6)
-        if not wrapped.any():
-            break
-        wrapped &= (follows >= 0) & (
-            (follows <= MAX_LENGTH) | np.isin(follows, WRAPPER_TYPES)
-        )
+        wrapped = (follows >= 0) & (follows != IPV4) & (follows != IPV6)
+        if wrapped.any():
+            wrapped &= (follows <= MAX_LENGTH) | np.isin(follows, WRAPPER_TYPES)
         if not wrapped.any():
             break
         size, follows = size.copy(), follows.copy()

@@ -7,7 +7,6 @@ import os
 import socket
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 
 from p2pkit.core import CaptureError
 from p2pkit.net.node import open_socket
@@ -16,7 +15,6 @@ from p2pkit.observe.capture.balance import compute_balance
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.packets import Note, Packets, reserved, save_and_report
 from p2pkit.observe.capture.recording import Recording
-from p2pkit.observe.capture.ring import interface_at
 
 LOOPBACK = "lo"
 
@@ -41,9 +39,14 @@ def capture_ports(
     filter_text = " or ".join(f"port {port}" for port in taken)
     with reserved(packets.path, overwrite=overwrite), ExitStack() as undone:
         sock = undone.enter_context(_packet_socket())
-        link = interface_at(sock, LOOPBACK)
+        link = ring.interface_at(sock, LOOPBACK)
         ring.attach(sock, ring.port_filter(taken))
-        _begin_file(packets.path, filter_text)
+        head = pcapng.section() + pcapng.interface(LOOPBACK, taken=filter_text)
+        try:
+            packets.path.write_bytes(head)
+        except OSError as error:
+            reason = f"{packets.path} cannot be written: {error.strerror}"
+            raise CaptureError(reason) from error
         recording = Recording(sock, packets.path, LOOPBACK, {}, limit_bytes)
         undone.callback(recording.close)
         recording.begin()
@@ -64,14 +67,6 @@ def capture_ports(
         offload=link.offload,
     )
     save_and_report(packets, found)
-
-
-def _begin_file(path: Path, taken: str) -> None:
-    try:
-        path.write_bytes(pcapng.section() + pcapng.interface(LOOPBACK, taken=taken))
-    except OSError as error:
-        reason = f"{path} cannot be written: {error.strerror}"
-        raise CaptureError(reason) from error
 
 
 def _packet_socket() -> socket.socket:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import numpy as np
+from numpy.typing import NDArray
 
 from p2pkit.core import Codec
 from p2pkit.core.libraries import load
@@ -77,11 +78,9 @@ class Messages:
         return self.reading.headers.payload.piece(int(self.packet[index]))
 
     @cached_property
-    def at_s(self) -> np.ndarray[tuple[int], np.dtype[np.float64]]:
+    def at_s(self) -> NDArray[np.float64]:
         """When each message's last byte was seen, in seconds of the run."""
-        seconds: np.ndarray[tuple[int], np.dtype[np.float64]]
-        seconds = self.reading.at_s[self.packet]
-        return seconds
+        return np.asarray(self.reading.at_s[self.packet])
 
     def _known_datagrams(self, some: Datagrams) -> Datagrams:
         protocols = self.reading.protocols
@@ -140,6 +139,10 @@ def messages_table(messages: Messages) -> pd.DataFrame:
     kinds, answers = reading.types, reading.answers
     of = np.where(messages.is_stream, -1, answers[messages.packet])
     answered = Types(np.where(of >= 0, kinds.codes[of], -1), kinds.names)
+    protocols = reading.protocols
+    protocols = Types(protocols.codes[messages.packet], list(protocols.names))
+    if reading.wire is not None:
+        protocols.codes[messages.is_stream] = protocols.code(reading.wire.name)
     frame: pd.DataFrame = pandas.DataFrame({
         "at_s": messages.at_s,
         "source": to_categorical(messages.source, reading.hosts),
@@ -147,7 +150,7 @@ def messages_table(messages: Messages) -> pd.DataFrame:
         "carrier": pandas.Categorical.from_codes(
             messages.is_stream.astype(np.int8), categories=[DATAGRAM, STREAM]
         ),
-        "protocol": types_column(_protocols(messages)),
+        "protocol": types_column(protocols),
         "type": types_column(messages.types),
         "answers": types_column(answered),
         "payload_bytes": messages.payload_bytes,
@@ -155,16 +158,6 @@ def messages_table(messages: Messages) -> pd.DataFrame:
         "packet": messages.packet,
     })  # fmt: skip
     return frame
-
-
-def _protocols(messages: Messages) -> Types:
-    reading = messages.reading
-    found = Types(
-        reading.protocols.codes[messages.packet], list(reading.protocols.names)
-    )
-    if reading.wire is not None:
-        found.codes[messages.is_stream] = found.code(reading.wire.name)
-    return found
 
 
 def streams_table(messages: Messages) -> pd.DataFrame:
@@ -226,7 +219,6 @@ PREVIEW_BYTES = 32
 """Number of bytes shown of a payload that is not a message."""
 
 TCP_FLAGS = ((h.SYN, "SYN"), (8, "PSH"), (h.ACK, "ACK"), (h.FIN, "FIN"), (h.RST, "RST"))
-NETWORKS = {False: "IPv4", True: "IPv6"}
 
 
 class PacketSummary(msgspec.Struct, frozen=True):
@@ -320,14 +312,9 @@ class Conversation:
 
     def _layers(self, number: int, source: str, to: str) -> tuple[str, ...]:
         columns = self.reading.headers
-        sizes = [
-            int(column[number])
-            for column in (
-                columns.link_bytes, columns.network_bytes, columns.transport_bytes,
-                columns.payload_bytes,
-            )
-        ]  # fmt: skip
-        network = NETWORKS[bool(columns.is_ipv6[number])]
+        layers = ("link", "network", "transport", "payload")
+        sizes = [int(getattr(columns, f"{one}_bytes")[number]) for one in layers]
+        network = "IPv6" if columns.is_ipv6[number] else "IPv4"
         transport = {h.UDP: "UDP", h.TCP: "TCP", h.ICMP: "ICMP", h.ICMP6: "ICMP"}
         name = transport.get(int(columns.carried[number]), "")
         lines = [
@@ -361,7 +348,8 @@ class Conversation:
             if messages.types.name(index) not in UNDECODED
         ]
         if codec is not None and readable:
-            return "\n".join(_decode_message(data, codec) for data in readable)
+            transits = (MessageTransit(None, 0.0, "", "", "", one) for one in readable)
+            return "\n".join(decoded(one, codec) for one in transits)
         data = self.reading.headers.payload.piece(number)
         more = "..." if len(data) > PREVIEW_BYTES else ""
         return f"{data[:PREVIEW_BYTES].hex(' ')}{more}"
@@ -371,7 +359,3 @@ class Conversation:
         if wire is not None and protocol in (wire.name, PROTOCOLS[h.TCP]):
             return wire.codec
         return wire_of("kademlia").codec if protocol == "krpc" else None
-
-
-def _decode_message(data: bytes, codec: Codec) -> str:
-    return decoded(MessageTransit(None, 0.0, "", "", "", data), codec)

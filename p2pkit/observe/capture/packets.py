@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from itertools import compress, count, islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Self, overload
+from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 
 import msgspec
 
@@ -167,10 +167,8 @@ class Packets:
             )
             raise CaptureError(reason)
         wanted = range(len(self)) if mask is None else compress(count(), mask)
-        found: PacketList = import_layers("binding").packet_list(
-            self, islice(wanted, limit)
-        )
-        return found
+        binding = import_layers("binding")
+        return cast("PacketList", binding.packet_list(self, islice(wanted, limit)))
 
     def __len__(self) -> int:
         return len(self.records)
@@ -182,13 +180,11 @@ class Packets:
     def __getitem__(self, index: slice) -> PacketList: ...
 
     def __getitem__(self, index: int | slice) -> Packet | PacketList:
-        found: Packet | PacketList
+        binding = import_layers("binding")
         if isinstance(index, slice):
-            some = range(*index.indices(len(self)))
-            found = import_layers("binding").packet_list(self, some)
-        else:
-            found = import_layers("binding").dissect(self, index)
-        return found
+            some = range(len(self))[index]
+            return cast("PacketList", binding.packet_list(self, some))
+        return cast("Packet", binding.dissect(self, index))
 
     def __repr__(self) -> str:
         from p2pkit.observe.capture.links import unsupported_links
@@ -497,10 +493,8 @@ def require_free_path(path: Path, *, overwrite: bool) -> None:
             "a name that ends in .pcapng"
         )
         raise CaptureError(reason)
-    existing = (
-        [] if overwrite else [one for one in (path, note) if os.path.lexists(one)]
-    )
-    if existing:
+    existing = [one for one in (path, note) if os.path.lexists(one)]
+    if existing and not overwrite:
         reason = (
             f"{existing[0]} is there already, and a capture would replace it: give "
             "another name; or allow it by overwrite=True, on the command line by "
@@ -572,9 +566,8 @@ _viewer_processes: list[subprocess.Popen[bytes]] = []
 
 def open_in_wireshark(path: Path) -> str:
     """Open a capture in Wireshark; return a status message or instructions."""
-    program = shutil.which("wireshark") or next(
-        filter(os.path.exists, WIRESHARK_PATHS), None
-    )
+    installed = filter(os.path.exists, WIRESHARK_PATHS)
+    program = shutil.which("wireshark") or next(installed, None)
     if program is None:
         return (
             f"Wireshark is not installed here: get it from wireshark.org, or the "

@@ -125,13 +125,10 @@ class Reading:
         payload = headers.payload[some]
         is_cut = payload.length < headers.payload_bytes[some]
         wholes = [one for one in headers.wholes if one.carried == h.UDP and one.data]
-        joined = ByteSlices.of([one.data for one in wholes])
-        return (
-            Datagrams(some, payload, is_cut),
-            Datagrams(
-                ints([one.last for one in wholes]), joined, np.zeros(len(wholes), bool)
-            ),
-        )
+        last = ints([one.last for one in wholes])
+        data = ByteSlices.of([one.data for one in wholes])
+        joined = Datagrams(last, data, np.zeros(len(wholes), bool))
+        return Datagrams(some, payload, is_cut), joined
 
     @property
     def protocols(self) -> Types:
@@ -165,9 +162,8 @@ class Reading:
                 protocols.codes[matched.packet] = protocols.code(wire.name)
                 kinds.put(matched.packet, _types_of(matched, wire))
                 if wire.codec is None:
-                    unknown = kinds.codes[matched.packet] == kinds.code(
-                        UNKNOWN_PROTOCOL
-                    )
+                    code = kinds.code(UNKNOWN_PROTOCOL)
+                    unknown = kinds.codes[matched.packet] == code
                     protocols.codes[matched.packet[unknown]] = protocols.code("unknown")
                 if wire.name == "krpc":
                     dht.append(matched)
@@ -200,9 +196,9 @@ class Reading:
         is_known = known[source] | known[to]
         if is_known.all() or not wire.has_datagrams:
             return np.asarray(is_known & wire.has_datagrams)
-        is_sure = (
-            _matches(some.payload, wire.mark) if wire.mark else np.zeros_like(is_known)
-        )
+        is_sure = np.zeros_like(is_known)
+        if wire.mark:
+            is_sure = _matches(some.payload, wire.mark)
         if is_sure.all():
             return is_sure
         may_be, headers = _matches(some.payload, wire.may_be), self.headers
@@ -231,12 +227,8 @@ class Reading:
         is_answer = np.isin(kinds.codes[packet], answer_codes)
         asker, asked = np.where(is_answer, to, source), np.where(is_answer, source, to)
         bounds = np.cumsum([len(one) for one in dht])[:-1]
-        key = np.concatenate([
-            krpc.keys(one.payload, *ends)
-            for one, *ends in zip(
-                dht, np.split(asker, bounds), np.split(asked, bounds), strict=True
-            )
-        ])  # fmt: skip
+        parts = zip(dht, np.split(asker, bounds), np.split(asked, bounds), strict=True)
+        key = np.concatenate([krpc.keys(one.payload, a, b) for one, a, b in parts])
         if len(dht) > 1:
             order = np.argsort(packet, kind="stable")
             packet, key, is_answer = packet[order], key[order], is_answer[order]

@@ -113,7 +113,11 @@ class Recording:
             self._send({"nodes": _str_keys(names.nodes), "ends": _str_keys(names.ends)})
             return msgspec.convert(self._receive(FINISH_TIMEOUT_S), Report)
         except _RecorderDied as gone:
-            return self._finish_locally(str(gone))
+            seen = ring.kernel_counts(self._sock)  # shared with the dead recorder
+            census = finish(self._path, names)
+            unsaved = seen.packets - seen.dropped - census.packets
+            trouble = f"{gone}: what it had written is kept"
+            return Report(*seen, unsaved=unsaved, trouble=trouble, census=census)
         finally:
             self.close()
 
@@ -145,13 +149,6 @@ class Recording:
             return f"the {finish(self._path, self._names).packets:,} packets"
         except OSError as error:
             return f"what can be read ({error.strerror})"
-
-    def _finish_locally(self, why: str) -> Report:
-        seen = ring.kernel_counts(self._sock)  # the dead recorder shared this socket
-        census = finish(self._path, self._names)
-        unsaved = seen.packets - seen.dropped - census.packets
-        trouble = f"{why}: what it had written is kept"
-        return Report(*seen, unsaved=unsaved, trouble=trouble, census=census)
 
     def _send(self, message: dict[str, Any]) -> None:
         try:
@@ -235,7 +232,6 @@ class Recorder:
         self._file = os.open(order.path, os.O_WRONLY | os.O_APPEND)
         self._spool = Spool(self._file, order.limit_bytes)
         self._drained, self._began_ns = 0, time.time_ns()
-        self._counts = ring.KernelCounts()
         self._error = ""
 
     def run(self) -> None:
@@ -244,10 +240,11 @@ class Recorder:
         self._record()
         line = _read_line(self._control)
         ring.attach(self._sock, ring.REJECT_ALL)
-        self._drain_remaining()
+        counts = ring.kernel_counts(self._sock)
+        self._drain_remaining(counts)
         request = json.loads(line) if line else {"nodes": self._config.nodes}
         names = Names(**{key: _by_address(one) for key, one in request.items()})
-        _reply(self._control, msgspec.to_builtins(self._finish(names)))
+        _reply(self._control, msgspec.to_builtins(self._finish(names, counts)))
 
     def _record(self) -> None:
         """Drain the ring until the parent sends a command or exits."""
@@ -271,13 +268,11 @@ class Recorder:
                 f"({os.strerror(number)}): what came before is kept"
             )
 
-    def _drain_remaining(self) -> None:
+    def _drain_remaining(self, seen: ring.KernelCounts) -> None:
         """Drain the ring until every packet that the kernel counted is read."""
         deadline_s = time.monotonic() + DRAIN_WAIT_S
-        self._counts = seen = ring.kernel_counts(self._sock)
-        while self._drained < seen.packets - seen.dropped:
+        while (missing := seen.packets - seen.dropped - self._drained) > 0:
             if time.monotonic() > deadline_s:
-                missing = seen.packets - seen.dropped - self._drained
                 self._error = f"{missing} packets did not come out of the ring"
                 return
             self._ring.wait(ring.BLOCK_TIMEOUT_MS / 1000)
@@ -286,8 +281,7 @@ class Recorder:
     def _drain(self) -> None:
         self._drained += self._ring.drain(self._spool.append)
 
-    def _finish(self, names: Names) -> Report:
-        found = self._counts
+    def _finish(self, names: Names, found: ring.KernelCounts) -> Report:
         self._ring.close()
         census = finish(Path(self._config.path), names)
         ending = pcapng.statistics(
@@ -295,12 +289,8 @@ class Recorder:
         )
         with contextlib.suppress(OSError):  # the disk may be full
             os.write(self._file, ending)
-        return Report(
-            *found,
-            unsaved=self._spool.unsaved,
-            trouble=self._error or self._spool.error,
-            census=census,
-        )
+        trouble = self._error or self._spool.error
+        return Report(*found, self._spool.unsaved, trouble, census)
 
 
 def _read_line(control: socket.socket) -> bytes:
@@ -358,36 +348,30 @@ class Spool:
 
     def append(self, block: memoryview) -> None:
         """Write a block; after a failure, only count the discarded packets."""
-        if not (self.error or self._try_write(block)):
-            return
-        self.unsaved += ring.packet_count(block)
+        self.error = self.error or self._try_write(block)
+        if self.error:
+            self.unsaved += ring.BLOCK_HEAD.unpack_from(block, ring.BLOCK_HEAD_AT)[0]
 
     def _try_write(self, block: memoryview) -> str:
-        """Write a block; store and return the error message, empty on success."""
+        """Write a block; return the error message, empty on success."""
         padding = -len(block) % 4
         length = len(block) + padding + _OVERHEAD_BYTES
         if self._bytes + length > self._limit_bytes:
-            self.error = (
+            return (
                 f"the limit of {self._limit_bytes:,} bytes was reached: allow more "
                 "with limit_bytes"
             )
-            return self.error
         head = _HEAD.pack(pcapng.RING_BLOCK, length, len(block))
+        tail = bytes(padding) + _TAIL.pack(length)
         try:
-            self._write([head, block, bytes(padding) + _TAIL.pack(length)], length)
+            written = os.writev(self._file, [head, block, tail])
+            while written < length:  # short: write the rest to get the disk's error
+                written += os.write(self._file, (head + block + tail)[written:])
         except OSError as error:
             os.ftruncate(self._file, self._bytes)
-            self.error = f"the file could not be written: {error.strerror}"
-        else:
-            self._bytes += length
-        return self.error
-
-    def _write(self, parts: list[bytes | memoryview], length: int) -> None:
-        written = os.writev(self._file, parts)
-        if written < length:  # short write: write the rest to get the disk's error
-            rest = b"".join(parts)[written:]
-            while rest:
-                rest = rest[os.write(self._file, rest) :]
+            return f"the file could not be written: {error.strerror}"
+        self._bytes += length
+        return ""
 
 
 def finish(path: Path, names: Names) -> PacketCounts:
@@ -396,8 +380,22 @@ def finish(path: Path, names: Names) -> PacketCounts:
     `path`: a file that a `Spool` wrote; it may be truncated or already finished. Raises
     `OSError` if the file cannot be read or written.
     """
-    with path.open("r+b", buffering=0) as file:
-        return _SpoolConverter(file.fileno(), FlowTable(names)).run()
+    flows, read_to, written_to = FlowTable(names), 0, 0
+    with path.open("r+b", buffering=0) as opened:
+        file = opened.fileno()
+        size = os.fstat(file).st_size
+        while read_to + 12 <= size:
+            kind, length = struct.unpack("<II", os.pread(file, 8, read_to))
+            if length < 12 or read_to + length > size:
+                break  # the file was truncated within this block
+            data = os.pread(file, length, read_to)
+            read_to += length
+            if kind != pcapng.GAP_BLOCK:
+                data = _convert_block(kind, data, flows)
+                _write_in_place(file, data, written_to, read_to)
+                written_to += len(data)
+        os.ftruncate(file, written_to)
+    return flows.census()
 
 
 def append_packets(
@@ -419,51 +417,25 @@ def append_packets(
     return flows.census(), ""
 
 
-class _SpoolConverter:
-    def __init__(self, file: int, flows: FlowTable) -> None:
-        self._file, self._flows = file, flows
-        self._read_to = self._written_to = 0
-
-    def run(self) -> PacketCounts:
-        size = os.fstat(self._file).st_size
-        while self._read_to + 12 <= size:
-            kind, length = struct.unpack("<II", os.pread(self._file, 8, self._read_to))
-            if length < 12 or self._read_to + length > size:
-                break  # the file was truncated within this block
-            data = os.pread(self._file, length, self._read_to)
-            self._read_to += length
-            self._convert_block(kind, data)
-        os.ftruncate(self._file, self._written_to)
-        return self._flows.census()
-
-    def _convert_block(self, kind: int, data: bytes) -> None:
-        if kind == pcapng.RING_BLOCK:
-            (ring_bytes,) = struct.unpack_from("<I", data, 8)
-            self._append_output(self._packets(data[12 : 12 + ring_bytes]))
-        elif kind == pcapng.PACKET:
-            at_ns, _, packet = pcapng.packet_at(data, 0)
-            self._flows.label_packet(at_ns, packet)
-            self._append_output(data)
-        elif kind != pcapng.GAP_BLOCK:
-            self._append_output(data)
-
-    def _packets(self, block: bytes) -> bytes:
-        ending, packet = self._flows.label_packet, pcapng.packet
+def _convert_block(kind: int, block: bytes, flows: FlowTable) -> bytes:
+    """Count a block's packets; return it as standard pcapng blocks."""
+    if kind == pcapng.RING_BLOCK:
+        (ring_bytes,) = struct.unpack_from("<I", block, 8)
         return b"".join(
-            [
-                packet(at_ns, wire_bytes, data, ending(at_ns, data))
-                for at_ns, wire_bytes, data in ring.packets_of(block)
-            ]
+            pcapng.packet(at_ns, wire_bytes, data, flows.label_packet(at_ns, data))
+            for at_ns, wire_bytes, data in ring.packets_of(block[12 : 12 + ring_bytes])
         )
+    if kind == pcapng.PACKET:
+        at_ns, _, packet = pcapng.packet_at(block, 0)
+        flows.label_packet(at_ns, packet)
+    return block
 
-    def _append_output(self, data: bytes) -> None:
-        """Write converted blocks in place, and mark the gap after them as filler."""
-        start = self._written_to
-        self._written_to += len(data)
-        gap_bytes = self._read_to - self._written_to
-        if not gap_bytes:
-            return  # nothing converted yet, so the block is already in place
-        assert gap_bytes >= 12, "packets take less room in pcapng than in the ring"
-        head = struct.pack("<II", pcapng.GAP_BLOCK, gap_bytes)
-        os.pwrite(self._file, data + head, start)
-        os.pwrite(self._file, _TAIL.pack(gap_bytes), self._read_to - 4)
+
+def _write_in_place(file: int, data: bytes, start: int, end: int) -> None:
+    """Write converted blocks at `start`, and mark the gap up to `end` as filler."""
+    gap_bytes = end - start - len(data)
+    if not gap_bytes:
+        return  # nothing converted yet, so the block is already in place
+    assert gap_bytes >= 12, "packets take less room in pcapng than in the ring"
+    os.pwrite(file, data + struct.pack("<II", pcapng.GAP_BLOCK, gap_bytes), start)
+    os.pwrite(file, _TAIL.pack(gap_bytes), end - 4)

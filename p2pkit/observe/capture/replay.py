@@ -7,6 +7,7 @@ died, so edges connect the nodes that exchanged messages. Read first: ``messages
 """
 
 from collections.abc import Iterator, Mapping
+from itertools import pairwise
 
 import numpy as np
 
@@ -23,21 +24,12 @@ MIN_STEP_S = 0.001
 
 def flights(messages: Messages) -> list[MessageTransit]:
     """Return a `MessageTransit` record for every message, in order of time."""
-    reading = messages.reading
-    found = []
+    hosts, found = messages.reading.hosts, []
     for index, at_s in enumerate(messages.at_s.tolist()):
+        source, to = hosts[messages.source[index]], hosts[messages.destination[index]]
         kind = messages.types.name(index)
-        is_read = kind not in UNDECODED
-        found.append(
-            MessageTransit(
-                at_s,
-                at_s,
-                reading.hosts[messages.source[index]],
-                reading.hosts[messages.destination[index]],
-                kind if is_read else "",
-                messages.data(index),
-            )
-        )
+        kind = "" if kind in UNDECODED else kind
+        found.append(MessageTransit(at_s, at_s, source, to, kind, messages.data(index)))
     return sorted(found, key=lambda one: one.at_s)
 
 
@@ -63,10 +55,8 @@ def frames(messages: Messages, step_s: float | None = None) -> Iterator[Frame]:
     order = np.argsort(at_s, kind="stable")
     steps = ((at_s[order] - first_s) / step_s).astype(np.int64)
     bounds = np.flatnonzero(np.diff(steps, append=-1)) + 1
-    begin = 0
-    for number, end in enumerate(bounds.tolist(), start=2):
+    for number, (begin, end) in enumerate(pairwise([0, *bounds.tolist()]), start=2):
         yield state.frame(number, order[begin:end].tolist())
-        begin = end
 
 
 class _ReplayState:

@@ -1,9 +1,8 @@
 """A memory-mapped packet ring that the kernel fills: Linux's TPACKET_V3.
 
 The kernel writes packets into blocks of shared memory, and hands a block over when it
-is full or `BLOCK_TIMEOUT_MS` old. So a packet needs no system call or extra copy,
-and none is
-lost at rates where a plain packet socket loses most.
+is full or `BLOCK_TIMEOUT_MS` old. So a packet needs no system call or extra copy, and
+none is lost at rates where a plain packet socket loses most.
 
 Source: the kernel's ``Documentation/networking/packet_mmap.rst`` and
 ``linux/if_packet.h``. Read next: ``recording.py``.
@@ -196,15 +195,8 @@ class Ring:
     ) -> None:
         self._sock, self._blocks, self._block_bytes = sock, blocks, block_bytes
         size = blocks * block_bytes
-        shape = (
-            block_bytes,
-            blocks,
-            FRAME_BYTES,
-            size // FRAME_BYTES,
-            BLOCK_TIMEOUT_MS,
-            0,
-            0,
-        )
+        frames = size // FRAME_BYTES
+        shape = block_bytes, blocks, FRAME_BYTES, frames, BLOCK_TIMEOUT_MS, 0, 0
         sock.setsockopt(SOL_PACKET, PACKET_VERSION, TPACKET_V3)
         # Loopback shows each packet twice, outgoing and incoming: keep one.
         sock.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
@@ -260,12 +252,6 @@ class RingPacket(NamedTuple):
     at_ns: int
     wire_bytes: int
     data: bytes
-
-
-def packet_count(block: bytes | memoryview) -> int:
-    """Return how many packets a block holds."""
-    count: int = BLOCK_HEAD.unpack_from(block, BLOCK_HEAD_AT)[0]
-    return count
 
 
 def packets_of(block: bytes) -> Iterator[RingPacket]:
@@ -359,8 +345,7 @@ def validate_crafted(
     `ForbiddenPacket` if it is anything but one plain packet. Raises `ForbiddenTarget`
     if its destination is not a node, or its source is neither a node nor in `own`.
     """
-    why = _rejection_reason(data)
-    if why:
+    if why := _rejection_reason(data):
         raise ForbiddenPacket(why)
     *_, source, target = HEADER.unpack_from(data)
     source_port, target_port = PORTS.unpack_from(data, HEADER.size)

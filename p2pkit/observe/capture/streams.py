@@ -93,9 +93,8 @@ class Connection:
             way.direction.begin(start)
             start += 1
         if segment.flags & ACK:
-            self._deliver(other, self.halves[other].direction.on_ack(
-                segment.acknowledged
-            ))  # fmt: skip
+            freed = self.halves[other].direction.on_ack(segment.acknowledged)
+            self._deliver(other, freed)
         if segment.length:
             self._has_data = True
             pieces = way.direction.add_segment(
@@ -131,9 +130,8 @@ def read_streams(reading: Reading) -> list[Connection]:
     """Return the connections of a capture, in the order in which they begin."""
     found: list[Connection] = []
     open_ones: dict[tuple[int, int], Connection] = {}
-    for packet, data in heapq.merge(
-        _whole_segments(reading), _defrag_segments(reading)
-    ):
+    segments = heapq.merge(_whole_segments(reading), _defrag_segments(reading))
+    for packet, data in segments:
         ends = packet.source, packet.destination
         key = ends if ends[0] < ends[1] else ends[::-1]
         connection = open_ones.get(key)
@@ -252,17 +250,15 @@ class Reassembler:
     def _unwrap(self, sequence: int) -> int:
         """Unwrap a 32-bit sequence number to the value nearest the expected one."""
         assert self._next is not None
-        step = (
-            sequence - self._next + SEQ_MODULUS // 2
-        ) % SEQ_MODULUS - SEQ_MODULUS // 2
-        return self._next + step
+        half = SEQ_MODULUS // 2
+        return self._next + (sequence - self._next + half) % SEQ_MODULUS - half
 
     def _buffer(self, start: int, packet: int, data: bytes, length: int) -> None:
         known = self._waiting.get(start)
-        if known is not None:
-            self.resent_bytes += min(known[2], length)
         if known is None:
             heapq.heappush(self._starts, start)
+        else:
+            self.resent_bytes += min(known[2], length)
         if known is None or known[2] < length:
             self._waiting[start] = (packet, data, length)
 
@@ -286,23 +282,18 @@ class Reassembler:
 
     def _release(self) -> Iterator[OrderedChunk]:
         """Yield the buffered segments that are now in order."""
-        while self._waiting:
-            start = self._starts[0]
-            assert self._next is not None
-            if start > self._next:
-                return
-            heapq.heappop(self._starts)
-            packet, data, length = self._waiting.pop(start)
-            yield from self._deliver(start, packet, data, length)
+        assert self._next is not None
+        while self._starts and self._starts[0] <= self._next:
+            start = heapq.heappop(self._starts)
+            yield from self._deliver(start, *self._waiting.pop(start))
 
     def _skip_gap(self) -> Iterator[OrderedChunk]:
         """Count the next gap as missing, and resume at the first buffered segment."""
         assert self._next is not None
         start = heapq.heappop(self._starts)
-        packet, data, length = self._waiting.pop(start)
         gap = max(start - self._next, 0)
         self.missing_bytes += gap
-        yield from self._deliver(start, packet, data, length, gap)
+        yield from self._deliver(start, *self._waiting.pop(start), gap)
         yield from self._release()
 
 

@@ -44,9 +44,8 @@ def merge_by_time(files: Iterable[Path]) -> Iterator[TapEntry]:
     # A stable sort keeps the order of one host's notes with equal timestamps.
     order = np.argsort(times, kind="stable")
     order = order[times[order] > 0]  # notes with time 0 only define flows
-    for owner, place in zip(
-        owners[order].tolist(), places[order].tolist(), strict=True
-    ):
+    entries = zip(owners[order].tolist(), places[order].tolist(), strict=True)
+    for owner, place in entries:
         yield hosts[owner][place]
 
 
@@ -66,35 +65,29 @@ class _FrameSynthesizer:
                     frame = datagram(one.source, one.target, one.data, self._number)
                     yield one.at_ns, frame
             else:
-                for segment, stream in self._segments(one):
+                for segment in self._segments(one):
                     self._number += 1
+                    stream = self._streams[frozenset((one.source, one.target))]
                     yield one.at_ns, stream.segment(segment, self._number)
 
-    def _segments(self, one: TapEntry) -> Iterator[tuple[Segment, Stream]]:
+    def _segments(self, one: TapEntry) -> Iterator[Segment]:
         ends = frozenset((one.source, one.target))
         is_inside = bool(self._names.of(one.source))
         if one.kind == tap.OPENED or (one.kind == tap.ACCEPTED and not is_inside):
-            stream = self._streams[ends] = Stream(is_begun=False)
-            yield from ((each, stream) for each in handshake(one.source, one.target))
+            self._streams[ends] = Stream(is_begun=False)
+            yield from handshake(one.source, one.target)
             return
-        if (found := self._streams.get(ends)) is None:
-            found = self._streams[ends] = Stream(is_begun=True)
+        ended = self._streams.setdefault(ends, Stream(is_begun=True)).ended
         if one.kind in (tap.ENDED, tap.BROKEN):
-            yield from ((each, found) for each in self._close_segments(one, found))
+            ended.add(one.source)
+            flag = RST if one.kind == tap.BROKEN else FIN
+            yield Segment(one.source, one.target, flag | ACK)
+            if flag == FIN and one.target in ended:
+                yield Segment(one.target, one.source, ACK)
         elif one.kind == tap.WROTE or (one.kind == tap.READ and not is_inside):
-            for each in data_segments(one.source, one.target, one.data):
-                yield each, found
-            if one.target in found.ended:  # a closed socket answers data with RST
-                yield Segment(one.target, one.source, RST), found
-
-    def _close_segments(self, one: TapEntry, stream: Stream) -> Iterator[Segment]:
-        stream.ended.add(one.source)
-        if one.kind == tap.BROKEN:
-            yield Segment(one.source, one.target, RST | ACK)
-            return
-        yield Segment(one.source, one.target, FIN | ACK)
-        if one.target in stream.ended:
-            yield Segment(one.target, one.source, ACK)
+            yield from data_segments(one.source, one.target, one.data)
+            if one.target in ended:  # a closed socket answers data with RST
+                yield Segment(one.target, one.source, RST)
 
 
 # --- log entries, as ``tap.py`` writes them ---
@@ -246,9 +239,7 @@ def data_segments(source: Address, target: Address, data: bytes) -> Iterator[Seg
 def _frame(
     ends: tuple[bytes, bytes], protocol: int, number: int, inside: bytes
 ) -> bytes:
-    head = (
-        0x45, 0, _IP.size + len(inside), number & 0xFFFF, _DO_NOT_FRAGMENT, TTL,
-        protocol,
-    )  # fmt: skip
+    length = _IP.size + len(inside)
+    head = 0x45, 0, length, number & 0xFFFF, _DO_NOT_FRAGMENT, TTL, protocol
     total = checksum(_IP.pack(*head, 0, *ends))
     return _ETHERNET + _IP.pack(*head, total, *ends) + inside

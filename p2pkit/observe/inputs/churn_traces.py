@@ -82,6 +82,7 @@ UNIX_RANGE_S = (6e8, 4.2e9)
 MAX_TITLE_ROWS = 20
 TIME_OF_DAY = re.compile(r"\d\d?:\d\d(:\d\d([.,]\d+)?)?(Z|[-+]\d\d:?\d\d)?")
 DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
+COMMA_NUMBER = re.compile(r"0,\d+|\d+,(\d\d?|\d{4,})")
 COLUMNS_HINT = (
     "pass columns= to read_churn, with node and either time and event, start and end, "
     'or start and duration, as in columns={"node": 0, "start": 1, "duration": 2}'
@@ -141,11 +142,9 @@ def read_sessions(
                 raise FormatError(
                     f"a line above the data mentions {word!r}: pass unit= to read_churn"
                 )
-    is_up = (
-        _online_flags(titles, rows, roles["event"], online)
-        if "event" in roles
-        else None
-    )
+    is_up = None
+    if "event" in roles:
+        is_up = _online_flags(titles, rows, roles["event"], online)
     if is_up is not None and "time" in roles:
         found = _pair_events(rows, roles["node"], clock.times_s["time"], is_up)
     else:
@@ -171,9 +170,8 @@ def _header(
         has_time = any(re.match(r"[-+.]?\d", cell) for cell in row.cells)
         roles = set(map(_column_role, row.cells)) - {None}
         wanted = {one for one in (columns or {}).values() if isinstance(one, str)}
-        is_last = any(
-            re.match(r"\d", x) for one in rows[at + 1 : at + 2] for x in one.cells
-        )
+        below = rows[at + 1].cells if at + 1 < len(rows) else ()
+        is_last = any(re.match(r"\d", cell) for cell in below)
         is_wide = len(row.cells) > 2 and not has_time
         if is_wide and (len(roles) > 1 or wanted & {*row.cells} or is_last):
             if any(_is_data(one) for one in rows[:at]):
@@ -231,15 +229,12 @@ def _title_roles(titles: Sequence[str], rows: Sequence[Row], online: object) -> 
     event = _event_column(rows)
     for column, title in enumerate(titles):
         words = set(words_of(title)) - {"is", "node", "peer"}
-        if (
-            event is None
-            and words
-            and words <= ONLINE | OFFLINE | {"event", "type", "action"}
-        ):
-            if online is not None or rows[0].cell(column).lower() in BOOLEANS:
-                event = column
-            elif parse_number(rows[0].cell(column)) is None:
-                event = column  # `_online_flags` will report the unknown word
+        is_event = words and words <= ONLINE | OFFLINE | {"event", "type", "action"}
+        first = rows[0].cell(column)
+        # A word counts even if it is unknown: `_online_flags` will report it.
+        fits = first.lower() in BOOLEANS or parse_number(first) is None
+        if event is None and is_event and (fits or online is not None):
+            event = column
     fitting: dict[str, list[int]] = {}
     for column, title in enumerate(titles):
         role = _column_role(title)
@@ -255,10 +250,9 @@ def _title_roles(titles: Sequence[str], rows: Sequence[Row], online: object) -> 
         named = [c for c in fitting["node"] if words_of(titles[c]) != ["id"]]
         fitting["node"] = named or fitting["node"]
     if (
-        "time" in fitting
+        event is None
+        and fitting.keys() >= {"time", "duration"}
         and "start" not in fitting
-        and "duration" in fitting
-        and event is None
     ):
         fitting["start"] = fitting.pop("time")
     if {"start", "end"} <= fitting.keys():
@@ -368,38 +362,28 @@ class _TimeColumns:
     def __init__(
         self, titles: Sequence[str], rows: Sequence[Row], roles: Roles, unit: str | None
     ) -> None:
-        columns = {
-            x: roles[x] for x in ("time", "start", "end", "duration") if x in roles
-        }
-        cells = [row.cell(column) for row in rows for column in columns.values()]
-        self.cells = cells
-        self._has_comma = any(
-            re.fullmatch(r"0,\d+|\d+,(\d\d?|\d{4,})", x) for x in cells
-        )
+        timed = ("time", "start", "end", "duration")
+        columns = {role: roles[role] for role in timed if role in roles}
+        self.cells = [row.cell(column) for row in rows for column in columns.values()]
+        self._has_comma = any(map(COMMA_NUMBER.fullmatch, self.cells))
         self._kinds: dict[str, Row] = {}
         self.times_s: dict[str, list[float]] = {}
         units = {}
         for role, column in columns.items():
             words = words_of(titles[column]) if column < len(titles) else []
-            units[role] = unit or next(
-                (x for x in reversed(words) if x in UNITS_S), None
-            )
+            titled = (word for word in reversed(words) if word in UNITS_S)
+            units[role] = own = unit or next(titled, None)
             first = parse_number(rows[0].cell(column)) or 0
-            if "date" in words and not units[role] and 1e4 < first < UNIX_RANGE_S[0]:
+            if "date" in words and not own and 1e4 < first < UNIX_RANGE_S[0]:
                 raise FormatError(f"{rows[0]} has a date as a number: use ISO 8601")
-            self.times_s[role] = [
-                self._read(x, column, role, units[role]) for x in rows
-            ]
+            self.times_s[role] = [self._read(row, column, role, own) for row in rows]
         if len(self._kinds) > 1:
-            mixed = " and ".join(
-                f"{kind} in {row}" for kind, row in self._kinds.items()
-            )
+            mixed = " and ".join(f"{x} in {row}" for x, row in self._kinds.items())
             raise FormatError(f"the trace mixes {mixed}: write all times alike")
         self.form = next(iter(self._kinds), "numbers")
         stated = {one for one in units.values() if one}
-        is_scaled = any(UNITS_S[x] != 1 for x in stated) or self.form.endswith(
-            "seconds"
-        )
+        is_scaled = any(UNITS_S[x] != 1 for x in stated)
+        is_scaled |= self.form.endswith("seconds")
         if is_scaled and self.form != "Unix seconds":
             for role in (x for x in units if not units[x] and x in ("duration", "end")):
                 if role == "duration" or self.form == "numbers":
@@ -420,19 +404,16 @@ class _TimeColumns:
         if role in ("end", "duration") and cell.lower() in NO_END_WORDS:
             return inf  # still online when the trace ends
         if DATE.match(cell) and role != "duration":
+            text = cell.replace("/", "-").replace(" UTC", "Z")
             try:
-                date = datetime.fromisoformat(
-                    cell.replace("/", "-").replace(" UTC", "Z")
-                )
+                date = datetime.fromisoformat(text)
             except ValueError as error:
-                raise FormatError(
-                    f"{cell[:40]!r} in {row} is no date: {error}"
-                ) from None
+                reason = f"{cell[:40]!r} in {row} is no date: {error}"
+                raise FormatError(reason) from None
             self._kinds.setdefault("dates" + " with a zone" * bool(date.tzinfo), row)
             return date.replace(tzinfo=date.tzinfo or UTC).timestamp()
-        if role == "duration" and (
-            span := re.fullmatch(r"(\d+):(\d\d):(\d\d\.?\d*)", cell)
-        ):
+        span = re.fullmatch(r"(\d+):(\d\d):(\d\d\.?\d*)", cell)
+        if role == "duration" and span:
             return 3600 * int(span[1]) + 60 * int(span[2]) + float(span[3])
         suffixed = re.fullmatch(r"([\d.,]+) ?([^\W\d]+)", cell)
         if suffixed and suffixed[2] in UNITS_S:
@@ -450,17 +431,13 @@ class _TimeColumns:
             )
         if role == "duration":
             return number * UNITS_S[unit or "s"]
-        for name in (
-            [unit]
-            if unit
-            else ["seconds", "milliseconds", "microseconds", "nanoseconds"]
-        ):
+        unix_units = ["seconds", "milliseconds", "microseconds", "nanoseconds"]
+        for name in [unit] if unit else unix_units:
             if UNIX_RANGE_S[0] < number * UNITS_S[name] < UNIX_RANGE_S[1]:
                 self._kinds.setdefault(f"Unix {name}", row)
                 return number * UNITS_S[name]
-        if not unit and (
-            number >= 1e8 or re.fullmatch(r"20[0-4]\d[01]\d[0-3]\d", cell)
-        ):
+        is_unlikely = number >= 1e8 or re.fullmatch(r"20[0-4]\d[01]\d[0-3]\d", cell)
+        if is_unlikely and not unit:
             raise FormatError(
                 f"{cell!r} in {row} is an unlikely number of seconds: pass unit= to "
                 "read_churn, or write dates as 2026-03-04 10:00:01"
@@ -510,11 +487,10 @@ def _parse_sessions(
 ) -> Iterator[Session]:
     for at, row in enumerate(rows):
         began_s = times_s["start"][at]
-        ended_s = (
-            times_s["end"][at]
-            if "end" in times_s
-            else began_s + times_s["duration"][at]
-        )
+        if "end" in times_s:
+            ended_s = times_s["end"][at]
+        else:
+            ended_s = began_s + times_s["duration"][at]
         if ended_s < began_s:
             raise FormatError(
                 f"the session in {row} ends before it starts; {COLUMNS_HINT}"

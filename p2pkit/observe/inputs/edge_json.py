@@ -37,10 +37,8 @@ def edges_in_json(
         return _parse_adjacency(value, is_stated=True)
     if "nodes" in value and isinstance(value.get("adjacency"), list):  # networkx
         lists = zip(value["nodes"], value["adjacency"], strict=True)
-        ends = [(one["id"], other["id"]) for one, others in lists for other in others]
-        return _with_nodes(
-            value["nodes"], _parse_list(list(map(list, ends)), "edges", None)
-        )
+        ends = [[one["id"], other["id"]] for one, others in lists for other in others]
+        return _with_nodes(value["nodes"], _parse_list(ends, "edges", None))
     if isinstance(value.get("columns"), list) and "data" in value:  # pandas, "split"
         return edges_in_records([value["columns"], *value["data"]], columns)
     has_wrapper = any(key in value for key in WRAPPER_KEYS)
@@ -95,29 +93,23 @@ def _parse_list(items: list[Any], form: str | None, columns: Columns | None) -> 
         return found
     first = [str(one) for row in rows[:1] for one in row]
     is_disjoint = {str(one) for row in rows[1:] for one in row}.isdisjoint(first)
-    if (
-        not (form or columns or endpoint_columns(first))
-        and len(rows) > 2
-        and is_disjoint
-        and "".join(first).isalpha()
-    ):
+    is_stated = form or columns or endpoint_columns(first)
+    if not is_stated and len(rows) > 2 and is_disjoint and "".join(first).isalpha():
         raise FormatError(
             f"{first} may be titles or an edge: delete it, or else {FORMAT_HINT}"
         )
-    has_titles = endpoint_columns(first) or any(
-        isinstance(one, str) for one in columns or ()
-    )
-    return edges_in_table(
-        table_from(rows), form, columns, None if has_titles else False
-    )
+    is_named = any(isinstance(one, str) for one in columns or ())
+    header = None if is_named or endpoint_columns(first) else False
+    return edges_in_table(table_from(rows), form, columns, header)
 
 
 def _parse_records(items: list[dict[str, Any]], columns: Columns | None) -> Edges:
     """Read objects that are edges, or nodes with their neighbors."""
-    records = [x["data"] if isinstance(x.get("data"), dict) else x for x in items]
     records = [
-        x if endpoint_columns(list(x)) else y
-        for x, y in zip(items, records, strict=True)
+        x["data"]
+        if isinstance(x.get("data"), dict) and not endpoint_columns([*x])
+        else x
+        for x in items
     ]
     titles = list(dict.fromkeys(key for one in records for key in one))[:100]
     if listed := next((key for key in titles if key.lower() in NEIGHBOR_WORDS), None):
@@ -148,9 +140,8 @@ def _parse_adjacency(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
     pairs: list[tuple[str, str]] = []
     for name, others in lists.items():
         if isinstance(others, dict):
-            others = next(
-                (others[key] for key in others if key in NEIGHBOR_WORDS), others
-            )
+            listed = (others[key] for key in others if key in NEIGHBOR_WORDS)
+            others = next(listed, others)
         is_list = isinstance(others, list | dict | tuple | set)
         if not is_list or not all(isinstance(_node_id(x), str | int) for x in others):
             raise FormatError(

@@ -8,6 +8,7 @@ A table is accepted only if its header, its content or an option rules out the r
 
 import re
 from collections.abc import Iterable, Sequence
+from itertools import compress
 from math import isfinite
 from typing import NamedTuple
 
@@ -102,17 +103,12 @@ def edges_in_text(
         nodes = range(1, min(int(size.cell(0)), MAX_ROWS) + 1)
         ends = _pairs([row for row in entries if parse_number(row.cell(2)) != 0], 0, 1)
         return edges_of("Matrix Market", ends, map(str, nodes))
-    if table.rows and all(
-        re.search(r"[^:]:(\s|$)", row.cells[0]) for row in table.rows
-    ):
-        heads = (re.split(r":(?:\s|$)", row.cells[0], maxsplit=1) for row in table.rows)
-        lists = [
-            Row(
-                row.line,
-                (name.strip("\"'"), *_split(",".join((first, *row.cells[1:])))),
-            )
-            for (name, first), row in zip(heads, table.rows, strict=True)
-        ]
+    if table.rows and all(re.search(r"[^:]:(\s|$)", x.cells[0]) for x in table.rows):
+        lists = []
+        for row in table.rows:
+            name, first = re.split(r":(?:\s|$)", row.cells[0], maxsplit=1)
+            others = _split(",".join((first, *row.cells[1:])))
+            lists.append(Row(row.line, (name.strip("\"'"), *others)))
         if len(set(re.findall(r"(?m)^( *)[^\s#]", text))) > 1:
             raise FormatError(
                 "nested YAML is not read: keep only the 'node: ...' lines"
@@ -122,11 +118,8 @@ def edges_in_text(
         line = text.count("\n", 0, rule.start()) + 1
         above = [row for row in table.rows if row.line < line]
         below = _values(table.rows[len(above) :], 0, 1)
-        if (
-            below
-            and below <= _values(above, 0)
-            and len(_values(above, 0)) == len(above)
-        ):
+        declared = _values(above, 0)
+        if below and below <= declared and len(declared) == len(above):
             raise FormatError(
                 f"the lines above line {line} seem to declare nodes, as in TGF: delete "
                 "them, or else that line"
@@ -157,10 +150,8 @@ def edges_in_table(
     ends = endpoint_columns(titles)
     if columns is not None:
         width = max(len(titles), *(len(row.cells) for row in rows), 0)
-        ends = (
-            column_of(columns[0], titles, width),
-            column_of(columns[1], titles, width),
-        )
+        a, b = (column_of(one, titles, width) for one in columns)
+        ends = a, b
     elif form != "edges" and (listed := _neighbors_column(titles)) and not ends:
         return _adjacency(_as_lists(rows, listed, is_last=listed == len(titles) - 1))
     elif form == "adjacency" or (form is None and not titles and _is_adjacency(rows)):
@@ -225,9 +216,8 @@ def _neighbors_column(titles: Sequence[str]) -> int:
     """Return the neighbor-list column that follows a node column; 0 if none."""
     found = (c for c, title in enumerate(titles) if title.lower() in NEIGHBOR_WORDS)
     column = next(found, 0)
-    return (
-        column if column and NODE_WORDS.issuperset(words_of(titles[column - 1])) else 0
-    )
+    follows_node = column and NODE_WORDS.issuperset(words_of(titles[column - 1]))
+    return column if follows_node else 0
 
 
 def _header(
@@ -243,9 +233,8 @@ def _header(
             ends = [c for c, cell in enumerate(row.cells) if cell.casefold() in wanted]
         else:
             listed = _neighbors_column(row.cells)
-            ends = list(
-                endpoint_columns(row.cells) or ((listed - 1, listed) if listed else ())
-            )
+            beside = (listed - 1, listed) if listed else ()
+            ends = list(endpoint_columns(row.cells) or beside)
         if len(ends) < max(1, len(wanted)):
             continue
         # Files that were concatenated repeat their header.
@@ -254,17 +243,14 @@ def _header(
         if names.isdisjoint(row.cells[c] for c in ends) or header or wanted:
             if _may_be_names(row, names) and not (header or wanted):
                 raise FormatError(f"{row} may be a header or an edge; {HEADER_HINT}")
-            if at and any(
-                one.cell(ends[0]) in _values(data, *ends) for one in rows[:at]
-            ):
+            if at and _values(rows[:at], ends[0]) & _values(data, *ends):
                 raise FormatError(f"{row} is a header, but edges stand above it")
             return row.cells, data
     first, *rest = rows
     if header or (not first.cells[0] and all(row.cells[0] for row in rest)):
         return first.cells, rest
-    if len(table.comment) == len(first.cells) and (
-        wanted or endpoint_columns(table.comment)
-    ):
+    is_titled = wanted or endpoint_columns(table.comment)
+    if is_titled and len(table.comment) == len(first.cells):
         return table.comment, rows
     if _is_size_row(first, rest):
         return (), rest
@@ -278,9 +264,8 @@ def _header(
         for column, title in enumerate(first.cells[:MAX_COLUMNS])
     ]
     is_even = len(first.cells) == len(rest[0].cells)
-    if is_even and any(
-        one == "word" and not {"word", ""} & kinds for one, kinds in pairs
-    ):
+    stands_out = any(one == "word" and not {"word", ""} & kinds for one, kinds in pairs)
+    if is_even and stands_out:
         return first.cells, rest
     if is_even and any(one != "word" and kinds == {one} for one, kinds in pairs):
         return (), rows
@@ -290,14 +275,10 @@ def _header(
 def _may_be_names(row: Row, names: set[str]) -> bool:
     """Return whether a title such as ``node1`` or ``u`` could itself be a node name."""
     own = row.cells[0]
+    if len(own) == 1 and own.isalpha():
+        return any(len(name) == 1 and name.isalpha() for name in names)
     stem = own.rstrip("12abAB") if len(own) > 1 else ""
-    is_letter = len(own) == 1 and own.isalpha()
-    return any(
-        len(name) == 1 and name.isalpha()
-        if is_letter
-        else stem != own and name[:-1] == stem
-        for name in names
-    )
+    return stem != own and any(name[:-1] == stem for name in names)
 
 
 def _cell_kind(cell: str) -> str:
@@ -360,9 +341,8 @@ def _infer_endpoints(titles: Sequence[str], rows: Sequence[Row]) -> tuple[int, i
         is_disjoint = extra.isdisjoint(first | second)
         repeats = any(len(set(row.cells)) < len(row.cells) for row in rows)
         if titles:
-            is_titled = WEIGHT_WORDS.intersection(
-                words_of("".join(titles[a + 2 : a + 3]))
-            )
+            title = "".join(titles[a + 2 : a + 3])
+            is_titled = WEIGHT_WORDS.intersection(words_of(title))
             is_certain = is_linked and (bool(is_titled) or second.isdisjoint(third))
         elif is_named:
             is_certain = is_linked and is_disjoint and not is_unique
@@ -466,11 +446,9 @@ def _is_adjacency(rows: Sequence[Row]) -> bool:
 def _split(cell: str) -> list[str]:
     """Return the names in a cell such as ``bob cid``, ``bob;cid`` or ``['bob']``."""
     cell = cell.strip(" ,").strip("[](){}")
-    parts = (
-        re.split(r"[,;|]", cell)
-        if re.search(r"[,;|]", cell)
-        else NAME_PATTERN.findall(cell)
-    )
+    parts = re.split(r"[,;|]", cell)
+    if len(parts) == 1:
+        parts = NAME_PATTERN.findall(cell)
     return [name for part in parts if (name := part.strip().strip("\"'"))]
 
 
@@ -483,9 +461,7 @@ def _as_lists(rows: Sequence[Row], column: int, *, is_last: bool) -> list[Row]:
     found = []
     for row in rows:
         cells = row.cells[column : None if is_last else column + 1]
-        split = [
-            x for cell in cells for x in ([cell] if cell in names else _split(cell))
-        ]
+        split = [x for c in cells for x in ([c] if c in names else _split(c))]
         _pairs([row], column - 1, column - 1)
         found.append(Row(row.line, (row.cells[column - 1], *split)))
     return found
@@ -518,7 +494,12 @@ def _matrix(rows: Sequence[Row], *, is_stated: bool) -> Edges | None:
         if fits and len(set(names)) == len(data) > (1 if is_stated or not at else 2):
             strict = bool(at) and not is_stated
             if body := _matrix_entries(data, start, len(data), must_look_so=strict):
-                return _matrix_edges(names, body)
+                pairs = (
+                    (a, b)
+                    for a, row in zip(names, body, strict=True)
+                    for b in compress(names, row)
+                )
+                return edges_of("adjacency matrix", pairs, names)
     if is_stated:
         raise FormatError(
             "a matrix must be square and hold numbers from 0 up; this table has "
@@ -545,9 +526,7 @@ def _matrix_entries(
     body = []
     for row in rows:
         cells = [row.cell(start + column) for column in range(size)]
-        numbers = [
-            0.0 if cell in MISSING_VALUES else parse_number(cell) for cell in cells
-        ]
+        numbers = [0.0 if x in MISSING_VALUES else parse_number(x) for x in cells]
         entries = [one if isfinite(one) else 0.0 for one in numbers if one is not None]
         if len(entries) < size or min(entries) < 0 or len(row.cells) > start + size:
             return None
@@ -558,13 +537,3 @@ def _matrix_entries(
         return body
     is_symmetric = body == [list(column) for column in zip(*body, strict=True)]
     return body if is_symmetric and not any(body[i][i] for i in range(size)) else None
-
-
-def _matrix_edges(names: Sequence[str], body: Sequence[Sequence[float]]) -> Edges:
-    pairs = (
-        (a, b)
-        for a, row in zip(names, body, strict=True)
-        for b, entry in zip(names, row, strict=True)
-        if entry
-    )
-    return edges_of("adjacency matrix", pairs, names)

@@ -196,14 +196,10 @@ def _reading(source: Any, what: str) -> Iterator[None]:
         nx.NetworkXException, ParseError, LookupError, TypeError, ValueError,
         AttributeError, StopIteration,
     ) as error:  # fmt: skip
-        cause = (
-            str(error) if isinstance(error, FormatError) else _malformed_message(error)
-        )
+        cause = str(error)
+        if not isinstance(error, FormatError):
+            cause = f"it is malformed ({type(error).__name__}: {cause[:200]})"
         raise FormatError(f"cannot read {name} as a {what}: {cause}") from error
-
-
-def _malformed_message(error: Exception) -> str:
-    return f"it is malformed ({type(error).__name__}: {str(error)[:200]})"
 
 
 def _decode_text(data: bytes) -> str:

@@ -40,10 +40,9 @@ def decoded(data: bytes) -> str | None:
     halves = (data[0:200:2], data[1:200:2])
     if not named and len(data) > 1 and len(data) % 2 == 0:
         # UTF-16 without a BOM: every other byte of Latin text is zero.
-        zeros = [half.count(0) > len(half) / 2 for half in halves]
-        named = {(True, False): "utf-16-be", (False, True): "utf-16-le"}.get(
-            (zeros[0], zeros[1]), ""
-        )
+        even, odd = (half.count(0) > len(half) / 2 for half in halves)
+        if even != odd:
+            named = "utf-16-be" if even else "utf-16-le"
     try:
         return normalize_newlines(data.decode(named or "utf-8"))
     except UnicodeDecodeError:

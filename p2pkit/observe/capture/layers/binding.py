@@ -218,11 +218,8 @@ def dissect(packets: Packets, index: int) -> Packet:
     record = packets.record(index)
     with isolated(_bind_capture(packets)):
         packet = _first_layer(record.link, record.data)
-        if (
-            packets.note is None
-            and not _is_fully_dissected(packet)
-            and _load_all_layers()
-        ):
+        may_have_more = packets.note is None and not _is_fully_dissected(packet)
+        if may_have_more and _load_all_layers():
             packet = _first_layer(record.link, record.data)
     packet.time = EDecimal(record.at_ns) / 10**9
     packet.wirelen = record.wire_bytes

@@ -70,9 +70,7 @@ class RingSocket(SuperSocket):
 
     def recv_raw(self, x: int = 0) -> tuple[type[Packet] | None, bytes | None, Any]:
         """Return the next packet: its first layer, its bytes, its time."""
-        if not self._waiting:
-            self._drain()
-        if not self._waiting:
+        if not self.has_packet():
             return None, None, None
         found = self._waiting.popleft()
         self.received += 1
@@ -112,11 +110,10 @@ class RingSocket(SuperSocket):
 
     def has_packet(self) -> bool:
         if not self._waiting:
-            self._drain()
+            self._ring.drain(
+                lambda block: self._waiting.extend(packets_of(bytes(block)))
+            )
         return bool(self._waiting)
-
-    def _drain(self) -> None:
-        self._ring.drain(lambda block: self._waiting.extend(packets_of(bytes(block))))
 
 
 def _start_ring(sock: socket.socket, interface: str, blocks: int) -> Ring:

@@ -69,8 +69,7 @@ MAX_NAME_BYTES = 64
 
 def detect(payload: ByteSlices) -> Mask:
     """Return a mask of the payloads that may be p2pkit messages."""
-    at, _, length = _names(payload)
-    return np.asarray((length > 0) & (at + length <= payload.length))
+    return _names(payload)[1]
 
 
 def types(payload: ByteSlices) -> Types:

@@ -93,14 +93,9 @@ def wire_of(protocol: type[Any] | str) -> Wire:
         return replace(MSGPACK, framing=LengthPrefix())
     usual = MSGPACK if type(kind.codec) is MsgpackCodec else Wire(kind.__name__.lower())
     seen: Wire = codec_declaration(kind, "wire") or usual
-    return replace(
-        seen,
-        codec=kind.codec,
-        framing=None
-        if kind.carrier == "datagram"
-        else seen.framing or framing_of(kind),
-        has_datagrams=kind.carrier != "stream",
-    )
+    framing = None if kind.carrier == "datagram" else seen.framing or framing_of(kind)
+    has_datagrams = kind.carrier != "stream"
+    return replace(seen, codec=kind.codec, framing=framing, has_datagrams=has_datagrams)
 
 
 def guess(payload: ByteSlices) -> list[tuple[Wire, Ints]]:
