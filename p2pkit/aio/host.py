@@ -109,13 +109,11 @@ class Host:
             raise socket.gaierror(socket.EAI_FAMILY, "a simulated node has only IPv4")
         if flags & socket.AI_NUMERICHOST and host in self.names:
             raise socket.gaierror(socket.EAI_NONAME, f"{host!r} is not an IP address")
-        ip = self.resolve(
-            host or (ANY_HOST if flags & socket.AI_PASSIVE else LOCALHOST)
-        )
+        default = ANY_HOST if flags & socket.AI_PASSIVE else LOCALHOST
+        ip = self.resolve(host or default)
         if isinstance(port, str | bytes) and not port.isdigit():
-            port = socket.getservbyname(
-                port if isinstance(port, str) else port.decode()
-            )
+            service = port if isinstance(port, str) else port.decode()
+            port = socket.getservbyname(service)
         return [
             (socket.AF_INET, kind.type, kind.proto, "", (ip, int(port or 0)))
             for kind in (TcpSocket, UdpSocket)
@@ -186,9 +184,8 @@ class Host:
         """Respond for a dead node, as the kernel does after a process has exited."""
         ip = self.visible_address(node)[0]
         if isinstance(message, Datagram):
-            sock = self.bound_ports.get(
-                (socket.SOCK_DGRAM, message.source_port or self.port)
-            )
+            port = message.source_port or self.port
+            sock = self.bound_ports.get((socket.SOCK_DGRAM, port))
             if sock is not None and sock.peer == (ip, message.port or self.port):
                 sock.set_error(errno.ECONNREFUSED)
         elif type(message) not in (Reset, Ack):

@@ -21,7 +21,7 @@ from asyncio import events, selector_events
 from collections import deque
 from collections.abc import Callable
 from contextvars import copy_context
-from functools import cached_property, partial
+from functools import cached_property, partial, partialmethod
 from heapq import heapify, heappop, heappush
 from itertools import count
 from math import inf
@@ -211,8 +211,12 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         host = self.host
         if host.outbox or host.unflushed or host.blocking:
             host.flush()
-        if self._failure is not None:
-            self._raise(self._failure)
+        if (error := self._failure) is not None:
+            # Drivers would treat a P2PError as a result, and not catch the others.
+            if isinstance(error, P2PError | SystemExit | asyncio.CancelledError):
+                wrapped = RuntimeError(f"unhandled {error!r}")
+                raise wrapped.with_traceback(error.__traceback__) from error
+            raise error
         self._set_alarm()
         while self.after_turn:
             self.after_turn.popleft()()
@@ -309,13 +313,6 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         """Crash the node with this error when the current iteration ends."""
         if self._failure is None:
             self._failure = error
-
-    def _raise(self, error: BaseException) -> NoReturn:
-        # Drivers would treat a P2PError as a result, and not catch the others.
-        if isinstance(error, P2PError | SystemExit | asyncio.CancelledError):
-            wrapped = RuntimeError(f"unhandled {error!r}")
-            raise wrapped.with_traceback(error.__traceback__) from error
-        raise error
 
     def _report(self, error: BaseException) -> None:
         if self.is_dead:
@@ -432,10 +429,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     def call_later(
         self, delay: float, callback: Any, *args: Any, context: Any = None
     ) -> Any:
-        when = self.now_s + delay
-        handle = NodeHandle(when, callback, args, context)
-        heappush(self._timers, (when, next(self._timer_seq), handle))
-        return handle
+        return self.call_at(self.now_s + delay, callback, *args, context=context)
 
     def call_at(
         self, when: float, callback: Any, *args: Any, context: Any = None
@@ -480,9 +474,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             raise os_error(errno.EBADF)
         return self.host.sockets[fd]
 
-    def _watch(
-        self, direction: int, fd: Any, callback: Any, args: tuple[Any, ...]
-    ) -> Any:
+    def _watch(self, direction: int, fd: Any, callback: Any, *args: Any) -> Any:
         sock = self.socket_of(fd)
         if (before := sock.handles[direction]) is not None:
             before.cancel()
@@ -499,17 +491,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         sock.handles[direction] = None
         return True
 
-    def _add_reader(self, fd: Any, callback: Any, *args: Any) -> Any:
-        return self._watch(0, fd, callback, args)
-
-    def _add_writer(self, fd: Any, callback: Any, *args: Any) -> Any:
-        return self._watch(1, fd, callback, args)
-
-    def _remove_reader(self, fd: Any) -> bool:
-        return self._unwatch(0, fd)
-
-    def _remove_writer(self, fd: Any) -> bool:
-        return self._unwatch(1, fd)
+    _add_reader, _remove_reader = partialmethod(_watch, 0), partialmethod(_unwatch, 0)
+    _add_writer, _remove_writer = partialmethod(_watch, 1), partialmethod(_unwatch, 1)
 
     def release_transport(self, fd: int) -> None:
         """Release the transport of a socket that was closed."""

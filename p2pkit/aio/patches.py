@@ -52,13 +52,13 @@ def in_place(owner: type, name: str, new: Any) -> Patch:
     return of_item(names, name, new)._replace(put=put)
 
 
-def _of_slot(holder: Any, name: str, put: Callable[[Any], object], new: Any) -> Patch:
+def _of_slot(holder: Any, name: str, new: Any, put: Any = None) -> Patch:
     def get() -> Any:
         with suppress(ValueError):  # a cell may have been emptied
             return getattr(holder, name)
         return _ABSENT
 
-    return Patch(get, put, get(), new)
+    return Patch(get, put or partial(setattr, holder, name), get(), new)
 
 
 def _put_function(holder: Any, function: Any) -> None:
@@ -84,21 +84,19 @@ def of_holders(
         elif type(holder) is FunctionType:
             old = holder.__defaults__ or ()
             if any(id(one) in new for one in old):
-                put = partial(setattr, holder, "__defaults__")
                 defaults = tuple(new.get(id(one), one) for one in old)
-                yield _of_slot(holder, "__defaults__", put, defaults)
+                yield _of_slot(holder, "__defaults__", defaults)
     for holder in holders:
         if id(holder) in kept:
             continue
         if type(holder) is CellType:
-            put = partial(setattr, holder, "cell_contents")
-            yield _of_slot(holder, "cell_contents", put, new[id(holder.cell_contents)])
+            yield _of_slot(holder, "cell_contents", new[id(holder.cell_contents)])
         elif type(holder) is staticmethod and id(holder.__func__) in new:
-            put = partial(staticmethod.__init__, holder)
-            yield _of_slot(holder, "__func__", put, new[id(holder.__func__)])
+            put: Any = partial(staticmethod.__init__, holder)
+            yield _of_slot(holder, "__func__", new[id(holder.__func__)], put)
         elif type(holder) is partial and id(holder.func) in new:
             put = partial(_put_function, holder)
-            yield _of_slot(holder, "func", put, new[id(holder.func)])
+            yield _of_slot(holder, "func", new[id(holder.func)], put)
         elif type(names := getattr(holder, "__dict__", holder)) is dict:
             for name, value in list(names.items()):
                 if id(value) in new:

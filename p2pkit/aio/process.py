@@ -6,7 +6,7 @@ import linecache
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
@@ -88,10 +88,12 @@ class Process:
         limit_s = self._adapter.start_timeout_s
 
         def time_out(task: Any) -> None:
+            frame = task.get_coro().cr_await.cr_frame  # of the adapter's `start`
+            line = linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip()
+            where = f"line {frame.f_lineno}" + (line and f" ({line})")
             reason = (
-                f"start() has not returned after {limit_s:g} s{_waiting_line(task)}: "
-                "run "
-                "endless work with asyncio.create_task, or raise start_timeout_s"
+                f"start() has not returned after {limit_s:g} s, and waits at {where}: "
+                "run endless work with asyncio.create_task, or raise start_timeout_s"
             )
             loop.fail(TimeoutError(reason))
 
@@ -141,7 +143,7 @@ class Process:
         if not self._is_started:
             return self._before_start(name)
         if name == "neighbors":
-            return loop.enter(self._edges, call)
+            return loop.enter(lambda: [self._edge(one) for one in call()])
         if name in ("inspect", "save"):
             return loop.enter(call)
         operation: Operation[Any] = Operation(name)
@@ -180,10 +182,9 @@ class Process:
             end = partial(operation.fail, CallFailed(f"{operation.verb} raised {text}"))
         loop.after_turn.append(end)
 
-    def _edges(self, neighbors: Callable[[], Iterable[Any]]) -> list[Edge]:
-        return [x if isinstance(x, Edge) else self._edge(x) for x in neighbors()]
-
     def _edge(self, peer: Any) -> Edge:
+        if isinstance(peer, Edge):
+            return peer
         ip = peer[0] if isinstance(peer, tuple | list) and peer else peer
         if not isinstance(ip, str):
             reason = f"neighbors must return hosts or (host, port), not {brief(peer)}"
@@ -205,13 +206,6 @@ def list_folder(folder: Path) -> dict[str, Path | str | None]:
         else:
             entries[name] = str(target)
     return entries
-
-
-def _waiting_line(task: Any) -> str:
-    """Return the line at which the adapter's `start` is waiting."""
-    frame = task.get_coro().cr_await.cr_frame
-    line = linecache.getline(frame.f_code.co_filename, frame.f_lineno).strip()
-    return f", and waits at line {frame.f_lineno}" + (line and f" ({line})")
 
 
 class OutsideContext:

@@ -271,10 +271,8 @@ class UdpSocket(SimSocket):
         if not port:
             raise os_error(errno.EINVAL)
         own, source = host.port, self.local[1]
-        kind = host.codec.kind(Datagram, data)
-        host.send(
-            ip, kind(0 if source == own else source, 0 if port == own else port, data)
-        )
+        ports = 0 if source == own else source, 0 if port == own else port
+        host.send(ip, host.codec.kind(Datagram, data)(*ports, data))
         return len(data)
 
     def send(self, data: Any, flags: int = 0, /) -> int:

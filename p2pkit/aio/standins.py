@@ -367,8 +367,6 @@ def _limit_reads(reader: Any) -> None:
 def _class_patches() -> list[patches.Patch]:
     real_new, real_seed = socket.socket.__new__, random.Random.seed
     real_check = vars(asyncio.BaseEventLoop)["_check_closed"]
-    real_lost = asyncio.StreamReaderProtocol.connection_lost
-    real_eof = asyncio.StreamReaderProtocol.eof_received
     gathering = vars(asyncio.tasks)["_GatheringFuture"]
     real_gather, real_wait = gathering.__init__, vars(asyncio.tasks)["_wait"]
     real_del = getattr(asyncio.StreamWriter, "__del__", None)
@@ -377,9 +375,8 @@ def _class_patches() -> list[patches.Patch]:
         cls: Any, family: int = -1, type: int = -1, *_: Any, **__: Any
     ) -> Any:
         if cls is socket.socket and program_loop() is not None:
-            cls = (
-                UdpSocket if type > 0 and type & 0xF == socket.SOCK_DGRAM else TcpSocket
-            )
+            is_udp = type > 0 and type & 0xF == socket.SOCK_DGRAM
+            cls = UdpSocket if is_udp else TcpSocket
         return real_new(cls)
 
     def seed(self: Any, a: Any = None, version: int = 2) -> None:
@@ -427,13 +424,15 @@ def _class_patches() -> list[patches.Patch]:
         if running.loop is not None:
             running.loop.expect_retrieval(self)
 
-    def ending(real: Fake) -> Fake:
+    def ending(name: str) -> tuple[Any, ...]:
+        real = getattr(asyncio.StreamReaderProtocol, name)
+
         def end(self: Any, *args: Any) -> Any:
             if running.loop is not None and self._stream_reader is not None:
                 _limit_reads(self._stream_reader)
             return real(self, *args)
 
-        return end
+        return asyncio.StreamReaderProtocol, name, end
 
     changes: list[tuple[Any, str, Any]] = [
         (socket.socket, "__new__", staticmethod(new_socket)),
@@ -445,8 +444,7 @@ def _class_patches() -> list[patches.Patch]:
         refusing(vars(selectors)["_BaseSelectorImpl"], "__init__", *_SELECTOR),
         (asyncio.BaseEventLoop, "_check_closed", check_loop),
         (asyncio.StreamWriter, "__del__", finalize),
-        (asyncio.StreamReaderProtocol, "connection_lost", ending(real_lost)),
-        (asyncio.StreamReaderProtocol, "eof_received", ending(real_eof)),
+        *map(ending, ("connection_lost", "eof_received")),
         (gathering, "__init__", start_gathering),
         (gathering, "set_exception", fail_gathering),
         (asyncio.tasks, "_wait", wait),

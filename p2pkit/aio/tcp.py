@@ -235,9 +235,8 @@ class TcpSocket(SimSocket):
             seq, end = self._next, max(self._next, min(self._next + size, limit))
             data = bytes(self._unacked[seq - self._acked : end - self._acked])
             fin = self._is_finishing and end == self._written
-            self._send(
-                self.host.codec.kind(Data, data) if data else Fin, seq, fin, data
-            )
+            kind = self.host.codec.kind(Data, data) if data else Fin
+            self._send(kind, seq, fin, data)
             self._next = end + fin
             if self._rtt_sample is None and seq >= self._max_sent:
                 self._rtt_sample = self._next, loop.now_s
@@ -262,10 +261,8 @@ class TcpSocket(SimSocket):
     ) -> None:
         self._last_ack, self._must_ack, self._ack_due_s = self._ack(), False, inf
         ip, port = self.peer
-        ids = self._id, self._peer_id
-        self.host.send(
-            ip, kind(self.local[1], port, *ids, seq, self._last_ack, fin, data)
-        )
+        ends = self.local[1], port, self._id, self._peer_id
+        self.host.send(ip, kind(*ends, seq, self._last_ack, fin, data))
 
     def _update_rtt(self) -> None:
         """Reset the retry count and update the round-trip time (RFC 6298)."""

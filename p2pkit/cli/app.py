@@ -26,17 +26,15 @@ def _print_version(is_asked: bool) -> None:
         raise typer.Exit
 
 
-def _main_options(
-    version: Annotated[
-        bool,
-        typer.Option(
-            "--version",
-            callback=_print_version,
-            is_eager=True,
-            help="Print the version and exit.",
-        ),
-    ] = False,
-) -> None:
+_VERSION_FLAG = typer.Option(
+    "--version",
+    callback=_print_version,
+    is_eager=True,
+    help="Print the version and exit.",
+)
+
+
+def _main_options(version: Annotated[bool, _VERSION_FLAG] = False) -> None:
     """Run, watch and test peer-to-peer protocols."""
 
 

@@ -1,6 +1,5 @@
 """Options and help of the built-in commands. Each imports its module when it runs."""
 
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated, Any, get_args
 
@@ -14,13 +13,17 @@ from p2pkit.cli.options import (
     Bootstrap,
     OutsideFlag,
     ProtocolName,
+    option,
     parsed_with,
 )
 
 Settings = Annotated[
-    list[str] | None,
-    typer.Option("--set", metavar="NAME=VALUE", help="A protocol setting; repeatable."),
+    list[str] | None, option("NAME=VALUE", "A protocol setting; repeatable.", "--set")
 ]
+Processes = Annotated[
+    int, typer.Option(min=1, max=64, help="Number of host processes.")
+]
+Seed = Annotated[int, typer.Option(help="The random seed.")]
 BucketSize = Annotated[
     int | None, typer.Option("--k", min=1, help="Short for --set k=K.")
 ]
@@ -30,23 +33,7 @@ Ports = Annotated[
         min=1, max=65_535, help="Capture this port of a running program; repeatable."
     ),
 ]
-Out = Annotated[
-    Path | None,
-    typer.Option(metavar="FILE", help="Output file. Default: PROTOCOL.pcapng."),
-]
-CaptureSeconds = Annotated[
-    float | None,
-    typer.Option(
-        min=0,
-        help="Stop after this many seconds. Default: after the call, or at Ctrl-C.",
-    ),
-]
-Strict = Annotated[
-    bool, typer.Option("--strict", help="Fail if the capture missed packets.")
-]
-Overwrite = Annotated[
-    bool, typer.Option("--overwrite", help="Replace an existing output file.")
-]
+Out = Annotated[Path | None, option("FILE", "Output file. Default: PROTOCOL.pcapng.")]
 
 
 @parsed_with(allow_interspersed_args=False)
@@ -80,10 +67,8 @@ def demo(
             help="Number of nodes. Default: set by the protocol's scene.",
         ),
     ] = None,
-    processes: Annotated[
-        int, typer.Option(min=1, max=64, help="Number of host processes.")
-    ] = 2,
-    seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
+    processes: Processes = 2,
+    seed: Seed = 7,
     seconds: Annotated[
         float | None,
         typer.Option(min=0, help="Stop after this many seconds. Default: at Ctrl-C."),
@@ -113,13 +98,10 @@ def demo(
 @guarded
 def node(
     protocol: ProtocolName,
-    listen: Annotated[
-        str, typer.Option(metavar="HOST:PORT", help="Address to listen on.")
-    ],
+    listen: Annotated[str, option(ADDRESS, "Address to listen on.")],
     bootstrap: Bootstrap = None,
     node_id: Annotated[
-        str | None,
-        typer.Option("--id", metavar="HEX", help="Node id. Default: random."),
+        str | None, option("HEX", "Node id. Default: random.", "--id")
     ] = None,
     k: BucketSize = None,
     settings: Settings = None,
@@ -127,21 +109,14 @@ def node(
         int | None, typer.Option(help="The random seed. Default: random.")
     ] = None,
     share: Annotated[
-        list[Path] | None,
-        typer.Option(metavar="PATH", help="The file or folder to share."),
+        list[Path] | None, option("PATH", "The file or folder to share.")
     ] = None,
     http: Annotated[
         str | None,
-        typer.Option(
-            metavar="HOST:PORT",
-            help="Address to serve HTTP on, for a player, pip or apt.",
-        ),
+        option(ADDRESS, "Address to serve HTTP on, for a player, pip or apt."),
     ] = None,
     state: Annotated[
-        Path | None,
-        typer.Option(
-            metavar="FOLDER", help="Folder for the state that survives a restart."
-        ),
+        Path | None, option("FOLDER", "Folder for the state that survives a restart.")
     ] = None,
     allow_outside: OutsideFlag = False,
     **registered: Any,
@@ -166,21 +141,21 @@ def node(
 @guarded
 def get(
     what: Annotated[str, typer.Argument(help="The link, or the file that holds it.")],
-    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Destination folder.")],
+    into: Annotated[Path, option("FOLDER", "Destination folder.")],
     peer: Annotated[
         list[str] | None,
-        typer.Option(
-            metavar="ADDRESS",
-            help="A peer to download from, as HOST:PORT or a multiaddress; repeatable.",
+        option(
+            "ADDRESS",
+            "A peer to download from, as HOST:PORT or a multiaddress; repeatable.",
         ),
     ] = None,
     bootstrap: Annotated[
         list[str] | None,
-        typer.Option(
+        option(
+            ADDRESS,
+            "A DHT node or eDonkey server to find peers through.",
             "--bootstrap",
             "-b",
-            metavar="HOST:PORT",
-            help="A DHT node or eDonkey server to find peers through.",
         ),
     ] = None,
     allow_outside: OutsideFlag = False,
@@ -213,10 +188,7 @@ def call(
     ] = None,
     bootstrap: Bootstrap = None,
     listen: Annotated[
-        str | None,
-        typer.Option(
-            metavar="HOST:PORT", help="Address to listen on. Default: any free port."
-        ),
+        str | None, option(ADDRESS, "Address to listen on. Default: any free port.")
     ] = None,
     timeout: Annotated[float, typer.Option(help="Timeout in seconds.")] = 30,
     stay: Annotated[
@@ -253,11 +225,15 @@ def capture(
     ] = None,
     port: Ports = None,
     out: Out = None,
-    seconds: CaptureSeconds = None,
+    seconds: Annotated[
+        float | None,
+        typer.Option(
+            min=0,
+            help="Stop after this many seconds. Default: after the call, or at Ctrl-C.",
+        ),
+    ] = None,
     nodes: Annotated[int, typer.Option(min=2, max=2000, help="Number of nodes.")] = 16,
-    processes: Annotated[
-        int, typer.Option(min=1, max=64, help="Number of host processes.")
-    ] = 2,
+    processes: Processes = 2,
     network: Annotated[
         str,
         typer.Option(help="host, or private: a network namespace that needs no root."),
@@ -265,9 +241,13 @@ def capture(
     source: Annotated[
         str, typer.Option(help="Capture method: auto, ring, dumpcap or tap.")
     ] = "auto",
-    seed: Annotated[int, typer.Option(help="The random seed.")] = 7,
-    strict: Strict = False,
-    overwrite: Overwrite = False,
+    seed: Seed = 7,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Fail if the capture missed packets.")
+    ] = False,
+    overwrite: Annotated[
+        bool, typer.Option("--overwrite", help="Replace an existing output file.")
+    ] = False,
 ) -> None:
     """Capture the packets of a new cluster or a running program.
 
@@ -284,10 +264,12 @@ def capture(
     # These apply only to a new cluster, not to running programs.
     options: dict[str, Any] = {"nodes": nodes, "processes": processes}
     options |= {"network": network, "seed": seed, "strict": strict}
+    sources = {one: context.get_parameter_source(one) for one in options}
+    flags = [f"--{x}" for x, at in sources.items() if at and at.name == "COMMANDLINE"]
     if protocol is not None:
         options |= {"source": source, "overwrite": overwrite}
         capture_cluster(protocol, verb, args or (), seconds, out, **options)
-    elif flags := _given_flags(context, options):
+    elif flags:
         fail(
             "--port captures what runs already, and no cluster: leave out "
             f"{' and '.join(flags)}, or name a protocol"
@@ -306,9 +288,3 @@ def doctor(
     from p2pkit.cli.doctor import run_doctor
 
     run_doctor(as_json=as_json)
-
-
-def _given_flags(context: typer.Context, options: Iterable[str]) -> list[str]:
-    """Return the flags of the `options` that were given on the command line."""
-    sources = {one: context.get_parameter_source(one) for one in options}
-    return [f"--{x}" for x, at in sources.items() if at and at.name == "COMMANDLINE"]

@@ -50,30 +50,21 @@ def run_demo(
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
     scenes = SceneSwitcher(protocol, nodes, processes, seed)
+    timer = threading.Timer(seconds or 0, ended.set)
     try:
         view = scenes.open(virtual=virtual)
         if browser and view.url and has_display():
             webbrowser.open(view.url)
-        _wait(ended, seconds)
-    finally:
-        scenes.close()
-    if seconds is not None:
-        say(json.dumps({"event": "done", **scenes.counts}))
-
-
-def _wait(ended: threading.Event, seconds: float | None) -> None:
-    """Wait for `ended`, or `seconds` if given.
-
-    A signal that another thread receives is handled only when this one wakes.
-    """
-    timer = threading.Timer(seconds or 0, ended.set)
-    if seconds is not None:
-        timer.start()
-    try:
+        if seconds is not None:
+            timer.start()
+        # A signal that another thread receives is handled only when this one wakes.
         while not ended.wait(SIGNAL_CHECK_S):
             pass
     finally:
         timer.cancel()
+        scenes.close()
+    if seconds is not None:
+        say(json.dumps({"event": "done", **scenes.counts}))
 
 
 class SceneSwitcher:
@@ -150,8 +141,7 @@ def _by_topic(cli_names: Mapping[str, str]) -> dict[str, Description]:
             found[name] = describe(find_scene(typed)[1])
         except P2PError:  # a broken add-on; choosing it in the menu shows the error
             found[name] = Description(title=name)
-    order = sorted(found, key=lambda x: (found[x].topic, found[x].title.lower()))
-    return {name: found[name] for name in order}
+    return dict(sorted(found.items(), key=lambda x: (x[1].topic, x[1].title.lower())))
 
 
 def _show(view: LiveView, cluster: Cluster) -> None:
@@ -160,12 +150,14 @@ def _show(view: LiveView, cluster: Cluster) -> None:
 
 
 def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:
-    run = cluster.run
-    where = "virtual time" if run.is_virtual else _plural(run.honest_hosts, "process")
-    say(f"{_plural(len(cluster), f'{name} node')} in {where}: {url}")
+    run, size = cluster.run, len(cluster)
+    where = "virtual time"
+    if not run.is_virtual:
+        where = f"{run.honest_hosts} process{'es' * (run.honest_hosts != 1)}"
+    say(f"{size} {name} node{'s' * (size != 1)} in {where}: {url}")
     if not run.is_virtual and name not in SCENES:  # `p2pkit node` runs no such name
         protocol = typed if ".py" in typed else name
-        options = director(cluster).description.scene.options_for(len(cluster))
+        options = director(cluster).description.scene.options_for(size)
         first, *others = cluster.addresses
         say(f"Join them: {join_command(protocol, first, options, others)}")
     say("Ctrl-C ends them.")
@@ -201,8 +193,3 @@ def example_call(kind: type[Any]) -> list[str]:
     needed = ["hello" for one in parameters if one.default is one.empty]
     stays = verb in SPREADING_METHODS and not returns_operation(method)
     return [verb, *needed, *(["--stay", str(STAY_S)] if stays else [])]
-
-
-def _plural(count: int, what: str) -> str:
-    plural = f"{what}es" if what.endswith("s") else f"{what}s"
-    return f"{count} {what if count == 1 else plural}"

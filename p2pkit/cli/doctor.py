@@ -16,7 +16,7 @@ from p2pkit._addons import PROBES
 from p2pkit.cli.guard import loaded, say
 from p2pkit.observe.graph import install_line
 
-STATE_LABELS = {"ok": "yes", "limited": "limited", "missing": "no"}
+STATE_LABELS = {"ok": "[green]yes", "limited": "[yellow]limited", "missing": "[red]no"}
 
 
 class Finding(NamedTuple):
@@ -46,8 +46,7 @@ def addresses() -> ProbeResult:
     try:
         _bind("127.77.1.2")
     except OSError:
-        advice = 'Clusters here need addresses="shared".'
-        return "limited", "127.0.0.1 alone", advice
+        return "limited", "127.0.0.1 alone", 'Clusters here need addresses="shared".'
     return "ok", "any address of 127.0.0.0/8", ""
 
 
@@ -107,8 +106,7 @@ def packet_socket() -> ProbeResult:
     from p2pkit.net.node import open_socket
 
     taps = "Captures use the nodes' own taps."
-    family = getattr(socket, "AF_PACKET", None)
-    if family is None:
+    if (family := getattr(socket, "AF_PACKET", None)) is None:
         return "limited", "no packet sockets here", taps
     try:
         open_socket(family, socket.SOCK_RAW).close()
@@ -139,8 +137,7 @@ def tshark() -> ProbeResult:
 def package(name: str, extra: str, purpose: str) -> ProbeResult:
     """Check whether an optional package is installed; if not, name its extra."""
     if find_spec(name) is None:
-        advice = f"For {purpose}: {install_line(extra)}"
-        return "missing", "not installed", advice
+        return "missing", "not installed", f"For {purpose}: {install_line(extra)}"
     try:
         return "ok", metadata.version(name), ""
     except metadata.PackageNotFoundError:
@@ -188,9 +185,8 @@ def _print_table(findings: list[Finding]) -> None:
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column in ("what", "works", "found", "what to do"):
         table.add_column(column, overflow="fold")
-    colors = {"ok": "green", "limited": "yellow", "missing": "red"}
     for one in findings:
-        word = f"[{colors[one.state]}]{STATE_LABELS[one.state]}[/]"
+        word = f"{STATE_LABELS[one.state]}[/]"
         table.add_row(one.name, word, escape(one.found), escape(one.advice))
     Console(file=sys.stdout).print(table)
 

@@ -37,7 +37,10 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
         except Exception as error:
             if not _is_user_error(error):
                 raise
-            fail(_error_message(error))
+            path = getattr(error, "filename", None)
+            if isinstance(error, OSError) and error.strerror and path is not None:
+                fail(f"{path} cannot be used: {error.strerror.lower()}")  # no errno
+            fail(str(error) or type(error).__name__)
 
     return run
 
@@ -61,13 +64,6 @@ def say(line: str) -> None:
     except UnicodeEncodeError:  # a name may not fit the terminal's encoding
         sys.stdout.write(line.encode("ascii", "backslashreplace").decode() + "\n")
     sys.stdout.flush()
-
-
-def _error_message(error: Exception) -> str:
-    """Return the message of an error, without its errno."""
-    if isinstance(error, OSError) and error.strerror and error.filename is not None:
-        return f"{error.filename} cannot be used: {error.strerror.lower()}"
-    return str(error) or type(error).__name__
 
 
 def _is_user_error(error: Exception) -> bool:

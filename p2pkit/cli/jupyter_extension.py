@@ -10,7 +10,6 @@ import inspect
 import os
 import re
 import tempfile
-from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -34,28 +33,18 @@ def _load_jupyter_server_extension(server: Any) -> None:
         if model.get("type") == "notebook" and model.get("content"):
             update_stills(model["content"], Path(folder.name), _kernel_pids(server))
 
-    def show(model: Any) -> None:
-        keep(model=model)
-        if model.get("type") == "notebook" and model.get("content"):
-            fill_kernel_metadata(model["content"]["metadata"])
-
-    files = server.contents_manager
-    files.register_pre_save_hook(keep)
-    # Jupyter has no hook for opening files
-    files.get = _with_open_hook(files.get, show)
-
-
-def _with_open_hook(
-    get: Callable[..., Any], show: Callable[[Any], None]
-) -> Callable[..., Awaitable[Any]]:
-    async def shown(*args: Any, **options: Any) -> Any:
+    async def get_with_hook(*args: Any, **options: Any) -> Any:
         model = get(*args, **options)
         if inspect.isawaitable(model):  # some contents managers are asynchronous
             model = await model
-        show(model)
+        keep(model=model)
+        if model.get("type") == "notebook" and model.get("content"):
+            fill_kernel_metadata(model["content"]["metadata"])
         return model
 
-    return shown
+    files = server.contents_manager
+    files.register_pre_save_hook(keep)
+    get, files.get = files.get, get_with_hook  # Jupyter has no hook for opening files
 
 
 def fill_kernel_metadata(metadata: dict[str, Any]) -> None:
@@ -87,9 +76,10 @@ def update_stills(notebook: Any, folder: Path, running: set[str]) -> None:
     `notebook` is modified in place. `folder` holds the latest stills. `running` holds
     the process ids of the running kernels.
     """
-    for data in _views(notebook):
-        found = STILL_PATTERN.match("".join(data[STILL]))
-        if found is None:
+    outputs = (one for cell in notebook["cells"] for one in cell.get("outputs", ()))
+    for data in (one.get("data", {}) for one in outputs):
+        is_view = WIDGET in data and STILL in data
+        if not (is_view and (found := STILL_PATTERN.match("".join(data[STILL])))):
             continue
         view, process = found.groups()
         latest = folder / f"{view}.html"
@@ -97,14 +87,6 @@ def update_stills(notebook: Any, folder: Path, running: set[str]) -> None:
             data[STILL] = latest.read_text("utf-8")
         if process not in running:
             data.pop(WIDGET, None)
-
-
-def _views(notebook: Any) -> Iterator[dict[str, Any]]:
-    for cell in notebook["cells"]:
-        for output in cell.get("outputs", ()):
-            data = output.get("data", {})
-            if WIDGET in data and STILL in data:
-                yield data
 
 
 def _jupyter_server_extension_points() -> list[dict[str, str]]:

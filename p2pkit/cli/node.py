@@ -122,21 +122,17 @@ def run_node(
 ) -> None:
     """Run a node until a signal arrives, printing its events as JSON lines."""
     number = None if node_id is None else _node_id(node_id)
-    service = _service(plan, {k: v for k, v in options.items() if v not in (None, [])})
-    # A node that talks to real clients needs unpredictable transaction ids.
-    start = secrets.randbits(64) if seed is None else seed
-    run_loop(lambda: _serve(plan, number, start, service))
-
-
-def _service(plan: NodePlan, options: dict[str, Any]) -> Service:
-    """Validate the options, and return the protocol's service for them."""
+    given = {name: value for name, value in options.items() if value not in (None, [])}
     declared = describe(plan.protocol_class).service
     prepare: Callable[..., Service] = load(declared, "the service") or _share_files
-    for name in options:
+    for name in given:
         if name not in inspect.signature(prepare).parameters:
             reason = f"{plan.protocol} has no use for --{name}: leave it out"
             raise LocalProtocolError(reason)
-    return prepare(plan, **options)
+    service = prepare(plan, **given)
+    # A node that talks to real clients needs unpredictable transaction ids.
+    start = secrets.randbits(64) if seed is None else seed
+    run_loop(lambda: _serve(plan, number, start, service))
 
 
 def _share_files(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
@@ -166,14 +162,11 @@ def _share_files(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
 
 
 def _node_id(text: str) -> int:
-    try:
-        number = int(Id.parse(text))
-    except ValueError:
-        number = -1
-    if len(text) != 40 or number < 0:
-        reason = f"{text!r} is not a node id: write 40 hexadecimal digits"
-        raise LocalProtocolError(reason)
-    return number
+    with suppress(ValueError):
+        if len(text) == 40 and (number := int(Id.parse(text))) >= 0:
+            return number
+    reason = f"{text!r} is not a node id: write 40 hexadecimal digits"
+    raise LocalProtocolError(reason)
 
 
 def run_loop(work: Callable[[], Any]) -> Any:
@@ -229,29 +222,23 @@ async def _serve(
         node = network.add(
             NAME, plan.protocol_class, plan.listen, config=plan.config, node_id=node_id
         )
-        reporter.print_line(_ready_line(plan, node.me.address, node.me.id))
+        listen = format_address(node.me.address)
+        ready = {"event": "ready", "protocol": plan.protocol, "listen": listen}
+        reporter.print_line(json.dumps(ready | {"id": Id(node.me.id).hex()}))
         node.protocol.bootstrap(list(plan.bootstrap)).then(_warn_if_failed)
         async with service(node) as line:
             if line:
                 reporter.print_line(json.dumps(line))
             await reporter.ended.wait()
         node.stop()
-    if reporter.crash is not None:
-        reason = (
-            f"the node crashed: {reporter.crash.error}; its last line has the place"
-        )
+    if (crash := reporter.crash) is not None:
+        reason = f"the node crashed: {crash.error}; its last line has the place"
         raise P2PError(reason)
 
 
 def _warn_if_failed(joined: Operation[Any]) -> None:
     if joined.error is not None:
         warn(f"{joined.error}; this node waits, and tries again")
-
-
-def _ready_line(plan: NodePlan, address: Address, node_id: int) -> str:
-    listen = format_address(address)
-    ready = {"event": "ready", "protocol": plan.protocol, "listen": listen}
-    return json.dumps(ready | {"id": Id(node_id).hex()})
 
 
 def on_signals(call: Callable[[], None]) -> None:
@@ -284,15 +271,15 @@ def run_call(
 ) -> None:
     """Join the overlay, call the method, wait `stay_s`, print the result as JSON."""
     # Parse the arguments first, so that a typo fails without network traffic.
-    args = arguments(find_method(plan.protocol, plan.protocol_class, verb), texts)
+    method = find_method(plan.protocol, plan.protocol_class, verb)
+    args = arguments(method, texts)
     addresses = [arg for arg in args if isinstance(arg, tuple)]
     for address in addresses:
         if not plan.outside:
             require_loopback(address)
-    if addresses and plan.listen[0] in ("0.0.0.0", "::"):
+    is_default = plan.listen == ANY_PORT and not plan.bootstrap
+    if addresses and (is_default or plan.listen[0] in ("0.0.0.0", "::")):
         plan = replace(plan, listen=(_source_address(addresses[0]), plan.listen[1]))
-    elif addresses and plan.listen == ANY_PORT and not plan.bootstrap:
-        plan = replace(plan, listen=(_source_address(addresses[0]), 0))
     shown = " ".join([verb, *texts])
     try:
         result = run_loop(lambda: _call(plan, verb, args, timeout_s, stay_s))
@@ -301,12 +288,11 @@ def run_call(
             raise
         reason = f"{shown}: no peer could be queried; {_join_hint(plan)}"
         raise P2PError(reason) from error
-    if (
-        result is None
-        and _result_type(getattr(plan.protocol_class, verb)) is not NO_RESULT
-    ):
-        reason = f"{shown}: nothing was found; {_join_hint(plan)}"
-        raise P2PError(reason)
+    if result is None:
+        hint = _return_type(method)
+        if (get_args(hint)[0] if returns_operation(method) else hint) is not NO_RESULT:
+            reason = f"{shown}: nothing was found; {_join_hint(plan)}"
+            raise P2PError(reason)
     say(json.dumps(to_json(result)))
 
 
@@ -327,11 +313,8 @@ def _source_address(address: Address) -> str:
 
 def find_method(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
     """Return the named method, or raise an error that lists the available ones."""
-    verbs = [
-        one
-        for one in public_methods(kind)
-        if one not in INTERNAL_METHODS and one[:3] != "on_"
-    ]
+    visible = (one for one in public_methods(kind) if one not in INTERNAL_METHODS)
+    verbs = [one for one in visible if not one.startswith("on_")]
     if verb not in verbs:
         reason = f"{protocol} has no method {verb!r}; it has {', '.join(verbs)}"
         raise LocalProtocolError(reason)
@@ -342,11 +325,6 @@ def find_method(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]
 def returns_operation(verb: Callable[..., Any]) -> bool:
     """Return whether a method is asynchronous, that is, returns an `Operation`."""
     return get_origin(_return_type(verb)) is Operation
-
-
-def _result_type(verb: Callable[..., Any]) -> Any:
-    returned = _return_type(verb)
-    return get_args(returned)[0] if returns_operation(verb) else returned
 
 
 def _return_type(verb: Callable[..., Any]) -> Any:
@@ -364,22 +342,31 @@ async def _call(
 ) -> Any:
     from p2pkit.net import Network
 
-    config = _set_read_only(plan.config)
+    config = plan.config
+    if hasattr(config, "read_only"):  # so that peers do not route to this brief node
+        config = msgspec.structs.replace(config, read_only=True)
     seed, on_record = secrets.randbits(64), DropWarnings().on_record
     async with Network(seed=seed, on_record=on_record, outside=plan.outside) as network:
         node = network.add(NAME, plan.protocol_class, plan.listen, config=config)
         if plan.bootstrap:
             joined = node.protocol.bootstrap(list(plan.bootstrap))
             await network.run(joined, timeout_s)
-            _require_neighbors(node.protocol, plan)
+            if next(iter(node.protocol.neighbors()), None) is None:
+                asked, name = (
+                    ", ".join(map(format_address, plan.bootstrap)),
+                    plan.protocol,
+                )
+                reason = (
+                    f"no node answered at {asked}: check that a {name} node is there"
+                )
+                raise RequestTimeout(reason)
         # If a protocol has `sync`, its other methods act on a local replica.
         sync = is_public_method(plan.protocol_class, "sync") and node.protocol.sync
         if sync:
             await network.run(sync(), timeout_s)
         # A member may have become the only holder of values, ours or those of others.
-        leave = (
-            _find_leave(node.protocol) if plan.bootstrap and verb != "leave" else None
-        )
+        is_member = plan.bootstrap and verb != "leave"
+        leave = _find_leave(node.protocol) if is_member else None
         try:
             began = getattr(node.protocol, verb)(*args)
             if isinstance(began, Operation):
@@ -406,22 +393,6 @@ def _find_leave(protocol: Any) -> Callable[[], Operation[Any]] | None:
     return leave if returns_operation(leave) else None
 
 
-def _set_read_only(config: Any) -> Any:
-    """Set `read_only` if supported, so that peers do not route to this brief node."""
-    if hasattr(config, "read_only"):
-        return msgspec.structs.replace(config, read_only=True)
-    return config
-
-
-def _require_neighbors(protocol: Any, plan: NodePlan) -> None:
-    if next(iter(protocol.neighbors()), None) is None:
-        asked = ", ".join(format_address(address) for address in plan.bootstrap)
-        reason = (
-            f"no node answered at {asked}: check that a {plan.protocol} node is there"
-        )
-        raise RequestTimeout(reason)
-
-
 # Values: parsing command-line arguments, and printing results as JSON.
 #
 # Keys and ids are hexadecimal in both directions; printable bytes are shown as text.
@@ -439,9 +410,8 @@ TIME_DECIMALS = 6
 def event_line(event: Event, at_s: float) -> str:
     """Return an event as one line of JSON: its name in snake case, time and fields."""
     words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", type(event).__name__).lower()
-    return json.dumps(
-        {"event": words, "at_s": round(at_s, TIME_DECIMALS), **_fields(event)}
-    )
+    head = {"event": words, "at_s": round(at_s, TIME_DECIMALS)}
+    return json.dumps(head | _fields(event))
 
 
 def to_json(value: Any) -> Any:
@@ -461,8 +431,7 @@ def to_json(value: Any) -> Any:
     if isinstance(value, bytes):
         return _bytes_to_json(value)
     if isinstance(value, Contact):
-        address = format_address(value.address)
-        return {"id": Id(value.id).hex(), "address": address}
+        return {"id": Id(value.id).hex(), "address": format_address(value.address)}
     if isinstance(value, msgspec.Struct):
         return _fields(value)
     if _is_address(value):
@@ -470,7 +439,8 @@ def to_json(value: Any) -> Any:
     if isinstance(value, (list, tuple, set, frozenset, Iterator)):
         return [to_json(item) for item in value]
     if isinstance(value, dict):
-        return {_json_key(key): to_json(item) for key, item in value.items()}
+        pairs = ((to_json(key), to_json(item)) for key, item in value.items())
+        return {k if isinstance(k, str) else json.dumps(k): v for k, v in pairs}
     return value
 
 
@@ -490,17 +460,8 @@ def _ids(value: Any) -> Any:
     return Id(value).hex() if isinstance(value, int) else to_json(value)
 
 
-def _json_key(key: Any) -> str:
-    """Convert a dictionary key to a JSON object key."""
-    converted = to_json(key)
-    return converted if isinstance(converted, str) else json.dumps(converted)
-
-
 def _bytes_to_json(value: bytes) -> Any:
-    try:
-        text = value.decode()
-    except UnicodeDecodeError:
-        return {"hex": value.hex()}
+    text = value.decode(errors="surrogateescape")  # a surrogate is not printable
     printable = all(letter.isprintable() or letter in "\n\t" for letter in text)
     return text if printable else {"hex": value.hex()}
 
@@ -531,22 +492,17 @@ def arguments(verb: Callable[..., Any], texts: Sequence[str]) -> list[Any]:
         takes = words or "no arguments"
         reason = f"{method.name} takes {takes}, not {len(texts)} arguments"
         raise LocalProtocolError(reason)
-    values = tuple(
-        _parse_argument(one.name, one.annotation, text)
-        for one, text in zip(parameters, texts, strict=False)
-    )
+    values = []
+    for one, text in zip(parameters, texts, strict=False):
+        try:
+            values.append(_parse_union(alternatives(one.annotation), text))
+        except (ValueError, LocalProtocolError) as error:
+            reason = f"{text!r} is no {one.name}: {error}"
+            raise LocalProtocolError(reason) from error
     try:
-        return list(method.bind(values, {}, lambda _: None)[0])
+        return list(method.bind(tuple(values), {}, lambda _: None)[0])
     except TypeError as error:  # also for a required keyword-only parameter
         raise LocalProtocolError(str(error)) from None
-
-
-def _parse_argument(name: str, hint: Any, text: str) -> Any:
-    try:
-        return _parse_union(alternatives(hint), text)
-    except (ValueError, LocalProtocolError) as error:
-        reason = f"{text!r} is no {name}: {error}"
-        raise LocalProtocolError(reason) from error
 
 
 def _parse_union(choices: Sequence[Any], text: str) -> Any:
@@ -565,15 +521,11 @@ def _parse_union(choices: Sequence[Any], text: str) -> Any:
     if float in choices:
         return float(text)
     if bool in choices:
-        return _parse_bool(text)
+        if text.lower() not in ("true", "false"):
+            reason = "write true or false"
+            raise ValueError(reason)
+        return text.lower() == "true"
     return text
-
-
-def _parse_bool(text: str) -> bool:
-    if text.lower() not in ("true", "false"):
-        reason = "write true or false"
-        raise ValueError(reason)
-    return text.lower() == "true"
 
 
 def _parse_key(text: str) -> Id:

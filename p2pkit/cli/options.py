@@ -10,18 +10,19 @@ F = TypeVar("F", bound=Callable[..., None])
 ADDRESS = "HOST:PORT"
 """Metavar that marks a ``p2pkit node`` option to be parsed as an address."""
 
+
+def option(metavar: str, text: str, *names: str) -> Any:
+    """Return an option with this placeholder for its value, help text and flags."""
+    return typer.Option(*names, metavar=metavar, help=text)
+
+
 ProtocolName = Annotated[
     str,
     typer.Argument(help="A protocol such as kademlia, or FILE.py:Class for your own."),
 ]
 Bootstrap = Annotated[
     list[str] | None,
-    typer.Option(
-        "--bootstrap",
-        "-b",
-        metavar="HOST:PORT",
-        help="A node to join through; repeatable.",
-    ),
+    option(ADDRESS, "A node to join through; repeatable.", "--bootstrap", "-b"),
 ]
 OutsideFlag = Annotated[
     bool,

@@ -89,9 +89,8 @@ def stable_latencies_s(calls: Sequence[Call], add: str) -> list[float]:
     that misses it: Jepsen's *stable latency*. Lost elements are left out.
     """
     known = _first_observed(calls, add)
-    reads = sorted(
-        successful_calls(calls, "read"), key=attrgetter("began_s"), reverse=True
-    )
+    reads = successful_calls(calls, "read")
+    reads.sort(key=attrgetter("began_s"), reverse=True)
     present = known.keys() & _elements(reads[0]) if reads else set()
     found = []
     for read in reads:

@@ -100,13 +100,9 @@ def last_write(register: Register | None = None, key: Key = whole) -> Claim:
     node. The parameters are those of `linearizable`.
     """
     known = _register("last_write", register, key)
-    judge = _check_per_key(
-        "no acknowledged write is lost",
-        lambda calls: known.stale_reads(calls, whole, known.write),
-        key,
-        known,
-        "No read succeeded after an acknowledged write.",
-    )
+    check = partial(known.stale_reads, client=whole, teacher=known.write)
+    untested = "No read succeeded after an acknowledged write."
+    judge = _check_per_key("no acknowledged write is lost", check, key, known, untested)
 
     def claim(run: Any) -> Verdict:
         is_answered = not hasattr(run, "call_many") or _read_back(run, known)
@@ -144,13 +140,10 @@ def read_your_writes(
     parameters are those of `linearizable`.
     """
     known = _register("read_your_writes", register, key, client)
-    return _check_per_key(
-        "clients read their own writes",
-        lambda calls: known.stale_reads(calls, partial(_key_of, client), known.write),
-        key,
-        known,
-        "No client read successfully after an acknowledged write of its own.",
-    )
+    client_of = partial(_key_of, client)
+    check = partial(known.stale_reads, client=client_of, teacher=known.write)
+    untested = "No client read successfully after an acknowledged write of its own."
+    return _check_per_key("clients read their own writes", check, key, known, untested)
 
 
 def monotonic_reads(
@@ -161,13 +154,10 @@ def monotonic_reads(
     The parameters are those of `read_your_writes`.
     """
     known = _register("monotonic_reads", register, key, client)
-    return _check_per_key(
-        "reads are monotonic",
-        lambda calls: known.stale_reads(calls, partial(_key_of, client), known.read),
-        key,
-        known,
-        "No client made two successful reads in a row.",
-    )
+    client_of = partial(_key_of, client)
+    check = partial(known.stale_reads, client=client_of, teacher=known.read)
+    untested = "No client made two successful reads in a row."
+    return _check_per_key("reads are monotonic", check, key, known, untested)
 
 
 def _check_per_key(
@@ -254,9 +244,8 @@ def _model(name: str, given: Any, *functions: Any) -> Single:
     is_model = hasattr(model, "unexplained") and not isinstance(model, type)
     _require(is_model, f"{name} takes a model such as Register(0)", given)
     if isinstance(model, Model):
-        _require(
-            callable(model.step), "step must be a function(state, call)", model.step
-        )
+        wanted = "step must be a function(state, call)"
+        _require(callable(model.step), wanted, model.step)
     if isinstance(model, Register):
         names = model[1:4]
         are_names = all(isinstance(one, str) for one in names) and len(set(names)) == 3

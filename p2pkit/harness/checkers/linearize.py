@@ -58,8 +58,7 @@ def intervals(calls: Iterable[Call]) -> list[Interval]:
         else:
             end = begin if ended_s == began_s else (ended_s, inf)
         found.append(Interval(begin, end, call))
-    found.sort(key=attrgetter("begin"))
-    return found
+    return sorted(found, key=attrgetter("begin"))
 
 
 class Action(NamedTuple):

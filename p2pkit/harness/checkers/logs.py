@@ -33,13 +33,8 @@ def logs_are_consistent(
     poll every log from its beginning to its end, and to list committed offsets.
     """
     logs = _Logs(calls)
-    anomalies = chain(
-        logs.conflicts,
-        logs.unsent(),
-        logs.find_reordered(client),
-        logs.find_overcommits(),
-    )
-    if found := next(anomalies, None):
+    searches = logs.unsent(), logs.find_reordered(client), logs.find_overcommits()
+    if found := next(chain(logs.conflicts, *searches), None):
         return violation(PROPERTY, 0, 1, *found)
     final = [one for one in calls if one.began_s >= settled_s]
     verdict = _check_delivery(logs.sends, [one for one in final if one.verb == "poll"])

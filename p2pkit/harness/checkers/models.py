@@ -16,7 +16,6 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, Protocol
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from p2pkit.harness.checkers.linearize import (
@@ -125,7 +124,15 @@ class Model(NamedTuple):
         return search(actions, self.first, frozen(self.first))
 
     def _apply(self, call: Call, state: Any) -> tuple[Any, Hashable] | None:
-        fits, after = self._step(state, call)
+        # The search returns to this state, and `step` may change it in place.
+        found: Any = self.step(copied(state), call)
+        if not isinstance(found, (tuple, list)) or len(found) != 2:
+            reason = (
+                f"The step function of a Model returned {shown(found)} for "
+                f"{call.said()}: return (whether the result is possible, next state)."
+            )
+            raise Undecided(reason)
+        fits, after = found
         return (after, frozen(after)) if fits else None
 
     def _guess(self, calls: list[Call], state: Any) -> Iterator[tuple[Any, Hashable]]:
@@ -144,24 +151,10 @@ class Model(NamedTuple):
             )
             raise Undecided(reason)
 
-    def _step(self, state: Any, call: Call) -> tuple[bool, Any]:
-        # The search returns to this state, and `step` may change it in place.
-        found: Any = self.step(copied(state), call)
-        if not isinstance(found, (tuple, list)) or len(found) != 2:
-            reason = (
-                f"The step function of a Model returned {shown(found)} for "
-                f"{call.said()}: return (whether the result is possible, next state)."
-            )
-            raise Undecided(reason)
-        return found[0], found[1]
 
-
-class _Access(Struct, frozen=True):
+class _Access(Interval, frozen=True):
     """One call of a register, with the value read or written in hashable form."""
 
-    begin: Any
-    end: Any
-    call: Call
     kind: str  # "read", "write", "cas", or "other" for a method that is not modeled
     value: Hashable  # what it read or wrote
 
@@ -199,10 +192,8 @@ class Register(NamedTuple):
         known, others = self._accesses(calls)
         written = [one.value for one in known if one.kind != "read"]
         is_unique = len(set(written)) == len(written)
-        if is_unique and all(one.kind != "cas" for one in known):
-            witness = _overlapping_zones(known)
-        else:
-            witness = _search(known)
+        has_zones = is_unique and all(one.kind != "cas" for one in known)
+        witness = _overlapping_zones(known) if has_zones else _search(known)
         if witness and others and not _search(known + others):
             raise _unmodeled_error(others)
         return witness
@@ -235,11 +226,8 @@ class Register(NamedTuple):
         known, others = self._accesses(calls)
         by_reading = teacher == self.read
         witness, is_tested = _stale_read(known, client, by_reading)
-        if (
-            witness
-            and others
-            and not _stale_read(known + others, client, by_reading)[0]
-        ):
+        is_doubtful = witness and others
+        if is_doubtful and not _stale_read(known + others, client, by_reading)[0]:
             raise _unmodeled_error(others)
         return witness, is_tested
 
@@ -261,23 +249,20 @@ class Register(NamedTuple):
             elif verb == cas and len(call.args) > 1 and _cas_result(call) != "?":
                 kind, value = "cas", call.args[-1]
             elif verb in (write, cas):
-                raise _malformed_error(call)
+                reason = (
+                    f"A Register cannot interpret {call.said()}: it expects "
+                    "write(value), and cas(old, new) that returns True, False or None. "
+                    "Write a Model instead."
+                )
+                raise Undecided(reason)
             else:
                 if verb not in ignored:
-                    others.append(
-                        _Access(one.begin, one.end, call, "other", _ANY_STATE)
-                    )
+                    other = _Access(one.begin, one.end, call, "other", _ANY_STATE)
+                    others.append(other)
                 continue
             key = value if type(value) is int else frozen(value)
             known.append(_Access(one.begin, one.end, call, kind, key))
         return known, others
-
-
-def _malformed_error(call: Call) -> Undecided:
-    return Undecided(
-        f"A Register cannot interpret {call.said()}: it expects write(value), and "
-        "cas(old, new) that returns True, False or None. Write a Model instead."
-    )
 
 
 def _cas_result(call: Call) -> Any:
@@ -304,17 +289,10 @@ def _search(accesses: list[_Access]) -> list[Call]:
     actions = []
     for one in rest:
         old = frozen(one.call.args[-2]) if one.kind == "cas" else None
-        is_read = one.kind == "read" or (
-            one.kind == "cas" and _cas_result(one.call) is False
-        )
-        actions.append(
-            Action(
-                Interval(one.begin, one.end, one.call),
-                partial(_apply, one, old),
-                is_read and "other" not in kinds,
-                (one.kind, old, one.value),
-            )
-        )
+        is_refused = one.kind == "cas" and _cas_result(one.call) is False
+        is_read = (one.kind == "read" or is_refused) and "other" not in kinds
+        kind = one.kind, old, one.value
+        actions.append(Action(one, partial(_apply, one, old), is_read, kind))
     return search(actions, start.value, start.value)
 
 
@@ -343,17 +321,14 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
     by_value: dict[Hashable, list[_Access]] = {}
     for one in accesses:
         by_value.setdefault(one.value, []).append(one)
-    forward, backward = [], []
+    forward, backward = list[Any](), list[Any]()
     for part in by_value.values():
         writes = [one for one in part if one.kind == "write"]
         first, last = min(part, key=_end_of), max(part, key=_begin_of)
         if not writes or first.end < writes[0].begin:
             return [one.call for one in (*writes, first)]
         zone = first.end, last.begin, [first.call, last.call]
-        if first.end < last.begin:
-            forward.append(zone)
-        else:
-            backward.append(zone)
+        (forward if first.end < last.begin else backward).append(zone)
     forward.sort(key=lambda zone: zone[0])
     for (_, until, calls), (since, _, later) in pairwise(forward):
         if since < until:
@@ -373,11 +348,9 @@ class _WriteIndex:
         # By value: its writes in order, and for each the latest completion so far
         self._writes: dict[Hashable, tuple[list[_Access], list[Any]]] = {}
         for one in writes:
-            if known := self._writes.get(one.value):
-                known[0].append(one)
-                known[1].append(max(one.end, known[1][-1]))
-            else:
-                self._writes[one.value] = [one], [one.end]
+            same, ends = self._writes.setdefault(one.value, ([], []))
+            same.append(one)
+            ends.append(max(one.end, ends[-1]) if ends else one.end)
         self._unmodeled = (_ANY_STATE,) if _ANY_STATE in self._writes else ()
 
     def of(self, read: _Access) -> tuple[_Access | None, Any]:
@@ -386,9 +359,7 @@ class _WriteIndex:
         for value in read.value, *self._unmodeled:
             known = self._writes.get(value)
             if known and (count := bisect_right(known[0], read.end, key=_begin_of)):
-                earliest, end = known[0][0], known[1][count - 1]
-                if end > last_end:
-                    last_end = end
+                earliest, last_end = known[0][0], max(last_end, known[1][count - 1])
                 if first is None or earliest.begin < first.begin:
                     first = earliest
         return first, last_end

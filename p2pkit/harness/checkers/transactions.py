@@ -100,6 +100,7 @@ class _Transactions:
 
     def __init__(self, calls: list[Call], level: int) -> None:
         self.calls, self.level = calls, level
+        self.numbers = {id(call): at for at, call in enumerate(calls)}
         self.writer: dict[Any, dict[Hashable, int]] = defaultdict(dict)  # by key, value
         # By key, writer
         self.final_writes: dict[Any, dict[int, Hashable]] = defaultdict(dict)
@@ -155,10 +156,9 @@ class _Transactions:
                 return None
             return (after := left | enabled[number]), after
 
-        numbers = {id(call): at for at, call in enumerate(self.calls)}
         actions = []
         for one in intervals(self.calls):
-            number = numbers[id(one.call)]
+            number = self.numbers[id(one.call)]
             keys = [key for kind, key, _ in one.call.args[0] if kind != "r"]
             if one.call.outcome == "ok" or enabled[number]:
                 step = partial(apply, number, keys)
@@ -274,9 +274,8 @@ class _Transactions:
             if level == SNAPSHOT and not is_copy:
                 graph[a, "after rw"].setdefault(to, (kind, key))
         if level == STRICT:  # a chain of completions stands for all real-time edges
-            numbers = {id(call): at for at, call in enumerate(self.calls)}
             events = sorted(
-                (instant, (numbers[id(one.call)], what))
+                (instant, (self.numbers[id(one.call)], what))
                 for one in intervals(self.calls)
                 for instant, what in ((one.begin, "begin"), (one.end, "end"))
             )
@@ -318,9 +317,8 @@ def _shortest_cycle(graph: Graph, start: Vertex) -> list[Vertex]:
 def _describe_cycle(graph: Graph, cycle: list[Vertex]) -> tuple[str, *tuple[int, ...]]:
     edges = [graph[a].get(b, ("rt", None)) for a, b in pairwise(cycle)]
     kinds = [kind for kind, _ in edges]
-    name = ("G1c" if "wr" in kinds else "G0", "G-single", "G2")[
-        min(2, kinds.count("rw"))
-    ]
+    names = "G1c" if "wr" in kinds else "G0", "G-single", "G2"
+    name = names[min(2, kinds.count("rw"))]
     reasons = (
         REASONS[kind].format(f"T{at}", f"T{at % len(edges) + 1}", key)
         for at, (kind, key) in enumerate(edges, 1)

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from p2pkit.cli.guard import guarded
+from p2pkit.cli.options import option
 
 
 @guarded
@@ -33,11 +34,9 @@ def try_seeds(
             show_default=False,
         ),
     ] = None,
-    only: Annotated[
-        str | None, typer.Option(metavar="NAME", help="Run only this trial.")
-    ] = None,
+    only: Annotated[str | None, option("NAME", "Run only this trial.")] = None,
     again: Annotated[
-        Path | None, typer.Option(metavar="PAGE", help="Replay the run of this report.")
+        Path | None, option("PAGE", "Replay the run of this report.")
     ] = None,
     twice: Annotated[
         bool, typer.Option("--twice", help="Only check that runs are deterministic.")

@@ -8,14 +8,15 @@ import signal
 import sys
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 from typer.core import TyperGroup
 
 from p2pkit.cli.guard import FAILED, fail, guarded, say, warn
+from p2pkit.cli.options import option
 
 if TYPE_CHECKING:
     from p2pkit.cluster import Cluster
@@ -57,21 +58,17 @@ maelstrom = typer.Typer(
 )
 
 
-def _option(metavar: str, text: str, *names: str) -> Any:
-    return typer.Option(*names, metavar=metavar, help=text)
-
-
 @maelstrom.command("test")
 @guarded
 def run_tests(
-    program: Annotated[str, _option("PROGRAM", "The program of a node.", "--bin")],
+    program: Annotated[str, option("PROGRAM", "The program of a node.", "--bin")],
     arguments: Annotated[
         list[str] | None,
         typer.Argument(metavar="ARGUMENT", help="Passed to the program; put -- first."),
     ] = None,
     workload: Annotated[
         str,
-        _option(
+        option(
             "NAME",
             "echo, unique-ids, broadcast, g-set, g-counter, pn-counter, lin-kv, kafka, "
             "txn-list-append or txn-rw-register.",
@@ -80,67 +77,67 @@ def run_tests(
         ),
     ] = "lin-kv",
     node_count: Annotated[
-        int | None, _option("N", "Run the nodes n0, n1, ... Default: n1 to n5.")
+        int | None, option("N", "Run the nodes n0, n1, ... Default: n1 to n5.")
     ] = None,
     nodes: Annotated[
         list[str] | None,
-        _option("IDS", "Node ids, separated by commas.", "--nodes", "--node", "-n"),
+        option("IDS", "Node ids, separated by commas.", "--nodes", "--node", "-n"),
     ] = None,
-    time_limit: Annotated[float, _option("SECONDS", "Duration of the workload.")] = 60,
-    rate: Annotated[float, _option("N", "Operations per second, in all.")] = 5,
+    time_limit: Annotated[float, option("SECONDS", "Duration of the workload.")] = 60,
+    rate: Annotated[float, option("N", "Operations per second, in all.")] = 5,
     concurrency: Annotated[
-        str, _option("N", "Number of clients; 2n means two per node.")
+        str, option("N", "Number of clients; 2n means two per node.")
     ] = "1n",
-    latency: Annotated[float, _option("MS", "Mean delay between nodes.")] = 0,
+    latency: Annotated[float, option("MS", "Mean delay between nodes.")] = 0,
     latency_dist: Annotated[
-        str, _option("NAME", "constant, uniform or exponential.")
+        str, option("NAME", "constant, uniform or exponential.")
     ] = "constant",
     nemesis: Annotated[
         list[str] | None,
-        _option("FAULTS", "Any of partition, kill and pause, separated by commas."),
+        option("FAULTS", "Any of partition, kill and pause, separated by commas."),
     ] = None,
     nemesis_interval: Annotated[
-        float, _option("SECONDS", "Mean duration of a fault, and of the gap after it.")
+        float, option("SECONDS", "Mean duration of a fault, and of the gap after it.")
     ] = 10,
     recovery_time: Annotated[
-        float, _option("SECONDS", "Quiet time before the final reads.")
+        float, option("SECONDS", "Quiet time before the final reads.")
     ] = 10,
     topology: Annotated[
-        str, _option("NAME", "For broadcast: grid, line, total, tree, tree2 to tree4.")
+        str, option("NAME", "For broadcast: grid, line, total, tree, tree2 to tree4.")
     ] = "grid",
     availability: Annotated[
-        str | None, _option("SHARE", "Requests that must succeed: 0 to 1, or total.")
+        str | None, option("SHARE", "Requests that must succeed: 0 to 1, or total.")
     ] = None,
     consistency_models: Annotated[
         str,
-        _option(
+        option(
             "MODELS",
             "For transactions: read-uncommitted, read-committed, snapshot-isolation, "
             "repeatable-read, serializable, strict-serializable.",
         ),
     ] = "strict-serializable",
     key_count: Annotated[
-        int, _option("N", "Keys in use at a time, for kafka and transactions.")
+        int, option("N", "Keys in use at a time, for kafka and transactions.")
     ] = 10,
-    max_txn_length: Annotated[int, _option("N", "Steps of a transaction.")] = 4,
-    max_writes_per_key: Annotated[int, _option("N", "Writes until a new key.")] = 16,
+    max_txn_length: Annotated[int, option("N", "Steps of a transaction.")] = 4,
+    max_writes_per_key: Annotated[int, option("N", "Writes until a new key.")] = 16,
     log_stderr: Annotated[
-        bool, _option("", "Print the nodes' logs.", "--log-stderr")
+        bool, option("", "Print the nodes' logs.", "--log-stderr")
     ] = False,
     log_net_send: Annotated[
-        bool, _option("", "Print each message when it is sent.", "--log-net-send")
+        bool, option("", "Print each message when it is sent.", "--log-net-send")
     ] = False,
     log_net_recv: Annotated[
-        bool, _option("", "Print each message when it arrives.", "--log-net-recv")
+        bool, option("", "Print each message when it arrives.", "--log-net-recv")
     ] = False,
     test_count: Annotated[
         int, typer.Option(metavar="N", min=1, help="Repeat until a run is not valid.")
     ] = 1,
     seed: Annotated[
-        int | None, _option("N", "Seed of requests and faults. Default: random.")
+        int | None, option("N", "Seed of requests and faults. Default: random.")
     ] = None,
-    store: Annotated[Path, _option("FOLDER", "For reports and logs.")] = Path("store"),
-    watch: Annotated[bool, _option("", "Open the live view.", "--watch")] = False,
+    store: Annotated[Path, option("FOLDER", "For reports and logs.")] = Path("store"),
+    watch: Annotated[bool, option("", "Open the live view.", "--watch")] = False,
 ) -> None:
     """Run a workload against a program, and check the history.
 
@@ -209,11 +206,8 @@ def _live_view(cluster: Cluster) -> Iterator[None]:
 
     from p2pkit.view.live import has_display, watch
 
-    view = watch(cluster, layout="loop", where="browser", show=False)
-    try:
+    with closing(watch(cluster, layout="loop", where="browser", show=False)) as view:
         say(f"Live view: {view.url}")
         if view.url and has_display():
             webbrowser.open(view.url)
         yield
-    finally:
-        view.close()

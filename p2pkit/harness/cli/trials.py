@@ -40,9 +40,8 @@ def run_trials(
         if not result.failed and result.limits:
             say(result.limits)
         failed |= result.outcome != "holds"
-        if (result.failed or result.unknown) and not (
-            played := trial.example(result)
-        ).holds:
+        has_example = result.failed or result.unknown
+        if has_example and not (played := trial.example(result)).holds:
             page = Path(f"{file.stem}-{name}.html")
             again = evidence.replay_command(file, name, page)
             evidence.save(trial, played, page, again)
@@ -64,9 +63,8 @@ def replay_report(file: Path, only: str | None, page: Path) -> None:
 
 def run_twice(file: Path, only: str | None) -> None:
     """Run one seed in two processes, and report the first difference."""
-    found = [
-        evidence.check_determinism(one, 0) for one in _trials_of(file, only).values()
-    ]
+    trials = _trials_of(file, only).values()
+    found = [evidence.check_determinism(one, 0) for one in trials]
     say("\n".join(map(repr, found)))
     _exit_if_failed(not all(found))
 
@@ -101,19 +99,15 @@ def _run_file(file: Path) -> dict[str, Any]:
         raise SystemExit(FAILED) from None
 
 
-def _declared_trial(name: str) -> Trial:
-    """Return a registered protocol's declared `Trial`, or else its built-in one."""
-    from p2pkit.harness.zoo import WHOLE
-
-    trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)
-    if not isinstance(trial, Trial):
-        fail(f"{name} declares no trial: name a file that defines one")
-    return trial
-
-
 def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
-    if not file.is_file() and str(file) in PROTOCOLS:
-        return {"trial": _declared_trial(str(file))}
+    if not file.is_file() and (name := str(file)) in PROTOCOLS:
+        from p2pkit.harness.zoo import WHOLE
+
+        # The trial that a registered protocol declares, or else its built-in one
+        trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)
+        if not isinstance(trial, Trial):
+            fail(f"{name} declares no trial: name a file that defines one")
+        return {"trial": trial}
     if not file.is_file():
         fail(f"there is no file {file}: name one that defines a p2pkit.harness.Trial")
     sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do

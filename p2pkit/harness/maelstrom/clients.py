@@ -27,6 +27,8 @@ INIT_TIMEOUT_S = 10.0
 
 Outcome = Literal["ok", "failed", "unknown"]
 
+_OnReply = Callable[[Body | None], None]
+
 IS_DOWN, IS_STARTING = "the node is down", "the node is starting"
 """Results of a request that was not sent, because its node had been killed."""
 
@@ -89,7 +91,7 @@ class Clients:
         self._names = (f"c{number}" for number in count())
         self._msg_ids, self._seqs = Counter[str](), count(1)
         # By client: the pending request's msg_id, reply callback and timer
-        self._pending: dict[str, tuple[int, Callable[[Body | None], None], Timer]] = {}
+        self._pending: dict[str, tuple[int, _OnReply, Timer]] = {}
         self._ready: dict[str, Process] = {}
         self._idle: list[Client] = []
         self._busy, self._is_due, self.until_s = 0, False, -inf
@@ -111,11 +113,7 @@ class Clients:
     # Requests and replies.
 
     def _request(
-        self,
-        client: str,
-        node: str,
-        request: Request,
-        then: Callable[[Body | None], None],
+        self, client: str, node: str, request: Request, then: _OnReply
     ) -> None:
         """Send a request; `then` gets the reply, or None after the timeout."""
         self._msg_ids[client] = msg_id = self._msg_ids[client] + 1
@@ -168,9 +166,8 @@ class Clients:
             if process is not self._network.processes.get(name):
                 return  # it was killed
             if reply is None:
-                self._network.abort(
-                    PROTOCOL_CLAIM, self._timeout_hint(process, request.verb)
-                )
+                hint = self._timeout_hint(process, request.verb)
+                self._network.abort(PROTOCOL_CLAIM, hint)
             elif reply.get("type") != f"{request.verb}_ok":
                 problem = f'Expected the type "{request.verb}_ok"'
                 self._reject(name, request, reply, problem)
@@ -207,10 +204,8 @@ class Clients:
         """Start the clock of the history, and make requests until the time limit."""
         options, size = self._options, len(self._options.nodes)
         self.began_s, self.until_s = self._network.now(), options.time_limit_s
-        self._idle = [
-            Client(next(self._names), number % size)
-            for number in range(options.clients)
-        ]
+        nodes = (number % size for number in range(options.clients))
+        self._idle = [Client(next(self._names), node) for node in nodes]
         if options.rate_hz:
             self._on_due()
 
@@ -247,12 +242,8 @@ class Clients:
         self.calls.append(call)
         end = partial(self._end_call, client, script, len(self.calls) - 1)
         if self.is_ready(name):
-            self._request(
-                client.name,
-                name,
-                request,
-                lambda x: end(*self._outcome(name, request, x)),
-            )
+            outcome = partial(self._outcome, name, request)
+            self._request(client.name, name, request, lambda x: end(*outcome(x)))
         else:
             end("failed", IS_STARTING if name in self._network.processes else IS_DOWN)
 
@@ -268,9 +259,8 @@ class Clients:
             detail = short_json(reply.get("text") or "")
             text = f"error {short_json(reply.get('code'))} {detail}"
             return "failed" if code in wire.DEFINITE_CODES else "unknown", text
-        if problem := wire.reply_problem(
-            reply, request.verb, request.field, request.form
-        ):
+        problem = wire.reply_problem(reply, request.verb, request.field, request.form)
+        if problem:
             self._reject(node, request, reply, problem)
             return "unknown", "malformed reply"
         result = reply[request.field] if request.field else None

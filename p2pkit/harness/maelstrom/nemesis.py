@@ -99,22 +99,17 @@ def draw_outages(
                 who = rng.sample(range(size), rng.choice(shapes))
                 is_ring = len(who) == size
                 args = tuple(who if is_ring else sorted(who))
-                found += [Outage(at_s, "cut", args, lasts_s, names, is_ring)] * (
-                    size > 1
-                )
+                if size > 1:
+                    found.append(Outage(at_s, "cut", args, lasts_s, names, is_ring))
                 continue
             down = {
                 one.args[0]
                 for one in found
                 if one.do != "cut" and one.at_s <= at_s + lasts_s and at_s <= one.ends_s
             }
-            who = rng.sample(
-                range(size), rng.choice([1, minority, size // 2 + 1, size])
-            )
-            found += [
-                Outage(at_s, kind, (one,), lasts_s, names)
-                for one in sorted(set(who) - down)
-            ]
+            victims = rng.choice([1, minority, size // 2 + 1, size])
+            who = sorted(set(rng.sample(range(size), victims)) - down)
+            found += [Outage(at_s, kind, (one,), lasts_s, names) for one in who]
     return sorted(found, key=attrgetter("at_s"))
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import selectors
 import signal
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from itertools import count, pairwise
 from math import inf
@@ -49,6 +49,8 @@ use up a timeout, a fault or the recovery time while messages wait in a pipe."""
 
 NO_CRASH_CLAIM, PROTOCOL_CLAIM = "no node crashes", "nodes follow the protocol"
 
+Printer = Callable[[str], None]
+
 
 class RunAborted(Exception):  # not a P2PError: it becomes a verdict
     """Raised when a node's behavior ends the test; arguments: property and detail."""
@@ -76,7 +78,7 @@ class Member(Protocol):
 
     def neighbors(self) -> Iterable[Edge]:
         """Return the nodes and services that this one has sent messages to."""
-        return [Edge("talked", one) for one in self.network.peers_of(self._name)]
+        return [Edge("talked", one) for one in list(self.network.peers[self._name])]
 
     def inspect(self) -> dict[str, Any]:
         """Return a node's process id and log path, or mark a service as such."""
@@ -109,11 +111,7 @@ class Network:
     """
 
     def __init__(
-        self,
-        options: Options,
-        command: Sequence[str],
-        logs: Path,
-        say: Callable[[str], None],
+        self, options: Options, command: Sequence[str], logs: Path, say: Printer
     ) -> None:
         self._options, self._command, self._print = options, command, say
         self._logs, self._ids = logs, count()
@@ -131,7 +129,7 @@ class Network:
             x: new(seeded(options.seed, x)) for x, new in SERVICES.items()
         }
         self._members: dict[str, Member] = {}
-        self._peers: dict[str, dict[Contact, None]] = {}
+        self.peers: dict[str, dict[Contact, None]] = defaultdict(dict)  # by sender
         # Input of processes that have written nothing yet, and so may not know their id
         self._deferred: dict[str, bytearray] = {}
         self._unflushed: set[str] = set()
@@ -169,10 +167,6 @@ class Network:
     def names(self) -> dict[Address, str]:
         """The name of each node and service, by its address."""
         return {one.address: one.name for one in self.cluster.run.records}
-
-    def peers_of(self, name: str) -> list[Contact]:
-        """Return the nodes and services that `name` has sent messages to."""
-        return list(self._peers.get(name, ()))
 
     def now(self) -> float:
         """Return the seconds since the processes were started."""
@@ -247,7 +241,7 @@ class Network:
             self.deliver(line)
             return
         to = self._members[line.dest].ctx.me
-        self._peers[sender][to] = None
+        self.peers[sender][to] = None
         self._members[sender].ctx.send(to.address, self.codec.typed(line))
 
     def deliver(self, line: Line) -> None:
@@ -276,10 +270,8 @@ class Network:
         for name in self._unflushed & self.processes.keys():
             process = self.processes[name]
             process.flush()
-            if (
-                len(process.unread) + len(self._deferred.get(name, b""))
-                > MAX_BUFFERED_BYTES
-            ):
+            waiting_bytes = len(process.unread) + len(self._deferred.get(name, b""))
+            if waiting_bytes > MAX_BUFFERED_BYTES:
                 detail = (
                     f"{name} has not read {MAX_BUFFERED_BYTES >> 20} MiB of its stdin: "
                     "it is stuck, or the nodes send faster than they read."
@@ -299,15 +291,13 @@ class Network:
             self._on_exit(process, process.wait())
         elif len(process.partial) > MAX_BUFFERED_BYTES:
             limit = f"{MAX_BUFFERED_BYTES >> 20} MiB"
-            self.abort(
-                PROTOCOL_CLAIM, f"{name} wrote more than {limit} without a newline."
-            )
+            detail = f"{name} wrote more than {limit} without a newline."
+            self.abort(PROTOCOL_CLAIM, detail)
         for text in lines or ():
             if text.strip() and (problem := self._on_line(name, text)):
                 shown = brief(text.decode(errors="replace"))
-                self.abort(
-                    PROTOCOL_CLAIM, f"{name} wrote {shown} to stdout, {problem}."
-                )
+                detail = f"{name} wrote {shown} to stdout, {problem}."
+                self.abort(PROTOCOL_CLAIM, detail)
                 return
         if lines and name in self._deferred:
             process.unread += self._deferred.pop(name)
@@ -325,11 +315,8 @@ class Network:
                 f"which is not one JSON object{f' ({error})' * is_object}: write each "
                 "message on one line of its own, and debug output to stderr"
             )
-        if (
-            line.dest == name
-            and line.src in self.client_ids
-            and "in_reply_to" in line.body
-        ):
+        is_client_reply = line.src in self.client_ids and "in_reply_to" in line.body
+        if is_client_reply and line.dest == name:
             return "a reply that is addressed to the node itself: swap src and dest"
         for field, value in (("src", line.src), ("dest", line.dest)):
             if value not in self._members and value not in self.client_ids:
@@ -345,7 +332,6 @@ class Network:
     def start(self, name: str, member: Member) -> None:
         """Start the process of a node, also after a kill."""
         self._members[name] = member
-        self._peers.setdefault(name, {})
         if name in SERVICES or self.failure is not None:
             return
         log = self._logs / f"{name}.log"
@@ -359,8 +345,7 @@ class Network:
 
     def set_state(self, name: str, state: NodeState) -> None:
         """Kill, pause or resume a node's process to match its cluster state."""
-        process = self.processes.get(name)
-        if process is None:
+        if (process := self.processes.get(name)) is None:
             return
         if state is NodeState.DEAD:
             self.processes.pop(name).close()

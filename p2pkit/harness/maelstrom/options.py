@@ -9,7 +9,7 @@ import msgspec
 
 from p2pkit.core import LabError, brief
 from p2pkit.faults import Link
-from p2pkit.faults.link import MAX_LATENCY_S, Constant, Exponential, Latency, Uniform
+from p2pkit.faults.link import MAX_LATENCY_S, Constant, Exponential, Uniform
 from p2pkit.harness.arguments import require
 from p2pkit.harness.checkers.transactions import MODELS
 from p2pkit.harness.maelstrom.nemesis import NEMESES
@@ -106,22 +106,18 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def link(self) -> Link:
         """The network between nodes and services; `latency_s` is its mean delay."""
-        latency: Latency = Constant(self.latency_s)
         if self.latency_s and self.latency_dist == "uniform":
-            latency = Uniform(0.0, 2 * self.latency_s)
-        elif self.latency_s and self.latency_dist == "exponential":
-            latency = Exponential(self.latency_s)
-        return Link(latency=latency)
+            return Link(latency=Uniform(0.0, 2 * self.latency_s))
+        if self.latency_s and self.latency_dist == "exponential":
+            return Link(latency=Exponential(self.latency_s))
+        return Link(latency=Constant(self.latency_s))
 
 
 def _require_choice(flag: str, choices: Collection[str], *given: str) -> None:
     for one in given:
         if one not in choices:
-            guess = "".join(
-                f" (did you mean {x}?)" for x in get_close_matches(one, choices, 1, 0.8)
-            )
-            reason = (
-                f"{flag} {brief(one)} is not supported{guess}: choose from "
-                f"{', '.join(choices)}"
-            )
+            close = get_close_matches(one, choices, 1, 0.8)
+            guess = f" (did you mean {close[0]}?)" if close else ""
+            known = ", ".join(choices)
+            reason = f"{flag} {brief(one)} is not supported{guess}: choose from {known}"
             raise LabError(reason)

@@ -1,12 +1,12 @@
 """The process of a node: finding its program, and its pipes and log."""
 
 import os
-import selectors
 import shlex
 import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from selectors import EVENT_READ, EVENT_WRITE, BaseSelector
 from typing import IO
 
 from p2pkit.cluster.processes.programs import start_program
@@ -70,11 +70,7 @@ class Process:
     """
 
     def __init__(
-        self,
-        name: str,
-        command: Sequence[str],
-        log: Path,
-        selector: selectors.BaseSelector,
+        self, name: str, command: Sequence[str], log: Path, selector: BaseSelector
     ) -> None:
         self.name, self.log, self._selector = name, log, selector
         self.unread, self.partial = bytearray(), bytearray()  # of stdin and stdout
@@ -89,7 +85,7 @@ class Process:
         self.was_full = False  # its stdout, at the last read
         for pipe in (self._stdin, self._stdout):
             os.set_blocking(pipe.fileno(), False)
-        selector.register(self._stdout, selectors.EVENT_READ, name)
+        selector.register(self._stdout, EVENT_READ, name)
 
     def flush(self) -> None:
         """Write as much buffered input to the process's stdin as the pipe accepts."""
@@ -102,7 +98,7 @@ class Process:
         except BrokenPipeError:  # its exit is reported when its stdout ends
             self.unread.clear()
         if self.unread and not self._is_blocked:
-            self._selector.register(self._stdin, selectors.EVENT_WRITE, self.name)
+            self._selector.register(self._stdin, EVENT_WRITE, self.name)
         elif self._is_blocked and not self.unread:
             self._selector.unregister(self._stdin)
         self._is_blocked = bool(self.unread)
@@ -146,9 +142,8 @@ class Process:
     def truncate_log(self) -> None:
         """Truncate the log if it exceeds `MAX_LOG_BYTES`."""
         if self.log.stat().st_size > MAX_LOG_BYTES:
-            self.log.write_text(
-                f"[p2pkit dropped the first {MAX_LOG_BYTES >> 20} MiB]\n"
-            )
+            note = f"[p2pkit dropped the first {MAX_LOG_BYTES >> 20} MiB]\n"
+            self.log.write_text(note)
             self._log_start = self._log_shown = 0
 
     def new_log_lines(self) -> list[str]:
@@ -167,6 +162,5 @@ class Process:
             lines = file.read(TAIL_BYTES).decode(errors="replace").splitlines()
         if not lines:
             return "It wrote nothing to stderr."
-        return "\n  ".join(
-            [f"The end of its stderr, {self.log}:", *lines[-TAIL_LINES:]]
-        )
+        title = f"The end of its stderr, {self.log}:"
+        return "\n  ".join([title, *lines[-TAIL_LINES:]])

@@ -26,10 +26,8 @@ def _key(call: Call) -> Hashable:
     return key
 
 
-_LAST_WRITE, _LINEARIZABLE = (
-    history.last_write(key=_key),
-    history.linearizable(key=_key),
-)
+_LAST_WRITE = history.last_write(key=_key)
+_LINEARIZABLE = history.linearizable(key=_key)
 _MONOTONIC = history.monotonic_reads(key=_key, client=history.whole)
 
 

@@ -17,7 +17,12 @@ from p2pkit.harness.checkers.eventual import violation
 from p2pkit.harness.fates import DeliveryLog
 from p2pkit.harness.maelstrom.clients import IS_DOWN, IS_STARTING, Clients
 from p2pkit.harness.maelstrom.nemesis import ManualChange, Outage, draw_outages
-from p2pkit.harness.maelstrom.network import NO_CRASH_CLAIM, Network, RunAborted
+from p2pkit.harness.maelstrom.network import (
+    NO_CRASH_CLAIM,
+    Network,
+    Printer,
+    RunAborted,
+)
 from p2pkit.harness.maelstrom.options import Options
 from p2pkit.harness.maelstrom.process import find_program
 from p2pkit.harness.maelstrom.report import Result
@@ -29,8 +34,6 @@ from p2pkit.observe.verdict import Verdict
 
 MAX_MESSAGES = 100_000
 """Maximum number of messages that are kept for the report: the first ones."""
-
-Printer = Callable[[str], None]
 
 
 def run_test(
@@ -98,15 +101,9 @@ def run_test(
     steps = [one for one in (*faults, *by_hand) if one.at_s <= ended_s]
     steps.sort(key=attrgetter("at_s"))
     case = Case(options.seed, len(options.nodes), tuple(steps))
+    log = DeliveryLog("")
     played = Played(
-        case,
-        calls,
-        cluster.trace,
-        tuple(verdicts),
-        DeliveryLog(""),
-        names,
-        counters,
-        flights,
+        case, calls, cluster.trace, tuple(verdicts), log, names, counters, flights
     )
     finals = len(options.nodes) * (settled_s < inf)
     lasted_s = max(1e-3, min(ended_s, clients.until_s))

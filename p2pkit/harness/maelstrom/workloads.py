@@ -218,11 +218,10 @@ class LinKv(Workload):
         self._timeout_s = max(1.0, 10 * options.latency_s)  # as in Maelstrom
 
     def _new_register(self, slot: int) -> _Register:
-        size, rng = MAX_KEY_CALLS[slot], self.rng
-        values = (
-            rng.choices(range(5), k=size) if slot else rng.sample(range(size), size)
-        )
-        return _Register(next(self.numbers), values)
+        key, size = next(self.numbers), MAX_KEY_CALLS[slot]
+        if slot:
+            return _Register(key, self.rng.choices(range(5), k=size))
+        return _Register(key, self.rng.sample(range(size), size))
 
     def operation(self, client: str) -> Script:
         one = self._registers[slot := self.rng.randrange(2)]

@@ -133,13 +133,11 @@ class Machine:
         return operation
 
     def _run_call(self, operation: Operation[Any], method: Callable[[], Any]) -> None:
-        result = error = None
         try:
-            result = method()
-        except Exception as raised:  # noqa: BLE001  # `_complete` deals with it
-            error = raised
+            complete = partial(self._complete, operation, method(), None)
+        except Exception as error:  # noqa: BLE001  # `_complete` deals with it
+            complete = partial(self._complete, operation, None, error)
         # As a timer, it is deferred while the node is paused and dropped if it dies.
-        complete = partial(self._complete, operation, result, error)
         self._loop.call_soon_threadsafe(self._ctx.after, 0.0, complete)
 
     def _complete(

@@ -57,9 +57,8 @@ def distinct_labels(cells: list[Cell]) -> list[Cell]:
 
 
 def _values(name: str, values: Any) -> list[Any]:
-    is_list = isinstance(values, Iterable) and not isinstance(
-        values, str | bytes | Mapping
-    )
+    is_single = isinstance(values, str | bytes | Mapping)
+    is_list = isinstance(values, Iterable) and not is_single
     found = [_native(one) for one in values] if is_list else []
     require(bool(found), f"{name} in the grid must be a list of values", values)
     return found
