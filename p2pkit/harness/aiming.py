@@ -172,7 +172,7 @@ class Injector:
             for signal in aim.signals():
                 self._armed.setdefault(signal, []).append(number)
             if aim.after is None:
-                self._schedule(aim.at_s, partial(self._trigger, number, None, None))
+                self._schedule(aim.at_s, self._trigger, number, None, None)
             elif not run.is_virtual:
                 reason = (
                     f"the aim '{aim}' has a trigger, which needs virtual time: on real "
@@ -182,8 +182,8 @@ class Injector:
         if self._armed:
             Signals(run, self._on_signal, self._armed)
 
-    def _schedule(self, at_s: float, call: Callable[[], None]) -> None:
-        ScheduleRunner(self.run, [(at_s, call)], self._began_s)
+    def _schedule(self, at_s: float, call: Callable[..., None], *args: Any) -> None:
+        ScheduleRunner(self.run, [(at_s, partial(call, *args))], self._began_s)
 
     def _on_signal(self, signal: Signal, node: int, peer: int | None) -> None:
         for number in self._armed[signal]:
@@ -203,9 +203,7 @@ class Injector:
         victim = self._choose_victim(aim, node, peer)
         if victim is None:
             if aim.after is None:
-                self._schedule(
-                    now_s + RETRY_S, partial(self._trigger, number, None, None)
-                )
+                self._schedule(now_s + RETRY_S, self._trigger, number, None, None)
             return
         # Distinct times, so that a replay cannot reorder two events.
         wait_s = self._draw_seconds(aim.delay_s) + INSTANT_S * (1 + rng.random())
@@ -220,9 +218,7 @@ class Injector:
                 self._end_after(number, hit, at_s - INSTANT_S / 2 - step.at_s)
         args = self._arguments(aim, victim, node if victim == peer else peer)
         pending.add(link)
-        self._schedule(
-            at_s, partial(self._inject, number, link, Step(at_s, aim.do, args))
-        )
+        self._schedule(at_s, self._inject, number, link, Step(at_s, aim.do, args))
 
     def _draw_seconds(self, seconds: Seconds) -> float:
         return self.rng.choice(seconds) if isinstance(seconds, tuple) else seconds
@@ -236,11 +232,8 @@ class Injector:
             return node
         if aim.node == "peer" and peer is not None:
             return peer
-        fitting = [
-            one.index
-            for one in self.run.records
-            if one.state == "alive" and self._matches(aim.node, one.index, node)
-        ]
+        alive = (one.index for one in self.run.records if one.state == "alive")
+        fitting = [one for one in alive if self._matches(aim.node, one, node)]
         return self.rng.choice(fitting) if fitting else None
 
     def _matches(self, wanted: Any, index: int, trigger: int | None) -> bool:

@@ -1,7 +1,5 @@
 """The source line of a failed assertion or an exception, and the values in it."""
 
-from __future__ import annotations
-
 import ast
 import linecache
 from collections.abc import Iterator, Mapping
@@ -39,10 +37,8 @@ class Failure(NamedTuple):
 
 def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | None:
     """Describe the last statement of the user's own code in an error's traceback."""
-    frames = list(walk_tb(error.__traceback__))
-    own = [
-        one for one in frames if not one[0].f_code.co_filename.startswith(LIBRARY_DIRS)
-    ]
+    frames = walk_tb(error.__traceback__)
+    own = [x for x in frames if not x[0].f_code.co_filename.startswith(LIBRARY_DIRS)]
     if not own:
         return None
     frame, line = own[-1]
@@ -71,15 +67,13 @@ def _text(value: Any, names: Mapping[Address, str]) -> str:
 
 
 @lru_cache(maxsize=16)  # shrinking hits the same failure repeatedly
-def _statement_at(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST | None]:
+def _statement_at(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST]:
     """Return the simple statement at a line, or the condition of a compound one."""
-    found: ast.AST | None = None
+    found: ast.AST = ast.Pass()
     source = "".join(lines[line - 1 : line])
     with suppress(SyntaxError, ValueError):  # a notebook cell, or an edited file
         for node in ast.walk(ast.parse("".join(lines))):
-            part: Any = (
-                node if not hasattr(node, "body") else getattr(node, "test", None)
-            )
+            part: Any = getattr(node, "test", None) if hasattr(node, "body") else node
             if isinstance(node, ast.stmt) and part is not None:
                 first, last = part.lineno, part.end_lineno or part.lineno
                 if first <= line <= last:
@@ -87,12 +81,8 @@ def _statement_at(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST | Non
     return dedent(source).rstrip(), found
 
 
-def _variable_values(
-    node: ast.AST | None, frame: FrameType
-) -> Iterator[tuple[str, Any]]:
+def _variable_values(node: ast.AST, frame: FrameType) -> Iterator[tuple[str, Any]]:
     """Yield a statement's variables, and its attribute and index lookups."""
-    if node is None:
-        return
     is_lookup = isinstance(node, (ast.Attribute, ast.Subscript))
     calls = (ast.Call, ast.NamedExpr, ast.Await, ast.Yield)
     if is_lookup and not any(isinstance(one, calls) for one in ast.walk(node)):

@@ -86,9 +86,7 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
                 most_s = until_s * 0.9 - at_s
                 drawn_s = self.lasts_s * MIN_DURATION_RATIO ** rng.random()
                 lasts_s = round(min(drawn_s, most_s), 6)
-                meanwhile = {
-                    one for a, b, one in down if a <= at_s + lasts_s and at_s <= b
-                }
+                meanwhile = {x for a, b, x in down if a <= at_s + lasts_s and at_s <= b}
                 free = [one for one in range(nodes) if one not in meanwhile]
                 if fault.stops_node and (len(meanwhile) >= self.at_once or not free):
                     continue
@@ -109,6 +107,5 @@ def _draw(fault: Fault, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:
     who = rng.sample(nodes, some)  # the order is the direction of a link
     if fault.nodes is None:
         who.sort()
-    return *who, *(
-        [round(rng.uniform(*fault.magnitude[:2]), 2)] if fault.magnitude else []
-    )
+    amount = [round(rng.uniform(*fault.magnitude[:2]), 2)] if fault.magnitude else []
+    return *who, *amount

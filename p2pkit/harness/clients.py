@@ -3,7 +3,6 @@
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
 from functools import partial
-from itertools import count
 from typing import Any, NamedTuple
 
 import msgspec
@@ -84,8 +83,7 @@ class ClosedLoopClient:
         self.pace, self.run, self.node = pace, cluster.run, node
         self.script, self.rng, self.steps = script, rng, list[Step]()
         self.error: Exception | None = None
-        self._began_s, self._call_ids = cluster.now(), count()
-        self._call_id = next(self._call_ids)
+        self._began_s, self._turn = cluster.now(), 0  # a call's end begins a new turn
         self._schedule(partial(next, script))
 
     def _schedule(self, ask: Callable[[], Any]) -> None:
@@ -111,21 +109,20 @@ class ClosedLoopClient:
         self.steps.append(step)
         verb, *args = parts
         call = Call(self.node, verb, tuple(args), self.run.carrier.now())
-        self._call_id = turn = next(self._call_ids)
         try:
             answer = self.run.call(self.node, verb, tuple(args), {}, waits=True)
         except P2PError as error:
             refused = msgspec.structs.replace(call, outcome="failed", result=str(error))
             self._schedule(partial(self.script.send, refused))
             return
-        answer.add_done_callback(partial(self._on_end, turn, call))
-        late_s = self.run.carrier.now() + self.pace.patience_s
-        self.run.carrier.call_at(late_s, partial(self._on_end, turn, call))
+        on_end = partial(self._on_end, self._turn, call)
+        answer.add_done_callback(on_end)
+        self.run.carrier.call_at(self.run.carrier.now() + self.pace.patience_s, on_end)
 
     def _on_end(self, turn: int, call: Call, answer: Future[Any] | None = None) -> None:
         """Resume the generator with the answer or the timeout, whichever is first."""
-        if turn == self._call_id:
-            self._call_id = next(self._call_ids)
+        if turn == self._turn:
+            self._turn += 1
             if answer is not None:
                 call = call.ended(self.run.carrier.now(), answer)
             self._schedule(partial(self.script.send, call))

@@ -194,8 +194,7 @@ class KrpcPeer:
 def _describe(answer: Fields) -> str:
     if answer.get(b"y") == b"e":
         return f"an error, {answer.get(b'e')!r}"
-    reply = answer.get(b"r")
-    return f"a reply with {', '.join(sorted(map(repr, reply or ())))}"
+    return f"a reply with {', '.join(sorted(map(repr, answer.get(b'r') or ())))}"
 
 
 KRPC: list[Rule] = []
@@ -215,7 +214,10 @@ def _rule(
     return add
 
 
-_must_rule, _should_rule = partial(_rule, KRPC), partial(_rule, KRPC, is_must=False)
+_must, _should = partial(_rule, KRPC), partial(_rule, KRPC, is_must=False)
+_swim_must, _swim_should = partial(_rule, SWIM), partial(_rule, SWIM, is_must=False)
+_servent_must = partial(_rule, GNUTELLA)
+_servent_may = partial(_servent_must, is_must=False)
 
 
 def _require(holds: object, otherwise: str) -> None:
@@ -225,32 +227,31 @@ def _require(holds: object, otherwise: str) -> None:
 
 def _split_field(values: Fields, key: bytes, size: int) -> list[bytes]:
     """Split the string under `key` into pieces of `size` bytes."""
-    raw = values.get(key)
-    if type(raw) is not bytes or len(raw) % size:
-        reason = f"{key.decode()} is {raw!r:.60}"
-        raise Deviation(reason)
+    raw: Any = values.get(key)
+    is_whole = type(raw) is bytes and not len(raw) % size
+    _require(is_whole, f"{key.decode()} is {raw!r:.60}")
     return [raw[at : at + size] for at in range(0, len(raw), size)]
 
 
-@_must_rule("BEP 5, ping", "a ping returns the same 20-byte node id each time")
+@_must("BEP 5, ping", "a ping returns the same 20-byte node id each time")
 def _ping(peer: KrpcPeer) -> None:
     ids = [peer.reply(b"ping").get(b"id") for _ in range(2)]
     _require(type(ids[0]) is bytes and len(ids[0]) == 20, f"the id is {ids[0]!r}")
     _require(ids[0] == ids[1], "the id changes")
 
 
-@_must_rule("BEP 5, KRPC Protocol", "a response echoes a transaction id of any length")
+@_must("BEP 5, KRPC Protocol", "a response echoes a transaction id of any length")
 def _echoes_tid(peer: KrpcPeer) -> None:
     for tid in (b"a", b"aa", b"\0\xff\0\xff", b"12345678"):
         peer.ask(b"ping", tid=tid)
 
 
-@_must_rule("BEP 5, find_node", "find_node returns 26-byte contacts")
+@_must("BEP 5, find_node", "find_node returns 26-byte contacts")
 def _find_node(peer: KrpcPeer) -> None:
     _split_field(peer.reply(b"find_node", target=_hash_id("node")), b"nodes", 26)
 
 
-@_must_rule(
+@_must(
     "BEP 5, get_peers", "get_peers returns a token, and contacts if no peer is known"
 )
 def _get_peers(peer: KrpcPeer) -> None:
@@ -259,22 +260,20 @@ def _get_peers(peer: KrpcPeer) -> None:
     _split_field(values, b"nodes", 26)
 
 
-@_must_rule(
+@_must(
     "BEP 5, announce_peer", "an announcement with a valid token is stored with its port"
 )
 def _announce(peer: KrpcPeer) -> None:
     _require((found := _stored_port(peer, "port", port=7777)) == 7777, f"port {found}")
 
 
-@_must_rule("BEP 5, announce_peer", "with implied_port, the source port is stored")
+@_must("BEP 5, announce_peer", "with implied_port, the source port is stored")
 def _implied_port(peer: KrpcPeer) -> None:
     found = _stored_port(peer, "implied", port=7777, implied_port=1)
     _require(found == peer.port, f"port {found}, not {peer.port}")
 
 
-@_must_rule(
-    "BEP 5, announce_peer", "an announcement with an invalid token is not stored"
-)
+@_must("BEP 5, announce_peer", "an announcement with an invalid token is not stored")
 def _ignores_bad_token(peer: KrpcPeer) -> None:
     torrent = _hash_id("thief")
     peer.ask(b"announce_peer", info_hash=torrent, port=7777, token=b"guess")
@@ -282,7 +281,7 @@ def _ignores_bad_token(peer: KrpcPeer) -> None:
     _require(not values, f"get_peers returns {values!r}")
 
 
-@_should_rule(
+@_should(
     "BEP 5, Routing Table", "a peer that never responds is not returned as a contact"
 )
 def _omits_silent_peer(peer: KrpcPeer) -> None:
@@ -290,7 +289,7 @@ def _omits_silent_peer(peer: KrpcPeer) -> None:
     _require(all(one[:20] != OUR_ID for one in known), "it was returned")
 
 
-@_must_rule("BEP 5, KRPC Protocol", "the node survives malformed datagrams")
+@_must("BEP 5, KRPC Protocol", "the node survives malformed datagrams")
 def _survives_garbage(peer: KrpcPeer) -> None:
     ping = bencode({b"t": b"on", b"y": b"q", b"q": b"ping", b"a": {b"id": OUR_ID}})
     for data in (b"", b"GET / HTTP/1.1", b"d1:t2:aa1:y1:q", b"l" * 900, b"i7e"):
@@ -298,35 +297,35 @@ def _survives_garbage(peer: KrpcPeer) -> None:
     peer.send(ping, b"on")
 
 
-@_should_rule("BEP 5, Errors", "an invalid token gets error 203")
+@_should("BEP 5, Errors", "an invalid token gets error 203")
 def _rejects_bad_token(peer: KrpcPeer) -> None:
     given = {"info_hash": _hash_id("thief"), "port": 7777, "token": b"guess"}
     peer.refusal(b"announce_peer", 203, **given)
 
 
-@_should_rule("BEP 5, Errors", "a missing argument gets error 203")
+@_should("BEP 5, Errors", "a missing argument gets error 203")
 def _rejects_no_target(peer: KrpcPeer) -> None:
     peer.refusal(b"find_node", 203)
 
 
-@_should_rule("BEP 5, Errors", "an unknown method gets error 204")
+@_should("BEP 5, Errors", "an unknown method gets error 204")
 def _rejects_unknown_method(peer: KrpcPeer) -> None:
     peer.refusal(b"vote", 204, target=_hash_id("vote"))
 
 
-@_should_rule("BEP 32", "want=n6 returns 38-byte IPv6 contacts")
+@_should("BEP 32", "want=n6 returns 38-byte IPv6 contacts")
 def _honors_want(peer: KrpcPeer) -> None:
     want = peer.reply(b"find_node", target=_hash_id("node"), want=[b"n6"])
     _split_field(want, b"nodes6", 38)
 
 
-@_should_rule("BEP 42", "a response contains the requester's address")
+@_should("BEP 42", "a response contains the requester's address")
 def _reports_ip(peer: KrpcPeer) -> None:
     reported = peer.ask(b"ping").get(b"ip")
     _require(type(reported) is bytes and len(reported) in (6, 18), "no valid ip field")
 
 
-@_should_rule("BEP 44, immutable items", "a stored value is returned under its hash")
+@_should("BEP 44, immutable items", "a stored value is returned under its hash")
 def _stores_item(peer: KrpcPeer) -> None:
     key = sha1(bencode(b"conform")).digest()
     token = peer.reply(b"get", target=key).get(b"token")
@@ -335,13 +334,13 @@ def _stores_item(peer: KrpcPeer) -> None:
     _require(found == b"conform", f"get returns {found!r}")
 
 
-@_should_rule("BEP 44, messages", "a value of more than 1000 bytes gets error 205")
+@_should("BEP 44, messages", "a value of more than 1000 bytes gets error 205")
 def _rejects_big_item(peer: KrpcPeer) -> None:
     token = peer.reply(b"get", target=_hash_id("big")).get(b"token")
     peer.refusal(b"put", 205, v=b"x" * 1001, token=token or b"")
 
 
-@_should_rule("BEP 51", "sample_infohashes returns a sample")
+@_should("BEP 51", "sample_infohashes returns a sample")
 def _samples_infohashes(peer: KrpcPeer) -> None:
     sampled = peer.reply(b"sample_infohashes", target=_hash_id("sample"))
     _split_field(sampled, b"samples", 20)
@@ -356,10 +355,9 @@ def _stored_port(peer: KrpcPeer, name: str, **arguments: int) -> int:
     torrent = _hash_id(f"{name} {peer.port}")
     token = peer.reply(b"get_peers", info_hash=torrent).get(b"token", b"")
     peer.reply(b"announce_peer", info_hash=torrent, token=token, **arguments)
-    values = peer.reply(b"get_peers", info_hash=torrent).get(b"values")
-    if type(values) is not list or not values or type(values[0]) is not bytes:
-        reason = "get_peers does not return the announced peer"
-        raise Deviation(reason)
+    values: Any = peer.reply(b"get_peers", info_hash=torrent).get(b"values")
+    is_found = type(values) is list and values and type(values[0]) is bytes
+    _require(is_found, "get_peers does not return the announced peer")
     return int.from_bytes(values[0][-2:], "big")
 
 
@@ -428,18 +426,18 @@ def _parse_probes(data: bytes) -> Iterator[tuple[int, int]]:
         yield kind, int.from_bytes(data[start + bool(size) :][: size or 1], "big")
 
 
-@_rule(SWIM, "memberlist, ping", "an ack carries the ping's sequence number")
+@_swim_must("memberlist, ping", "an ack carries the ping's sequence number")
 def _acks_ping(peer: SwimPeer) -> None:
     peer.acknowledged(number=1)
 
 
-@_rule(SWIM, "memberlist, ping", "a ping for another member is not acknowledged")
+@_swim_must("memberlist, ping", "a ping for another member is not acknowledged")
 def _ignores_other_name(peer: SwimPeer) -> None:
     seen = peer.acknowledged(_swim_ping(2, "nobody"), number=3)
     _require(2 not in seen, "it was acknowledged")
 
 
-@_rule(SWIM, "memberlist, compound", "every part of a compound message is handled")
+@_swim_must("memberlist, compound", "every part of a compound message is handled")
 def _handles_compound(peer: SwimPeer) -> None:
     pings = _swim_ping(4), _swim_ping(5)
     lengths = b"".join(len(one).to_bytes(2, "big") for one in pings)
@@ -448,12 +446,12 @@ def _handles_compound(peer: SwimPeer) -> None:
     _require({4, 5} <= {*seen}, f"pings 4 and 5 got the acks {seen[:-1]}")
 
 
-@_rule(SWIM, "memberlist, messages", "the node survives malformed datagrams")
+@_swim_must("memberlist, messages", "the node survives malformed datagrams")
 def _survives_malformed(peer: SwimPeer) -> None:
     peer.acknowledged(b"\0", b"\xff" * 50, b"\x07\xff\0", b"\x09\x80", number=7)
 
 
-@_rule(SWIM, "memberlist, push/pull", "a state push is answered with the node's state")
+@_swim_must("memberlist, push/pull", "a state push is answered with the node's state")
 def _answers_push_pull(peer: SwimPeer) -> None:
     with socket.create_connection(peer.line.address, STREAM_TIMEOUT_S) as stream:
         stream.sendall(_encode(PUSH_PULL, Nodes=0, UserStateLen=0, Join=False))
@@ -461,12 +459,7 @@ def _answers_push_pull(peer: SwimPeer) -> None:
     _require(data_in in (b"\x06", b"\x09"), f"the answer begins with {data_in!r}")
 
 
-@_rule(
-    SWIM,
-    "SWIM 3.1, ping-req",
-    "a ping-req pings the target and forwards its ack",
-    is_must=False,
-)
+@_swim_should("SWIM 3.1, ping-req", "a ping-req pings the target and forwards its ack")
 def _indirect_ping(peer: SwimPeer) -> None:
     line = peer.line
     host = socket.inet_aton(line.host).decode()
@@ -552,9 +545,7 @@ def _read(stream: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
         data_in = stream.recv(size - len(data))
-        if not data_in:
-            reason = f"the node closed the connection after {data[:60]!r}"
-            raise Deviation(reason)
+        _require(data_in, f"the node closed the connection after {data[:60]!r}")
         data += data_in
     return data
 
@@ -612,10 +603,7 @@ def _await_query(other: Neighbor, guid: bytes) -> list[tuple[bytes, GnutellaMess
         raise NotObserved(reason) from None
 
 
-_servent_rule = partial(_rule, GNUTELLA)
-
-
-@_servent_rule("Gnutella 0.6, 2.1", "a 0.6 handshake gets a status line")
+@_servent_must("Gnutella 0.6, 2.1", "a 0.6 handshake gets a status line")
 def _answers_handshake(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
@@ -623,7 +611,7 @@ def _answers_handshake(peer: ServentPeer) -> None:
     _require(is_status, f"the response is {data_in[:60]!r}")
 
 
-@_servent_rule(
+@_servent_must(
     "Gnutella 0.6, 2.2.4", "a pong carries the ping's id and the node's port"
 )
 def _answers_ping(peer: ServentPeer) -> None:
@@ -632,7 +620,7 @@ def _answers_ping(peer: ServentPeer) -> None:
     _require(port == peer.line.address[1], f"it carries port {port}")
 
 
-@_servent_rule(
+@_servent_must(
     "Gnutella 0.6, 2.2.7.1", "a query is forwarded with TTL - 1 and hops + 1"
 )
 def _floods_query(peer: ServentPeer) -> None:
@@ -641,16 +629,14 @@ def _floods_query(peer: ServentPeer) -> None:
     _require((ttl, hops) == (2, 2), f"TTL 3 and hops 1 become {ttl} and {hops}")
 
 
-@_servent_rule("Gnutella 0.6, 2.2.7.1", "a query whose TTL has expired is dropped")
+@_servent_must("Gnutella 0.6, 2.2.7.1", "a query whose TTL has expired is dropped")
 def _drops_expired(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
-        _require(
-            not _forwarded_messages(one, other, one.ask("conform", ttl=1)),
-            "it was forwarded",
-        )
+        forwarded = _forwarded_messages(one, other, one.ask("conform", ttl=1))
+    _require(not forwarded, "it was forwarded")
 
 
-@_servent_rule("Gnutella 0.6, 2.2.7.1", "a duplicate query is dropped")
+@_servent_must("Gnutella 0.6, 2.2.7.1", "a duplicate query is dropped")
 def _drops_duplicate(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         guid = one.ask("conform")
@@ -659,17 +645,14 @@ def _drops_duplicate(peer: ServentPeer) -> None:
     _require(times == 1, f"it was forwarded {times} times")
 
 
-@_servent_rule("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
+@_servent_must("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
 def _routes_hit(peer: ServentPeer) -> None:
     with peer.neighbors(3) as (asks, has, other):
-        guid = _query_hit(asks, has)
-        to_others = [
-            one for one in _forwarded_messages(asks, other, guid) if one[0] == Kind.HIT
-        ]
-    _require(not to_others, "another neighbor received it too")
+        seen = _forwarded_messages(asks, other, _query_hit(asks, has))
+    _require(all(x[0] != Kind.HIT for x in seen), "another neighbor received it too")
 
 
-@_servent_rule("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
+@_servent_must("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
 def _routes_push(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (asks, has):
         _query_hit(asks, has)
@@ -689,35 +672,28 @@ def _query_hit(asks: Neighbor, has: Neighbor) -> bytes:
     return guid
 
 
-@_servent_rule("Gnutella 0.6, 2.2.1", "the node survives an unknown message type")
+@_servent_must("Gnutella 0.6, 2.2.1", "the node survives an unknown message type")
 def _survives_unknown_type(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.say(Kind.UNKNOWN, b"conform")
         one.ping()
 
 
-_may_rule = partial(_servent_rule, is_must=False)
-
-
-@_may_rule("Gnutella 0.6, 2.2.1", "a query is limited to 7 hops")
+@_servent_may("Gnutella 0.6, 2.2.1", "a query is limited to 7 hops")
 def _limits_hops(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
-        data_in = _forwarded_messages(one, other, one.ask("conform", ttl=9))
-    _require(
-        all(ttl + hops <= 7 for _, ttl, hops, _ in data_in), f"forwarded: {data_in}"
-    )
+        seen = _forwarded_messages(one, other, one.ask("conform", ttl=9))
+    _require(all(ttl + hops <= 7 for _, ttl, hops, _ in seen), f"forwarded: {seen}")
 
 
-@_may_rule("Gnutella 0.6, 2.2.7.1", "a hit without a matching query is dropped")
+@_servent_may("Gnutella 0.6, 2.2.7.1", "a hit without a matching query is dropped")
 def _drops_orphan_hit(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
-        _require(
-            not _forwarded_messages(one, other, one.say(Kind.HIT, b"\0" * 27)),
-            "it was forwarded",
-        )
+        forwarded = _forwarded_messages(one, other, one.say(Kind.HIT, b"\0" * 27))
+    _require(not forwarded, "it was forwarded")
 
 
-@_may_rule("Gnutella 0.6, 2.2.9", "Bye closes the connection")
+@_servent_may("Gnutella 0.6, 2.2.9", "Bye closes the connection")
 def _closes_on_bye(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.say(Kind.BYE, b"\xc8\0conform\0", ttl=1)
@@ -725,13 +701,13 @@ def _closes_on_bye(peer: ServentPeer) -> None:
             pass
 
 
-@_may_rule("Gnutella 0.6, 2.3", "a ping with an extension is answered")
+@_servent_may("Gnutella 0.6, 2.3", "a ping with an extension is answered")
 def _accepts_extension(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         one.ping(GGEP)
 
 
-@_may_rule("Gnutella 0.4", "a 0.4 handshake is accepted")
+@_servent_may("Gnutella 0.4", "a 0.4 handshake is accepted")
 def _accepts_v04(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.4\n\n")

@@ -9,6 +9,7 @@ through the `contracts` of its description. Read next: ``docs/contract.md``.
 import warnings
 from collections.abc import Callable, Container, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
+from dataclasses import replace
 from functools import cache, partial
 from itertools import count, cycle, islice
 from typing import Any, NamedTuple, cast
@@ -24,13 +25,9 @@ from p2pkit.core.description import Actor, Call, Contract, Script, Stage
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.faults.churn import Churn, Memoryless
 from p2pkit.faults.link import Link, Uniform
+from p2pkit.harness import arguments
 from p2pkit.harness.aiming import Injector
-from p2pkit.harness.arguments import (
-    is_integer,
-    require,
-    require_counts,
-    require_positive,
-)
+from p2pkit.harness.arguments import is_integer, require
 from p2pkit.harness.judging import no_crash
 from p2pkit.harness.search import Nemesis
 from p2pkit.harness.trial import MAX_COPIES, Trial
@@ -212,11 +209,7 @@ class _Cell:
         found = {"connected": check.connected(self.cluster)}
         if contract.check is not None:
             results = self.at_each(self.check, self.alive())
-            wrong = [
-                f"{self.cluster[node].name}: {one}"
-                for node, one in sorted(results.items())
-                if isinstance(one, P2PError)
-            ]
+            wrong = self._errors(sorted(results.items()), "")
             found["views"] = _verdict("views", len(results), wrong)
         if contract.write is None:
             return found
@@ -224,17 +217,15 @@ class _Cell:
             found["kept"] = self._read_all("kept", list(self.writes))
         results = self.at_each(self.write, self.alive()[:MAX_WRITERS])
         self.cluster.advance(spread_s)
-        refused = [
-            f"{self.cluster[node].name} cannot write: {one}"
-            for node, one in results.items()
-            if isinstance(one, P2PError)
-        ]
-        found["fresh"] = (
-            _verdict("fresh", len(results), refused)
-            if refused
-            else self._read_all("fresh", list(results.values()))
-        )
+        if refused := self._errors(results.items(), " cannot write"):
+            found["fresh"] = _verdict("fresh", len(results), refused)
+        else:
+            found["fresh"] = self._read_all("fresh", list(results.values()))
         return found
+
+    def _errors(self, results: Iterable[tuple[int, Any]], what: str) -> list[str]:
+        errors = ((node, one) for node, one in results if isinstance(one, P2PError))
+        return [f"{self.cluster[node].name}{what}: {one}" for node, one in errors]
 
     def judge_within(
         self, seconds: float, excused: Container[str] = ()
@@ -256,10 +247,8 @@ class _Cell:
 
     def _read_all(self, claim: str, writes: list[_Write]) -> Verdict:
         """Read each write at other nodes, which take turns so that all of them read."""
-        nodes = self.alive()
-        readers = max(
-            self.contract.readers or len(nodes), len(nodes) // len(writes) + 1
-        )
+        nodes, wanted = self.alive(), self.contract.readers
+        readers = max(wanted or len(nodes), len(nodes) // len(writes) + 1)
         turns, todo = cycle(nodes), {one: list[_Write]() for one in nodes}
         for write in writes:
             others = (one for one in turns if one != write.node)
@@ -472,8 +461,7 @@ def check_contract(
         if claim not in excuses:
             return one
     for claim, one in wrong.items():
-        evidence = {"inherent": excuses[claim]}
-        return Verdict(one.claim, one.exact, one.total, one.detail, evidence)
+        return replace(one, evidence={"inherent": excuses[claim]})
     total = sum(one.total for one in found.values())
     return Verdict("; ".join(CLAIMS[one] for one in found), total, total)
 
@@ -491,8 +479,8 @@ def _before(cell: _Cell) -> dict[str, Verdict]:
     else:
         found = cell.judge_within(cell.contract.within_s)
     return {
-        f"{claim} before": Verdict(
-            f"before the disturbance, {one.claim}", one.exact, one.total, one.detail
+        f"{claim} before": replace(
+            one, claim=f"before the disturbance, {one.claim}", evidence={}
         )
         for claim, one in found.items()
         if not one
@@ -529,8 +517,8 @@ def _find_contract(protocol: type[Any], name: str | None) -> Contract:
     [it] = some
     is_whole = (it.write is None) == (it.read is None) and bool(it.write or it.check)
     require(is_whole, "a contract needs write and read, or check", it)
-    require_positive(within_s=it.within_s, age_s=it.age_s)
-    require_counts(readers=1 if it.readers is None else it.readers)
+    arguments.require_positive(within_s=it.within_s, age_s=it.age_s)
+    arguments.require_counts(readers=1 if it.readers is None else it.readers)
     for one in it.inherent:
         for given, known in (one.disturbances, DISTURBANCES), (one.claims, CLAIMS):
             is_known = bool(given) and set(given) <= set(known)

@@ -55,13 +55,10 @@ def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> 
     spared = [n for n in range(nodes) if all(n not in one.killed for one in runs)]
     names = ", ".join(f"n{one:02}" for one in spared[:5])
     names += f" and {len(spared) - 5:,} more" if spared[5:] else ""
-    parts = [f"a crash of {'any node' if len(spared) == nodes else names}"][
-        : len(spared)
-    ]
+    who = "any node" if len(spared) == nodes else names
+    parts = [f"a crash of {who}"] if spared else []
     outage_s, down = max(x.outage_s for x in runs), max(x.max_down for x in runs)
-    parts.append(
-        f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"
-    )
+    parts += [f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"]
     parts += [f"{down + 1} nodes down at once"] if 0 < down < nodes else []
     share = calls.ok * 100 // max(1, sum(calls))
     notes = Counter(note for one in runs for note in one.notes)
@@ -88,24 +85,18 @@ def describe_too_little(
 def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> CoverageSet:
     """Return one run's coverage; `hit` lists the targeted faults that fired."""
     run = cluster.run
-    names = (
-        {type(one.event).__name__ for one in run.trace},
-        simulation_of(run).kinds_sent() if run.is_virtual else cluster.counters.sent,
-        {one.do for one in steps} - {"call"},
-        map(str, hit),
-    )
-    return frozenset(
-        (x, y) for x, some in zip(GROUPS, names, strict=True) for y in some
-    )
+    sent = simulation_of(run).kinds_sent() if run.is_virtual else cluster.counters.sent
+    found = {("events", type(one.event).__name__) for one in run.trace}
+    found |= {("messages", name) for name in sent}
+    found |= {("faults", one.do) for one in steps if one.do != "call"}
+    return frozenset(found | {("aims", str(one)) for one in hit})
 
 
 def count(
     protocol: type[Any], aims: Iterable[Aim], runs: Sequence[CoverageSet]
 ) -> dict[str, dict[str, int]]:
     """Count the runs that reached each item, including items with a count of zero."""
-    counts = Counter[tuple[str, str]]()
-    for one, times in Counter(runs).items():
-        counts.update(dict.fromkeys(one, times))
+    counts = Counter(item for one in runs for item in one)
     messages = getattr(getattr(protocol, "codec", None), "types", ())
     counts.update({("events", name): 0 for name in _events_of(protocol)})
     counts.update({("messages", one.__name__): 0 for one in messages})

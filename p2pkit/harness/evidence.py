@@ -7,13 +7,13 @@ such as the lines of the protocol that ran, and embeds the case for the replay c
 import linecache
 import shlex
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import partial
 from html import escape, unescape
-from inspect import unwrap
+from inspect import isfunction, unwrap
 from itertools import zip_longest
 from pathlib import Path
-from types import CodeType, FrameType, FunctionType
+from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
 from p2pkit.cluster.processes.pickling import pack, unpack
@@ -112,9 +112,8 @@ def overlay_at_violation(trial: Trial, played: Played) -> Snapshot | None:
 
 def replay_command(file: Path, name: str, page: Path) -> str:
     """Return the command that replays a report with the trial `name` of `file`."""
-    return shlex.join(
-        ["p2pkit", "test", str(file), "--only", name, "--again", str(page)]
-    )
+    words = "p2pkit", "test", file, "--only", name, "--again", page
+    return shlex.join(map(str, words))
 
 
 def read(path: Path) -> Case:
@@ -155,26 +154,23 @@ def _executed_source(trial: Trial, case: Case) -> str:
     finally:
         sys.settrace(before)
     parts = sorted(ran, key=lambda one: (one.co_filename, one.co_firstlineno))
-    return "\n\n".join(
-        "\n".join(_annotate(one, ran[one])) for one in parts if one.co_name[0] != "<"
-    )
+    return "\n\n".join(_annotate(x, ran[x]) for x in parts if x.co_name[0] != "<")
 
 
 def _source_files(protocol: type[Any]) -> set[str]:
     """Return the source files of a protocol's class and its bases."""
     bases = (x for x in protocol.__mro__ if x is not Protocol and x.__module__ != AIO)
-    found = (value for one in bases for value in vars(one).values())
-    return {
-        unwrap(x).__code__.co_filename for x in found if isinstance(x, FunctionType)
-    }
+    values = (value for one in bases for value in vars(one).values())
+    return {unwrap(x).__code__.co_filename for x in values if isfunction(x)}
 
 
-def _annotate(code: CodeType, ran: set[int]) -> Iterator[str]:
-    first = code.co_firstlineno
+def _annotate(code: CodeType, ran: set[int]) -> str:
     last = max(line for _, _, line in code.co_lines() if line is not None)
-    for number in range(first, last + 1):
-        text = linecache.getline(code.co_filename, number).rstrip()
-        yield f"{number:5} {'>' if number in ran else ' '} {text}"
+    line = partial(linecache.getline, code.co_filename)
+    return "\n".join(
+        f"{number:5} {'>' if number in ran else ' '} {line(number).rstrip()}"
+        for number in range(code.co_firstlineno, last + 1)
+    )
 
 
 def check_determinism(trial: Trial, seed: int) -> Verdict:
@@ -183,9 +179,8 @@ def check_determinism(trial: Trial, seed: int) -> Verdict:
     If not, the verdict names the first difference and a likely cause.
     """
     if not trial.is_repeatable:
-        reason = (
-            f"runs of {trial.protocol.__name__} are in real time, and never the same"
-        )
+        who = trial.protocol.__name__
+        reason = f"runs of {who} are in real time, and never the same"
         raise LabError(reason)
     name, own, remark = "the same seed gives the same run", hash_seed(), ""
     # Another hash seed gives a different set order.
@@ -242,7 +237,7 @@ def _likely_cause(trial: Trial, seed: int) -> str:
         caller = frame.f_back if event == "call" else frame
         if caller is None or caller.f_code.co_filename not in files:
             return
-        code = frame.f_code
+        code, module = frame.f_code, frame.f_globals.get("__name__")
         if event == "c_call":
             owner = getattr(called, "__self__", None)
             what = getattr(owner, "__name__", type(owner).__name__)
@@ -250,9 +245,7 @@ def _likely_cause(trial: Trial, seed: int) -> str:
             if not is_clock and owner is not shared:
                 return
             name = f"{what}.{called.__name__}"
-        elif (
-            event == "call" and frame.f_globals.get("__name__") == "p2pkit.aio.standins"
-        ):
+        elif event == "call" and module == "p2pkit.aio.standins":
             # An asyncio node has run in this process, and these wrap the originals.
             called = frame.f_locals.get("self")
             if code.co_name == "__call__":

@@ -5,12 +5,10 @@ removed. So no two messages draw from the same random stream.
 Read next: ``trial.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import deepcopy
 from random import Random
-from typing import Any
+from typing import Any, Self
 from zlib import crc32
 
 from msgspec.structs import replace
@@ -115,17 +113,13 @@ class LoggedLink(Link, frozen=True, kw_only=True):
             if (found := book.overrides.get(key, book.default)) is not book.default:
                 book.sent[key] = at_s, min(way.index, len(way.fates))
         else:
-            book.rng.state = (
-                stable_hash((book.seed, way.link_hash, at_s, way.index)) & MASK_64
-            )
+            identity = book.seed, way.link_hash, at_s, way.index
+            book.rng.state = stable_hash(identity) & MASK_64
             found = Link.judge(self, packet, book.rng)
         way.fates.append(found)
         return found
 
-    def __deepcopy__(self, memo: dict[int, Any]) -> LoggedLink:
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
         """Copy the link but share its `DeliveryLog`, since a run has only one."""
-        return replace(
-            self,
-            latency=deepcopy(self.latency, memo),
-            bandwidth=deepcopy(self.bandwidth, memo),
-        )
+        latency, bandwidth = deepcopy((self.latency, self.bandwidth), memo)
+        return replace(self, latency=latency, bandwidth=bandwidth)

@@ -135,9 +135,8 @@ def unanswered(history: Sequence[Call], steps: Sequence[Step]) -> list[Verdict]:
     if {x.verb for x in history} == {x.verb for x in history if x.outcome == "ok"}:
         return []
     has_faults = any(one.do != "call" for one in steps)  # they may hit a few calls
-    detail = describe_no_success(
-        count_attempts(history), MIN_ATTEMPTS if has_faults else 1
-    )
+    min_calls = MIN_ATTEMPTS if has_faults else 1
+    detail = describe_no_success(count_attempts(history), min_calls)
     return [Verdict(RESPONSIVE_CLAIM, 0, 0, detail)] if detail else []
 
 

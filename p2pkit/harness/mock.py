@@ -5,7 +5,8 @@ so that a check can assert the exact reply, and that nothing else was sent.
 """
 
 import heapq
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
+from itertools import count
 from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Contact, Event, RemoteProtocolError
@@ -39,7 +40,7 @@ class MockContext:
         self.events: list[Event] = []
         self.now_s = 0.0
         self._timers: list[tuple[float, int, NodeTimer]] = []
-        self._timer_count = 0
+        self._order = count()
 
     def now(self) -> float:
         return self.now_s
@@ -52,9 +53,8 @@ class MockContext:
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
         """Schedule `call` after `delay_s` of mock time."""
         timer = NodeTimer(call, None)
-        self._timer_count += 1
         due_s = self.now_s + max(0.0, delay_s)
-        heapq.heappush(self._timers, (due_s, self._timer_count, timer))
+        heapq.heappush(self._timers, (due_s, next(self._order), timer))
         return timer
 
     def emit(self, event: Event) -> None:
@@ -144,11 +144,9 @@ class OneNode:
     def take(self) -> list[Said]:
         """Return and clear the messages that the node has sent."""
         sent, self.ctx.said = self.ctx.said, []
-        for one in sent:
-            self._messages.append((one.at_s, OWN_ADDRESS, one.to, one.message))
-            self._tell(
-                f"node -> {self.name_of(one.to)}: {shown(one.message)}", one.at_s
-            )
+        for at_s, to, message in sent:
+            self._messages.append((at_s, OWN_ADDRESS, to, message))
+            self._tell(f"node -> {self.name_of(to)}: {shown(message)}", at_s)
         return sent
 
     def name_of(self, address: Address) -> str:
@@ -190,9 +188,7 @@ class OneNode:
 
 def listed(said: Iterable[Said], node: OneNode) -> str:
     """Summarize the sent messages for a verdict, listing the first four."""
-    kept: Sequence[Said] = list(said)
-    if not kept:
-        return "nothing was sent"
+    kept = list(said)
     texts = [f"{shown(one.message)} to {node.name_of(one.to)}" for one in kept[:4]]
     more = f" and {len(kept) - 4} more" if len(kept) > 4 else ""
-    return "; ".join(texts) + more
+    return "; ".join(texts) + more if kept else "nothing was sent"

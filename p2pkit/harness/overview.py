@@ -39,8 +39,7 @@ class Overview(Chart):
     """A space-time diagram whose axis skips the time in which nothing changes."""
 
     def __init__(self, timeline: Timeline) -> None:
-        self.timeline = timeline
-        turns = timeline.turns
+        self.timeline, turns = timeline, timeline.turns
         notable = [x for x in turns if not (x.is_routine and timeline.has_state)]
         times_s = {one.at_s for one in notable} or {timeline.first_s}
         last_s = max(times_s)
@@ -70,12 +69,9 @@ class Overview(Chart):
         times_s, shown_s = self._times_s, self._shown_s
         at = min(max(1, bisect(times_s, at_s)), len(times_s) - 1)
         share = (at_s - times_s[at - 1]) / ((times_s[at] - times_s[at - 1]) or 1.0)
-        here_s = shown_s[at - 1] + (shown_s[at] - shown_s[at - 1]) * min(
-            max(share, 0), 1
-        )
-        return self._left + here_s / (shown_s[-1] or 1.0) * (
-            WIDTH - self._left - RIGHT_MARGIN
-        )
+        share, width = min(max(share, 0), 1), WIDTH - self._left - RIGHT_MARGIN
+        here_s = shown_s[at - 1] + (shown_s[at] - shown_s[at - 1]) * share
+        return self._left + here_s / (shown_s[-1] or 1.0) * width
 
     def _y(self, name: str) -> float:
         return self._top + self._lane * (self.lanes.index(name) + 0.5)
@@ -92,10 +88,9 @@ class Overview(Chart):
     def _draw_axis(self) -> list[str]:
         floor, shapes, free = self._bottom, list[str](), 0.0
         for at_s, next_s in pairwise(self._times_s):
-            x, dashes = self.x(at_s), "2 2" if next_s - at_s > self._idle_s else ""
-            shapes.append(
-                stroke(((x, floor), (self.x(next_s), floor)), GRAY, 2, dashes)
-            )
+            x, far = self.x(at_s), self.x(next_s)
+            dashes = "2 2" if next_s - at_s > self._idle_s else ""
+            shapes.append(stroke(((x, floor), (far, floor)), GRAY, 2, dashes))
             if x >= free:
                 shapes.append(stroke(((x, floor), (x, floor + 5)), GRAY))
                 shapes.append(text(x, floor + 17, f"{at_s:.3f}", 10, "middle", GRAY))
@@ -137,9 +132,8 @@ class Overview(Chart):
         colors = dict(zip(values[name], ROLE_COLORS, strict=False))
         for node in self.lanes:
             own = [x for x in states if x.node == node and name in x.values]
-            for state, until_s in zip(
-                own, [*(x.at_s for x in own[1:]), inf], strict=False
-            ):
+            ends_s = [*(x.at_s for x in own[1:]), inf]
+            for state, until_s in zip(own, ends_s, strict=False):
                 x, far = self.x(state.at_s), self.x(min(until_s, self._times_s[-1]))
                 role = str(state.values[name]).strip("'")
                 if far > x and not state.is_down:
@@ -208,16 +202,13 @@ class Overview(Chart):
             label = truncate(call.said(), 60)
             wide = CHAR_WIDTH * len(label) + 6
             left = x + 4 if x + wide < WIDTH else x - wide + 2
-            row = next(
-                (i for i, end in enumerate(ends) if end < min(x, left)), len(ends)
-            )
+            free = (row for row, end in enumerate(ends) if end < min(x, left))
+            row = next(free, len(ends))
             ends[row : row + 1] = [max(far, left + wide)]
             y, color = ROW_HEIGHT * row + 4.0, CALL_COLORS[call.outcome]
-            shapes.append(
-                box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, 1, str(call))
-            )
             at, anchor = (left, "start") if left > x else (x - 4, "end")
-            shapes.append(
-                text(at, y + 12, label, 11, anchor, RED if is_blamed else "#222222")
-            )
+            shapes += [
+                box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, 1, str(call)),
+                text(at, y + 12, label, 11, anchor, RED if is_blamed else "#222222"),
+            ]
         return to_svg(shapes, WIDTH, ROW_HEIGHT * len(ends) + 8, "Operation history")

@@ -52,9 +52,8 @@ td, th { border: 1px solid #ddd; padding: 3px 6px; text-align: left;
 def section(title: str, text: str, *, is_open: bool = True) -> str:
     """Return a heading and a text as HTML; a long text may be folded."""
     body = f"<pre>{escape(text)}</pre>"
-    return (
-        f"<h2>{escape(title)}</h2>\n{body if is_open else _collapsible('Show', body)}"
-    )
+    body = body if is_open else _collapsible("Show", body)
+    return f"<h2>{escape(title)}</h2>\n{body}"
 
 
 def render_page(timeline: Timeline, more: Iterable[str]) -> str:
@@ -62,15 +61,13 @@ def render_page(timeline: Timeline, more: Iterable[str]) -> str:
     played, overview = timeline.played, Overview(timeline)
     svg = overview.svg(live=True)
     texts = [SpaceTime(overview).text(i + 1) for i in range(len(overview.arrows))]
-    claims = "; ".join(one.claim for one in played.wrong or played.undecided)
+    verdicts = played.wrong or played.undecided
+    claims = "; ".join(one.claim for one in verdicts)
     title, steps = TITLES[played.outcome] + claims, played.told()
     above = [
         STYLE,
         f"<h1>{escape(title)}</h1>",
-        *(
-            f'<p class="verdict">{escape(one.line())}</p>'
-            for one in played.wrong or played.undecided
-        ),
+        *(f'<p class="verdict">{escape(one.line())}</p>' for one in verdicts),
         *(f"<pre>{escape(str(one))}</pre>" for one in played.failures),
         f"<p>Operations: {played.operations}.</p>",
         section("Steps", steps, is_open=steps.count("\n") <= MAX_STEPS),
@@ -125,9 +122,8 @@ def _timeline_html(timeline: Timeline) -> Iterator[str]:
         parts[:first] = [_collapsible("Earlier entries", "".join(parts[:first]))]
     yield from parts
     if timeline.broke_s < inf:
-        yield _row(
-            Turn(timeline.broke_s, "", [TimelineLine("blamed", "Violation")]), nodes
-        )
+        violation = TimelineLine("blamed", "Violation")
+        yield _row(Turn(timeline.broke_s, "", [violation]), nodes)
     yield "</div>"
 
 
@@ -151,14 +147,10 @@ def _states_html(timeline: Timeline) -> Iterator[str]:
     yield f"<h2>State {when}</h2>"
     titles = [f"{x.node} (down)" if x.is_down else x.node for x in states]
     heads = "".join(f"<th>{escape(one)}</th>" for one in ("attribute", *titles))
-    rows = [
-        f"<tr><th>{escape(name)}</th>"
-        + "".join(
-            f"<td>{escape(truncate(format_value(state.values.get(name)), 1000))}</td>"
-            for state in states
-        )
-        + "</tr>"
-        for name in names
-    ]
-    table = f"<table><tr>{heads}</tr>{''.join(rows)}</table>"
+    rows = [heads]
+    for name in names:
+        values = (truncate(format_value(x.values.get(name)), 1000) for x in states)
+        cells = "".join(f"<td>{escape(one)}</td>" for one in values)
+        rows.append(f"<th>{escape(name)}</th>{cells}")
+    table = f"<table>{''.join(f'<tr>{one}</tr>' for one in rows)}</table>"
     yield table if len(states) <= MAX_COLUMNS else _collapsible("Show", table)

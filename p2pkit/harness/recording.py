@@ -3,6 +3,7 @@
 import sys
 from collections import deque
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, NamedTuple
 
 from p2pkit.cluster.run import Run
@@ -34,7 +35,8 @@ class Recording(Observer):
 
     def __init__(self, run: Run) -> None:
         super().__init__(run)
-        self.states, self.failure = list[State](), None
+        self.states = list[State]()
+        self.failure: Failure | None = None
         self._names = {one.address: one.name for one in run.records}
         self._latest: dict[str, tuple[Any, dict[str, Value]]] = {}
         self._cause: bytes | None = None
@@ -42,8 +44,6 @@ class Recording(Observer):
         self.attach(messages=True, records=True, states=True)
         for node in self.simulation.nodes.values():
             self._record(node)
-
-    failure: Failure | None
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Remember the message, as the cause of what changes next."""
@@ -76,11 +76,9 @@ class Recording(Observer):
         if self._budget > 0:
             values = self._values(node.protocol)
             self._budget -= len(str(values))
-        if known is not node.protocol or values != before:
-            is_new = known is not node.protocol
-            self.states.append(
-                State(at_s, node.name, values, is_new, cause=self._cause)
-            )
+        if (is_new := known is not node.protocol) or values != before:
+            state = State(at_s, node.name, values, is_new, cause=self._cause)
+            self.states.append(state)
             self._latest[node.name] = node.protocol, values
 
     def _values(self, protocol: Any) -> dict[str, Value]:
@@ -91,12 +89,10 @@ class Recording(Observer):
         return {str(name): self._value(value) for name, value in state.items()}
 
     def _value(self, value: Any) -> Value:
-        names = self._names
+        show = partial(stable_text, names=self._names)
         if isinstance(value, Mapping):
-            return {
-                stable_text(a, names): stable_text(b, names) for a, b in value.items()
-            }
-        text = stable_text(value, names)
+            return {show(key): show(one) for key, one in value.items()}
+        text = show(value)
         if isinstance(value, (list, deque)) and text.startswith("["):  # not an address
-            return [stable_text(one, names) for one in value]
+            return [show(one) for one in value]
         return text

@@ -67,13 +67,10 @@ def check(
             for verb in sorted(worked.intersection(verbs or worked))
             for node in (healed_s if verb in everywhere else [None])
         }
-        for one in calls:
-            if one.began_s < first_s:
-                continue
+        for one in (x for x in calls if x.began_s >= first_s):
             for node in None, one.node:
-                if (need := (one.verb, node)) in tried and one.began_s >= healed_s[
-                    node
-                ]:
+                need = one.verb, node
+                if need in tried and one.began_s >= healed_s[node]:
                     tried[need].append(one)
                     if one.outcome == "ok":
                         del tried[need]

@@ -1,12 +1,10 @@
 """Results of trials: the inputs of one run, its outcome, and the outcome of many."""
 
-from __future__ import annotations
-
 from ast import literal_eval
 from collections.abc import Iterable, Iterator, Mapping
 from math import inf
 from statistics import fmean, median
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, NamedTuple, Self
 
 import msgspec
 
@@ -28,6 +26,7 @@ MAX_CALLS = 60
 AGREEMENT_TOLERANCE = 0.1
 """Relative difference up to which virtual time and real sockets count as agreeing."""
 
+_PARSE_ERRORS = SyntaxError, TypeError, ValueError, RecursionError, MemoryError
 _Seconds = Annotated[float, msgspec.Meta(ge=0)]
 _STEP_TYPE = tuple[_Seconds, str, tuple[Any, ...], _Seconds]
 _CASE_TYPES: dict[str, Any] = {
@@ -77,7 +76,7 @@ class Case(msgspec.Struct, frozen=True):
         return repr(parts if self.ends_s is None else (*parts, self.ends_s))
 
     @classmethod
-    def read(cls, text: str) -> Case:
+    def read(cls, text: str) -> Self:
         """Parse the output of `text`; raise `LabError` if it is malformed."""
         try:
             seed, nodes, steps, *rest = literal_eval(text)
@@ -87,13 +86,7 @@ class Case(msgspec.Struct, frozen=True):
             for one in case.steps:
                 msgspec.convert((one.at_s, one.do, one.args, one.lasts_s), _STEP_TYPE)
                 _require_action(one)
-        except (
-            SyntaxError,
-            TypeError,
-            ValueError,
-            RecursionError,
-            MemoryError,
-        ) as error:
+        except _PARSE_ERRORS as error:
             reason = (
                 f"cannot parse the case {text!s:.80} ({error}): the arguments of its "
                 "calls must be Python literals; otherwise replay with trial.play(seed)"
@@ -186,9 +179,7 @@ class Played(NamedTuple):
     @property
     def is_storm(self) -> bool:
         """Whether the run was stopped because it exceeded an event or time limit."""
-        return any(
-            one.claim in (NO_STORM_CLAIM, NOT_STUCK_CLAIM) for one in self.verdicts
-        )
+        return any(x.claim in (NO_STORM_CLAIM, NOT_STUCK_CLAIM) for x in self.verdicts)
 
     @property
     def operations(self) -> Operations:
@@ -220,9 +211,8 @@ class Played(NamedTuple):
             steps.append(f"The other {calls:,} steps are calls.")
         lines = [f"Seed {case.seed}, {case.nodes} nodes. Steps:", *steps]
         if case.usual_s is not None:
-            usual = (
-                f"Messages take {case.usual_s:g} s{', except:' if case.odd else '.'}"
-            )
+            end = ", except:" if case.odd else "."
+            usual = f"Messages take {case.usual_s:g} s{end}"
             lines += ["", usual, *map(self._format_delays, case.odd)]
         return "\n".join(lines)
 
@@ -246,9 +236,7 @@ class Played(NamedTuple):
         lines = [one.line() for one in self.wrong or self.undecided]
         if not self.wrong:
             result = "every property holds" if self.holds else "inconclusive"
-            lines += [
-                one.line() for one in self.verdicts if one and "samples" in one.evidence
-            ]
+            lines += [x.line() for x in self.verdicts if x and "samples" in x.evidence]
             return "\n".join([f"seed {self.case.seed}: {result} ({counts})", *lines])
         lines += map(str, self.failures)
         calls = sorted(self.history, key=lambda one: one.began_s)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
+from itertools import count
 from typing import Any, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -28,7 +29,7 @@ from p2pkit.core import (
 from p2pkit.core.context import public_methods
 from p2pkit.faults import Partition, Plan
 from p2pkit.harness.playback import MAX_MESSAGES, Change, Playback, mark_of
-from p2pkit.harness.scenario import Act, Cut, NodeAt, Scenario
+from p2pkit.harness.scenario import Act, Cut, Fate, NodeAt, Scenario
 from p2pkit.harness.subject import Examined, StudentError
 from p2pkit.harness.verdict import Finding, ask
 from p2pkit.net import Network
@@ -103,8 +104,7 @@ class Run:
     @property
     def alive(self) -> list[int]:
         """The numbers of the nodes that are alive."""
-        dead = NodeState.DEAD
-        return [i for i, node in enumerate(self.nodes) if node.state is not dead]
+        return [i for i, x in enumerate(self.nodes) if x.state is not NodeState.DEAD]
 
     @property
     def failure(self) -> StudentError | None:
@@ -170,28 +170,23 @@ class Run:
         scenario, names = self.scenario, self.names
         sent = [x for x in self.journal.of("sent") if x.at_s >= (from_s or 0.0)]
         sent = sent[-MAX_MESSAGES:] if from_s is None else sent[:MAX_MESSAGES]
-        flights = {
-            (x.sent_s, x.source, x.target, x.data): x for x in self.journal.flights()
-        }
+        transits = self.journal.flights()
+        flights = {(x.sent_s, x.source, x.target, x.data): x for x in transits}
         marks = []
         for at_s, source, target, _, message, data in sent:
             heard_s = flights[at_s, source, target, data].heard_s
             took_s = 0.0 if heard_s is None else heard_s - at_s
             mark = mark_of(at_s, source, target, message, data)
             marks.append(replace(mark, took_s=took_s, ok=heard_s is not None))
-        nodes = [
-            NodeFrame(one.name, one.me.id, one.me.address, "alive")
-            for one in self.nodes
-        ] or [NodeFrame(names[0], 0, scenario.address(0), "alive")]
+        nodes = [NodeFrame(x.name, x.me.id, x.me.address, "alive") for x in self.nodes]
+        nodes = nodes or [NodeFrame(names[0], 0, scenario.address(0), "alive")]
         strangers = dict.fromkeys(x.target for x in marks if x.target not in names)
         nodes += [NodeFrame(name, 0, ("", 0), "foreign") for name in strangers]
-        changes: list[Change] = [
-            (x.at_s, names[x.node], STATE_AFTER.get(x.what, "alive"))
-            for x in scenario.fates
-        ]
-        notes = [
-            Note(x.at_s, f"{x.what} {names[x.node]}", x.at_s) for x in scenario.fates
-        ]
+        changes, notes = list[Change](), list[Note]()
+        for fate in scenario.fates:
+            name = names[fate.node]
+            changes.append((fate.at_s, name, STATE_AFTER.get(fate.what, "alive")))
+            notes.append(Note(fate.at_s, f"{fate.what} {name}", fate.at_s))
         for cut in scenario.cuts:
             groups = tuple(tuple(names[one] for one in group) for group in cut.groups)
             notes.append(Note(cut.from_s, "partition", cut.until_s, groups))
@@ -241,7 +236,7 @@ def require_whole(run: Run) -> None:
 
 
 def _format_counts(counts: Mapping[str, int]) -> str:
-    return ", ".join(f"{count:,} {kind}" for kind, count in counts.items())
+    return ", ".join(f"{n:,} {kind}" for kind, n in counts.items())
 
 
 # Running a scenario in virtual time; the seed determines the run.
@@ -279,12 +274,15 @@ def play(
     sim = Simulation(seed=scenario.seed, faults=Plan(link=scenario.link))
     run = Run(scenario, Journal({}, sim.now, scenario.most_messages))
     sim.on_record, sim.tap = run.records.append, run.journal
-    sim.between_batches = _Watchdog(run)
+    sim.between_batches = partial(_abort_if_runaway, run, count(1))
     is_examined = issubclass(protocol, Examined)
     with protocol._running() if is_examined else nullcontext(), suppress(_RunAborted):
         for at_s, call in Stage(sim, run, protocol, scenario.address).calendar():
             sim.scheduler.call_at(at_s, call)
-        _advance(sim, run, until)
+        while (left_s := scenario.lasts_s - sim.now()) > 0:
+            if until is not None and until(run):
+                break
+            sim.advance(left_s if until is None else min(STEP_S, left_s))
     run.note_failures()
     return run
 
@@ -304,30 +302,15 @@ def play_whole(
     return run
 
 
-def _advance(sim: Simulation, run: Run, until: StopCondition | None) -> None:
-    ends_s = run.scenario.lasts_s
-    while (left_s := ends_s - sim.now()) > 0:
-        if until is not None and until(run):
-            return
-        sim.advance(left_s if until is None else min(STEP_S, left_s))
-
-
-class _Watchdog:
-    """A periodic check that aborts a run that is stuck or over its message limit."""
-
-    def __init__(self, run: Run) -> None:
-        self.journal, self.checks_done = run.journal, 0
-        # A message is sent, received and may set a timer; ten times that means stuck.
-        # Each evaluation of `until` also triggers one check.
-        asked = int(run.scenario.lasts_s / STEP_S)
-        self.max_checks = 10 * run.scenario.most_messages // BATCH_EVENTS + 10 + asked
-
-    def __call__(self) -> None:
-        self.checks_done += 1
-        if self.checks_done > self.max_checks:
-            self.journal.is_endless = True
-        if self.journal.is_full or self.journal.is_endless:
-            raise _RunAborted
+def _abort_if_runaway(run: Run, checks: Iterator[int]) -> None:
+    """Abort a run that is stuck or over its message limit; `checks` counts calls."""
+    # A message is sent, received and may set a timer; ten times that means stuck.
+    # Each evaluation of `until` also triggers one check.
+    asked = int(run.scenario.lasts_s / STEP_S)
+    if next(checks) > 10 * run.scenario.most_messages // BATCH_EVENTS + 10 + asked:
+        run.journal.is_endless = True
+    if run.was_cut_short:
+        raise _RunAborted
 
 
 # Running on sockets shows that a class works outside virtual time. Timing depends on
@@ -343,38 +326,27 @@ def play_on_sockets(
 
     All nodes run in this process, each on a port of 127.0.0.1.
     """
+
+    async def main() -> Run:
+        network = Network(seed=scenario.seed, faults=Plan(link=scenario.link))
+        run = Run(scenario, Journal({}, network.now, scenario.most_messages))
+        network.on_record, network.tap = run.records.append, run.journal
+
+        def is_over() -> bool:
+            return run.was_cut_short or (until is not None and until(run))
+
+        async with network:
+            calendar = Stage(network, run, protocol, lambda _: (HOST, 0)).calendar()
+            for at_s, call in [*calendar, (scenario.lasts_s, lambda: None)]:
+                if at_s > network.now():
+                    await network.run_until(is_over, at_s - network.now())
+                call()
+        run.note_failures()
+        return run
+
     # A notebook already runs an event loop, so run ours in a separate thread.
     with ThreadPoolExecutor(1, "sockets") as thread:
-        return thread.submit(
-            asyncio.run, _run_scenario(protocol, scenario, until)
-        ).result()
-
-
-async def _run_scenario(
-    protocol: type[Any], scenario: Scenario, until: StopCondition | None
-) -> Run:
-    network = Network(seed=scenario.seed, faults=Plan(link=scenario.link))
-    run = Run(scenario, Journal({}, network.now, scenario.most_messages))
-    network.on_record, network.tap = run.records.append, run.journal
-    async with network:
-        stage = Stage(network, run, protocol, lambda number: (HOST, 0))
-        for at_s, call in stage.calendar():
-            await _wait_until(network, run, until, at_s)
-            call()
-        await _wait_until(network, run, until, scenario.lasts_s)
-    run.note_failures()
-    return run
-
-
-async def _wait_until(
-    network: Network, run: Run, until: StopCondition | None, at_s: float
-) -> None:
-    """Wait until run time `at_s`, or until the run ends if that is earlier."""
-    if at_s > network.now():
-        await network.run_until(
-            lambda: run.was_cut_short or (until is not None and until(run)),
-            at_s - network.now(),
-        )
+        return thread.submit(asyncio.run, main()).result()
 
 
 # Stages: a scenario's nodes in a driver, with their scheduled calls and faults.
@@ -413,25 +385,20 @@ class Stage:
             handles: list[int] = []
             entries.append((cut.from_s, partial(self._partition, cut, handles)))
             entries.append((cut.until_s, partial(self._heal, handles)))
-        entries += [
-            (act.at_s, partial(self._perform_act, place))
-            for place, act in enumerate(scenario.acts)
-        ]
-        entries += [
-            (fate.at_s, partial(self._inject_fault, fate.node, fate.what))
-            for fate in scenario.fates
-        ]
+        for place, act in enumerate(scenario.acts):
+            entries.append((act.at_s, partial(self._perform_act, place)))
+        entries += [(x.at_s, partial(self._inject_fault, x)) for x in scenario.fates]
         return sorted(entries, key=lambda one: one[0])  # stable: ties keep their order
 
     def _validate(self) -> None:
-        scenario, count = self.scenario, self.scenario.nodes
+        scenario, nodes = self.scenario, self.scenario.nodes
         named: list[tuple[int, object]] = [(x.node, x) for x in scenario.acts]
         named += [(x.node, x) for x in scenario.fates]
         named += [(n, x) for x in scenario.cuts for group in x.groups for n in group]
         named += [(n, f"the link {x}") for x in scenario.links or () for n in x]
         for node, where in named:
-            if node not in range(-count, count):
-                reason = f"there is no node {node!r} for {where}: use 0 to {count - 1}"
+            if node not in range(-nodes, nodes):
+                reason = f"there is no node {node!r} for {where}: use 0 to {nodes - 1}"
                 raise LabError(reason)
         for fate in scenario.fates:
             if fate.what not in NODE_FAULTS:
@@ -445,12 +412,10 @@ class Stage:
                 raise LabError(reason)
 
     def _add(self, number: int) -> Any:
-        name = self.scenario.name(number)
-        protocol = self.scenario.others.get(number, self.protocol)
-        node = self.driver.add(
-            name, protocol, self._listen(number), config=self.scenario.config,
-            node_id=self.scenario.node_id(number),
-        )  # fmt: skip
+        scenario, address = self.scenario, self._listen(number)
+        name, node_id = scenario.name(number), scenario.node_id(number)
+        protocol, config = scenario.others.get(number, self.protocol), scenario.config
+        node = self.driver.add(name, protocol, address, config=config, node_id=node_id)
         self.run.journal.names[node.me.address] = name
         if protocol is not self.protocol and issubclass(self.protocol, Examined):
             self.protocol._register_peer(node.me.address)
@@ -480,7 +445,8 @@ class Stage:
         for handle in handles:
             self.driver.faults.remove(handle)
 
-    def _inject_fault(self, number: int, what: str) -> None:
+    def _inject_fault(self, fate: Fate) -> None:
+        number, what = fate.node, fate.what
         if what == "start":
             self.run.note_failures()
             self.run.nodes[number] = self._add(number)
@@ -608,10 +574,9 @@ class Journal:
     def _record(
         self, node: Node, peer: Address, way: Direction, message: Any, data: bytes
     ) -> None:
-        if self.is_full:
-            return
-        name = self.name_of(peer)
-        self.entries.append(Entry(self.now(), node.name, name, way, message, data))
+        if not self.is_full:
+            name = self.name_of(peer)
+            self.entries.append(Entry(self.now(), node.name, name, way, message, data))
 
 
 def shown(message: Any) -> str:
@@ -676,16 +641,8 @@ def same_again(
 
 def first_difference(one: Journal, other: Journal) -> str | None:
     """Describe the first entry in which two runs differ; None if they are equal."""
-    pairs = zip(one.entries, other.entries, strict=False)
-    for a, b in pairs:
-        if _key(a) != _key(b):
+    for a, b in zip(one.entries, other.entries, strict=False):
+        if a[:4] != b[:4] or type(a.message) is not type(b.message):  # not the content
             return f"{a} and {b}"
-    if len(one.entries) != len(other.entries):
-        return (
-            f"one run went on after {min(len(one.entries), len(other.entries))} entries"
-        )
-    return None
-
-
-def _key(entry: Entry) -> tuple[Any, ...]:
-    return entry.at_s, entry.node, entry.peer, entry.way, type(entry.message)
+    shorter, longer = sorted([len(one.entries), len(other.entries)])
+    return f"one run went on after {shorter} entries" if shorter < longer else None

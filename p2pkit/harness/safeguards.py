@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from p2pkit.core import brief
+from p2pkit.core import Rng, brief
 from p2pkit.observe.verdict import Verdict
 
 Patch = Callable[[Any], object]
@@ -30,16 +30,13 @@ def check_each(
     claim: str, found: Mapping[str, Any], holds: Callable[[Any], bool]
 ) -> Verdict:
     """Apply `holds` to each node's value, and name the nodes where it fails."""
-    wrong = [
-        f"{name} has {brief(one)}." for name, one in found.items() if not holds(one)
-    ]
+    wrong = [f"{name} has {brief(x)}." for name, x in found.items() if not holds(x)]
     return Verdict(claim, len(found) - len(wrong), len(found), " ".join(wrong))
 
 
-def random_value(rng: Any) -> bytes:
+def random_value(rng: Rng) -> bytes:
     """Return four random bytes."""
-    found: bytes = rng.randbytes(4)
-    return found
+    return rng.randbytes(4)
 
 
 def keeps_values(run: Any) -> Verdict:

@@ -227,5 +227,4 @@ def seed_of(*parts: object) -> int:
 
 def seeds_of(seed: int, count: int) -> Iterator[int]:
     """Derive `count` seeds from one base seed."""
-    for number in range(count):
-        yield seed_of(seed, number)
+    yield from (seed_of(seed, number) for number in range(count))

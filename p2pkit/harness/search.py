@@ -124,10 +124,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         mix = survey.mix
         if self.slow and rng.random() < SLOW_SHARE:
             # Messages that take almost as long as timeouts make nodes act concurrently.
-            hop_s = min(
-                round(survey.recovery_s * 2 ** rng.uniform(-4.5, -2.5), 3),
-                MAX_LATENCY_S,
-            )
+            share = 2 ** rng.uniform(-4.5, -2.5)
+            hop_s = min(round(survey.recovery_s * share, 3), MAX_LATENCY_S)
             survey = survey._replace(latency_s=hop_s)
             aims.append(Aim("latency", until_s=mix.lasts_s, amount=hop_s))
         draw = partial(self._draw_aim, rng, survey, nodes)
@@ -217,12 +215,11 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         amount = round(by_s, 3) if do in ("slow", "delay", "repeat") else None
         if do == "clock_step":
             amount = round(rng.choice((-1, 1)) * long_s * 2 ** rng.uniform(-2, 10), 3)
+        hits_peer = weights is ALL_FAULTS and signal and rng.random() < 0.25
         aim = Aim(
             do,
             signal,
-            "peer"
-            if weights is ALL_FAULTS and signal and rng.random() < 0.25
-            else None,
+            "peer" if hits_peer else None,
             round(at_s, 6),
             mix.lasts_s,
             delay_s=0.0 if rng.random() < at_once else soon,

@@ -16,7 +16,7 @@ from statistics import median
 from time import process_time
 from typing import TYPE_CHECKING, Any, TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from p2pkit.cluster.nemesis import Step
 from p2pkit.harness.aiming import Aim
@@ -73,7 +73,9 @@ class Shrinker:
             # The shrunk case merely settles slowly: restart, letting each run settle.
             self.played, self._play = first, self.trial.play
             return self._minimize_aimed()
-        self.shrink_steps()
+        # Remove steps, first with few network seeds and then with many.
+        self._fewer_steps(self.network_seeds()[: SEED_LIMITS[0] + 1])
+        self._fewer_steps(self.network_seeds())
         self.shrink_nodes()
         if not self.played.is_storm:  # such runs are slow and have very many messages
             self.permute_nodes()
@@ -121,9 +123,8 @@ class Shrinker:
     def _simpler_mixes(self, mix: FaultMix) -> Iterator[Played]:
         """Yield runs that still fail as the fault mix is simplified step by step."""
         slow = [x.amount for x in mix.aims if x.do == "latency" and x.amount]
-        delays_s = [
-            x for one in self.played.book.fates().values() for x in one.deliveries
-        ]
+        fates = self.played.book.fates().values()
+        delays_s = [x for one in fates for x in one.deliveries]
         usual_s: float | None = round(slow[0] if slow else median(delays_s or [0]), 3)
         even = mix._replace(aims=tuple(x for x in mix.aims if x.do != "latency"))
         if played := self._reproduce(even, usual_s, 3 * TRIES):
@@ -149,7 +150,7 @@ class Shrinker:
             played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
             if self._is_same_failure(played):
                 ends_s = mix.lasts_s + mix.settles_s
-                played = self._play(msgspec.structs.replace(played.case, ends_s=ends_s))
+                played = self._play(replace(played.case, ends_s=ends_s))
                 if self._is_same_failure(played):
                     return played
         return None
@@ -162,8 +163,7 @@ class Shrinker:
     def fails(self, lucks: Iterable[int], **changes: Any) -> bool:
         """Return whether the case still fails with these changes; if so, keep it."""
         for luck in takewhile(self._may_go_on, dict.fromkeys(lucks)):
-            case = msgspec.structs.replace(self.played.case, luck=luck, **changes)
-            again = self._play(case)
+            again = self._play(replace(self.played.case, luck=luck, **changes))
             if self._is_same_failure(again):
                 self.played = again
                 return True
@@ -184,14 +184,8 @@ class Shrinker:
         affordable = MESSAGE_BUDGET // (messages * (1 + len(self.played.case.steps)))
         return [self.played.case.luck, *range(sorted([*SEED_LIMITS, affordable])[1])]
 
-    def shrink_steps(self) -> None:
-        """Remove steps, first with few network seeds and then with many."""
-        self._fewer_steps(self.network_seeds()[: SEED_LIMITS[0] + 1])
-        self._fewer_steps(self.network_seeds())
-
     def _fewer_steps(self, lucks: list[int]) -> None:
-        steps = self.played.case.steps
-        _shrink(steps, lambda some: self.fails(lucks, steps=some))
+        _shrink(self.played.case.steps, lambda some: self.fails(lucks, steps=some))
 
     def shrink_nodes(self) -> None:
         """Remove nodes that no step refers to."""
@@ -209,9 +203,8 @@ class Shrinker:
 
         Each node has its own generator, so one may win a tie that another loses.
         """
-        for order in islice(
-            permutations(range(self.played.case.nodes)), 1, MAX_PERMUTATIONS + 1
-        ):
+        orders = permutations(range(self.played.case.nodes))
+        for order in islice(orders, 1, MAX_PERMUTATIONS + 1):
             case, places = self.played.case, dict(enumerate(order))
             steps = tuple(one.among(places) for one in case.steps)
             _shrink(steps, lambda some: self.fails([self.played.case.luck], steps=some))
@@ -232,9 +225,7 @@ class Shrinker:
         if not took_s:
             return
         usual_s = round(median(took_s), 3)
-        odd = tuple(
-            (*key, fate.deliveries, fate.corrupt) for key, fate in fates.items()
-        )
+        odd = tuple((*key, one.deliveries, one.corrupt) for key, one in fates.items())
         if self.fails([case.luck], usual_s=usual_s, odd=odd):
             _shrink(odd, lambda some: self.fails([case.luck], odd=some))
             self._fewer_steps([case.luck])
@@ -242,14 +233,12 @@ class Shrinker:
 
 def _shorten_mix(mix: FaultMix) -> FaultMix:
     lasts_s = round(0.6 * mix.lasts_s, 3)
-    aims = (msgspec.structs.replace(one, until_s=lasts_s) for one in mix.aims)
+    aims = (replace(one, until_s=lasts_s) for one in mix.aims)
     return mix._replace(lasts_s=lasts_s, aims=tuple(aims))
 
 
 def _without_aim(aim: Aim, mix: FaultMix) -> FaultMix:
-    others = (
-        x for x in mix.aims if x != msgspec.structs.replace(aim, until_s=x.until_s)
-    )
+    others = (x for x in mix.aims if x != replace(aim, until_s=x.until_s))
     return mix._replace(aims=tuple(others))
 
 

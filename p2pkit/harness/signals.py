@@ -120,9 +120,8 @@ class Signals(Observer):
         self._cause: tuple[Node | None, float, str] = None, 0.0, ""
         self._latest: tuple[Node | None, float, str] = self._cause
         verbs = {one.verb for one in self._wanted or ()}
-        self._names = sorted(
-            {x.name for x in self._wanted or () if x.verb in ("changes", "becomes")}
-        )
+        of_state = (x for x in self._wanted or () if x.verb in ("changes", "becomes"))
+        self._names = sorted({one.name for one in of_state})
         self.attach(
             wanted is None or bool(verbs & {"sends", "broadcasts", "receives"}),
             wanted is None or "emits" in verbs,

@@ -116,8 +116,7 @@ class LocalSubject:
             return
         others = [self._namespace.get(name) for name in names[1:]]
         for number, kind in enumerate(found.__mro__):
-            is_other = any(kind is one for one in others)
-            if is_other or kind.__module__ != found.__module__:
+            if any(kind is x for x in others) or kind.__module__ != found.__module__:
                 reason = (
                     f"{names[0]} does nothing yet that {kind.__name__} does not: what "
                     "it inherits earns nothing"
@@ -244,7 +243,7 @@ def homes(found: Any, own: str) -> Iterator[str]:
             if isinstance(home, str):
                 yield home
         elif isinstance(one, type):
-            todo += [*one.__bases__, *(it for it in vars(one).values() if _is_code(it))]
+            todo += [*one.__bases__, *filter(_is_code, vars(one).values())]
         elif isinstance(one, FunctionType):
             todo += _dependencies(one)
         else:
@@ -267,9 +266,7 @@ def _dependencies(function: FunctionType) -> list[Any]:
     for module in modules:  # attributes that it uses, such as json.loads
         inner = [vars(module)[name] for name in names if name in vars(module)]
         found += inner
-        modules += [
-            one for one in inner if isinstance(one, ModuleType) and one not in modules
-        ]
+        modules += [x for x in inner if isinstance(x, ModuleType) and x not in modules]
     return [*found, *(ModuleType(name) for name in names if "." in name)]
 
 
@@ -393,10 +390,8 @@ class ExaminedContext:
         if not callable(what):
             reason = "ctx.after takes a function, such as self.on_round without ()"
             raise StudentError(reason)
-        name = getattr(call, "__name__", "a timer")
-        timer: Timer = self._inner.after(
-            float(delay_s), lambda: self._guard(name, call)
-        )
+        name, guard = getattr(call, "__name__", "a timer"), self._guard
+        timer: Timer = self._inner.after(float(delay_s), lambda: guard(name, call))
         return timer
 
     def emit(self, event: Event) -> None:
@@ -416,11 +411,9 @@ class ExaminedContext:
 
     def _validate(self, message: Any) -> Any:
         """Validate a message's type and fields, and return it."""
-        codec = self._spec.codec
-        if type(message) not in self._spec.messages:
-            reason = (
-                f"ctx.send takes {_format_types(self._spec.messages)}, not {message!r}"
-            )
+        codec, kinds = self._spec.codec, self._spec.messages
+        if type(message) not in kinds:
+            reason = f"ctx.send takes {_format_types(kinds)}, not {message!r}"
             raise StudentError(reason)
         try:
             codec.decode(codec.encode(message))
@@ -675,19 +668,13 @@ def student_error(error: BaseException, where: str) -> StudentError:
         CALL_MONITOR.ended = message, lines
         return NeverEnds(*CALL_MONITOR.ended)
     if isinstance(error, NotImplementedError):
-        message = f"{_innermost_function(error, where)} is not written yet"
-        detail = cut(str(error))
+        if "." in where and (frames := traceback.extract_tb(error.__traceback__)):
+            where = f"{where.partition('.')[0]}.{frames[-1].name}"  # the innermost
+        message, detail = f"{where} is not written yet", cut(str(error))
         return NotWritten(f"{message}: {detail}" if detail else message, lines)
     instead = HINTS.get(error.name or "") if isinstance(error, NameError) else None
     more = f"; {instead}" if instead and "." in where else ""
     return StudentError(f"{where} raised {named(error)}{more}", lines)
-
-
-def _innermost_function(error: BaseException, where: str) -> str:
-    """Return the qualified name of the innermost function that raised an error."""
-    frames = traceback.extract_tb(error.__traceback__)
-    owner = where.partition(".")[0]
-    return f"{owner}.{frames[-1].name}" if frames and "." in where else where
 
 
 def named(error: BaseException) -> str:
@@ -698,19 +685,16 @@ def named(error: BaseException) -> str:
     >>> named(KeyError("n07"))
     "KeyError: 'n07'"
     """
-    text = cut(str(error))
-    name = type(error).__name__
+    name, text = type(error).__name__, cut(str(error))
     return f"{name}: {text}" if text else name
 
 
 def own_lines(error: BaseException) -> str:
     """Format the traceback frames outside p2pkit, most recent last."""
-    frames = traceback.extract_tb(error.__traceback__)
-    theirs = [
-        one for one in frames if not Path(one.filename).is_relative_to(PACKAGE_DIR)
-    ]
     if isinstance(error, SyntaxError):
-        theirs = []
+        return ""
+    frames = traceback.extract_tb(error.__traceback__)
+    theirs = [x for x in frames if not Path(x.filename).is_relative_to(PACKAGE_DIR)]
     return "\n".join(
         f"in {one.name}, line {one.lineno}: {one.line or ''}".rstrip()
         for one in theirs[-MAX_FRAMES:]

@@ -83,10 +83,11 @@ def profile_protocol(trial: Trial) -> ProtocolProfile:
     """Measure the protocol of a trial."""
     recovery_s, latency_s = _measure_recovery(trial)
     lasts_s, settles_s, rate_hz = trial.lasts_s, trial.lasts_s, trial.rate_hz
-    if "lasts_s" in trial.unset:
+    sets_duration, sets_rate = "lasts_s" in trial.unset, "rate_hz" in trial.unset
+    if sets_duration:
         lasts_s = max(lasts_s, round(FAULT_RECOVERIES * recovery_s, 1))
         settles_s = max(settles_s, round(SETTLE_RECOVERIES * recovery_s, 1))
-    if "rate_hz" in trial.unset:
+    if sets_rate:
         rate_hz = CALLS_PER_RECOVERY * min(trial.nodes, 10) / recovery_s
 
     seen, timers_s = Counter[Signal](), [0.0]
@@ -96,7 +97,7 @@ def profile_protocol(trial: Trial) -> ProtocolProfile:
 
     def probe(run: Run) -> None:
         Signals(run, note, None)
-        if "lasts_s" in trial.unset:
+        if sets_duration:
             times_s = (lasts_s * n / TIMER_SAMPLES for n in range(TIMER_SAMPLES))
             look = partial(_sample_timers, run, timers_s)
             ScheduleRunner(run, ((at_s, look) for at_s in times_s))
@@ -112,10 +113,9 @@ def profile_protocol(trial: Trial) -> ProtocolProfile:
         if trial.improvise(seed, mix, probe=probe).is_storm:
             break
     del seen[Signal("emits", "Joined")]  # the faults cause it themselves
-    mix, sets_rate = FaultMix(lasts_s, settles_s, rate_hz), "rate_hz" in trial.unset
+    mix = FaultMix(lasts_s, settles_s, rate_hz)
     signals, methods = _useful_signals(seen), tuple(sorted(trial.calls))
     timer_s = max(x for x in timers_s if x <= MAX_TIMER_RATIO * recovery_s)
-    sets_duration = "lasts_s" in trial.unset
     return ProtocolProfile(
         mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods, sets_duration
     )

@@ -65,6 +65,10 @@ class TimelineLine(NamedTuple):
     text: str
 
 
+_Entry = tuple[float, str, str, str, bool]
+"""The time, node, style and text of a line, and whether it is significant."""
+
+
 @dataclass
 class Turn:
     """What one node did at one instant; or a fault, if `node` is empty."""
@@ -89,9 +93,7 @@ class Timeline:
         times_s += [max(x.at_s for x in y.records) for y in failures if y.records]
         self.broke_s = min(times_s, default=inf) - played.began_s
         self.first_s, self.last_s = self._window()
-        took_s = [
-            took for one in played.flights if (took := _latency_s(one)) is not None
-        ]
+        took_s = [x for x in map(_latency_s, played.flights) if x is not None]
         self.latency_s = played.case.usual_s or median(took_s or [0.0])
 
     def _window(self) -> tuple[float, float]:
@@ -109,9 +111,7 @@ class Timeline:
             if len(before_s) > most:
                 first_s = max(first_s, before_s[-most])
         # A write is lost long before the final read that shows it.
-        cause_s = min(
-            (x.evidence.get("cause_s", inf) for x in played.wrong), default=inf
-        )
+        cause_s = min([inf, *(x.evidence.get("cause_s", inf) for x in played.wrong)])
         if cause_s < first_s:
             first_s = cause_s
             for times_s, most in (calls_s, MAX_CALLS), (sent_s, MAX_MESSAGES):
@@ -124,36 +124,32 @@ class Timeline:
 
     def is_in_witness(self, call: Call) -> bool:
         """Return whether a call is part of a counterexample."""
-        return any(_is_same_call(call, one) for one in self.calls)
+        if call.began_seq:  # their times may count from different origins
+            return any(call.began_seq == one.began_seq for one in self.calls)
+        return any(call == one for one in self.calls)
 
     @cached_property
     def hops(self) -> list[Hop]:
         """The messages that were sent or received in the part that is shown."""
-        flights = self.played.flights
-        is_even = self.played.case.usual_s is not None
-        late_s = (
-            self.latency_s + 1e-6
-            if is_even
-            else LATE_FACTOR * max(self.latency_s, 1e-3)
-        )
+        late_s = self.latency_s + 1e-6
+        if self.played.case.usual_s is None:
+            late_s = LATE_FACTOR * max(self.latency_s, 1e-3)
         originals, found = dict[Any, MessageTransit](), []
-        for flight in flights:
+        for flight in self.played.flights:
             key = flight.source, flight.target, flight.data
+            same_object = flight.source, flight.target, id(flight.data)
             mark, took = "", _latency_s(flight)
             if flight.sent_s is not None:
-                originals[key] = originals[*key[:2], id(flight.data)] = flight
-            elif first := originals.get(
-                (*key[:2], id(flight.data)), originals.get(key)
-            ):
+                originals[key] = originals[same_object] = flight
+            elif first := originals.get(same_object, originals.get(key)):
                 flight = msgspec.structs.replace(flight, sent_s=first.sent_s)
                 mark = "duplicate"
             if flight.lost and flight.lost not in EXPECTED_LOSSES:
                 mark = "lost"
             elif took is not None and took > late_s:
                 mark = "late"
-            if self.in_window(
-                flight.heard_s if mark == "duplicate" else flight.at_s
-            ) or (mark and self.in_window(flight.heard_s)):
+            at_s = flight.heard_s if mark == "duplicate" else flight.at_s
+            if self.in_window(at_s) or (mark and self.in_window(flight.heard_s)):
                 found.append(Hop(flight, *self._describe(flight), mark))
         if sum(bool(one.mark) for one in found) <= MAX_MARKS or not self.has_state:
             return found
@@ -177,11 +173,10 @@ class Timeline:
     def turns(self) -> list[Turn]:
         """The actions of all nodes and the faults, in time order."""
         turns: dict[tuple[float, str], Turn] = {}
-        for at_s, node, line, matters in self._lines():
+        for at_s, node, style, text, matters in self._lines():
             if self.in_window(at_s):
-                key = round(at_s, 9), node
-                turn = turns.setdefault(key, Turn(at_s, node))
-                turn.lines.append(line)
+                turn = turns.setdefault((round(at_s, 9), node), Turn(at_s, node))
+                turn.lines.append(TimelineLine(style, text))
                 turn.is_routine &= not matters
         found = [turns[key] for key in sorted(turns)]
         while self.last_s == inf and found and found[-1].is_routine and self.has_state:
@@ -193,54 +188,36 @@ class Timeline:
         """Whether any node state was recorded other than at a start or while down."""
         return any(not (one.is_new or one.is_down) for one in self.played.states)
 
-    def _lines(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
-        """Yield (time, node, line, is significant) tuples, causes before effects."""
+    def _lines(self) -> Iterator[_Entry]:
+        """Yield all lines, causes before effects."""
         played = self.played
         for number, step in enumerate(played.case.steps, 1):
             if step.do != "call":
                 what = str(step).partition(": ")[2]
-                yield (
-                    step.at_s,
-                    "",
-                    TimelineLine("fault", f"Step {number}: {what}"),
-                    True,
-                )
+                yield step.at_s, "", "fault", f"Step {number}: {what}", True
                 if step.lasts_s < inf:
                     what = f"Step {number} ends ({what.rpartition(', for ')[0]})"
-                    yield step.ends_s, "", TimelineLine("heal", what), True
+                    yield step.ends_s, "", "heal", what, True
+        ends = list[_Entry]()
         for call in played.history:
-            is_open = call.ended_s > call.began_s
-            label = call.said().partition(".")[2]
-            label = (
-                label.rpartition(" -> " if call.outcome == "ok" else " ")[0] or label
-            )
-            if is_open:
-                style = "blamed" if self.is_in_witness(call) else "call"
-                yield (
-                    call.began_s,
-                    self.nodes[call.node],
-                    TimelineLine(style, label),
-                    True,
-                )
+            node, label = self.nodes[call.node], call.said().partition(".")[2]
+            style = "blamed" if self.is_in_witness(call) else "call"
+            is_ok = call.outcome == "ok"
+            if call.ended_s > call.began_s:
+                request = label.rpartition(" -> " if is_ok else " ")[0]
+                yield call.began_s, node, style, request or label, True
+            if call.ended_s < inf:
+                ends.append((call.ended_s, node, style, truncate(label), is_ok))
         yield from self._receive_lines()
         for record in played.trace:
             if not isinstance(record.event, (Finished, Joined)):
                 style = "blamed" if record in self.records else "event"
                 label = f"emits {truncate(stable_text(record.event, played.names))}"
-                yield (
-                    record.at_s - played.began_s,
-                    record.node,
-                    TimelineLine(style, label),
-                    True,
-                )
-        for call in played.history:
-            if call.ended_s < inf:
-                style = "blamed" if self.is_in_witness(call) else "call"
-                line = TimelineLine(style, truncate(call.said().partition(".")[2]))
-                yield call.ended_s, self.nodes[call.node], line, call.outcome == "ok"
+                yield record.at_s - played.began_s, record.node, style, label, True
+        yield from ends
         yield from self._send_lines()
 
-    def _send_lines(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
+    def _send_lines(self) -> Iterator[_Entry]:
         alike = defaultdict[tuple[float, str, str, bool], list[str]](list)
         for flight, _, text, mark in self.hops:
             if flight.sent_s is not None and mark != "duplicate":
@@ -249,22 +226,21 @@ class Timeline:
                 alike[flight.sent_s, flight.source, text, bool(mark)].append(target)
         for (at_s, node, text, is_odd), targets in alike.items():
             label = f"to {', '.join(targets)}: {truncate(text)}"
-            yield at_s, node, TimelineLine("odd" if is_odd else "out", label), is_odd
+            yield at_s, node, "odd" if is_odd else "out", label, is_odd
 
-    def _receive_lines(self) -> Iterator[tuple[float, str, TimelineLine, bool]]:
+    def _receive_lines(self) -> Iterator[_Entry]:
         """Yield each change of state, right after the message that caused it."""
-        waiting = defaultdict[Any, list[tuple[float, str, TimelineLine, bool]]](list)
+        waiting = defaultdict[Any, list[_Entry]](list)
         for flight, _, text, mark in self.hops:
             if flight.heard_s is not None:
                 when = f" ({mark}: sent at {flight.at_s:.3f} s)" if mark else ""
                 label = f"from {flight.source}{when}: {truncate(text)}"
-                remark = TimelineLine("odd" if mark else "in", label)
-                key = flight.heard_s, flight.target
-                waiting[*key, flight.data].append((*key, remark, bool(mark)))
+                key, style = (flight.heard_s, flight.target), "odd" if mark else "in"
+                waiting[*key, flight.data].append((*key, style, label, bool(mark)))
         for state, remarks, matters in self._changes:
             if causes := waiting.get((state.at_s, state.node, state.cause)):
                 yield causes.pop(0)
-            yield from ((state.at_s, state.node, one, matters) for one in remarks)
+            yield from ((state.at_s, state.node, *one, matters) for one in remarks)
         for rest in waiting.values():
             yield from rest
 
@@ -279,17 +255,17 @@ class Timeline:
                 pairs.append((state, old, changed))
             latest[state.node] = state
         # Do not highlight values that change with most messages, such as a deadline.
-        often = Counter(
-            x for one, _, some in pairs if self.in_window(one.at_s) for x in some
-        )
+        shown = (changed for state, _, changed in pairs if self.in_window(state.at_s))
+        often = Counter(name for changed in shown for name in changed)
         messages = sum(self.in_window(one.at_s) for one in self.played.flights)
         most, found = max(20, messages // 4), []
         for state, old, changed in pairs:
             new, style = state.values, "reset" if state.is_new else "state"
-            texts = (
-                y for x in changed for y in _describe_change(x, old.get(x), new.get(x))
-            )
-            remarks = [TimelineLine(style, one) for one in texts]
+            remarks = [
+                TimelineLine(style, text)
+                for name in changed
+                for text in _describe_change(name, old.get(name), new.get(name))
+            ]
             if state.is_new:
                 kept = ", ".join(x for x in new if x not in changed and new[x])
                 label = f"restarts; unchanged: {kept or 'nothing'}"
@@ -316,11 +292,7 @@ def format_value(value: Value | None) -> str:
 
 def _describe_change(name: str, old: Value | None, new: Value | None) -> Iterator[str]:
     """Describe a change; of a list or a dictionary, the items that changed."""
-    if (
-        type(old) is not type(new)
-        or not isinstance(new, (list, dict))
-        or not (old and new)
-    ):
+    if not (old and new and type(old) is type(new) and isinstance(new, list | dict)):
         change = _format_change(format_value(old), format_value(new))
         yield f"{name or 'state'}: {change}"
         return
@@ -368,10 +340,3 @@ def _latency_s(flight: MessageTransit) -> float | None:
     if flight.sent_s is None or flight.heard_s is None:
         return None
     return flight.heard_s - flight.sent_s
-
-
-def _is_same_call(call: Call, other: Call) -> bool:
-    """Compare calls whose times may count from different origins."""
-    if call.began_seq:
-        return call.began_seq == other.began_seq
-    return call == other

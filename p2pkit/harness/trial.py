@@ -23,7 +23,7 @@ from operator import attrgetter, gt
 from time import monotonic
 from typing import Any, ClassVar, NamedTuple, Self, TypeVar, cast
 
-import msgspec
+from msgspec import structs
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.external import is_external
@@ -208,10 +208,8 @@ class Trial:
         self.unset = {name for name, value in given.items() if value is None}
         rate_hz = 20.0 if rate_hz is None else rate_hz
         lasts_s = 2.0 if lasts_s is None else lasts_s
-        arguments.require_positive(
-            rate_hz=rate_hz, lasts_s=lasts_s, patience_s=patience_s
-        )
-        arguments.require_positive(max_handler_s=max_handler_s)
+        arguments.require_positive(rate_hz=rate_hz, lasts_s=lasts_s)
+        arguments.require_positive(patience_s=patience_s, max_handler_s=max_handler_s)
         require(isinstance(recovers, bool), "recovers must be True or False", recovers)
         self.recovers, self.max_handler_s = recovers, max_handler_s
         if max_events_hz is None:
@@ -233,9 +231,8 @@ class Trial:
         self.plan = arguments.validate_steps(plan, inf if is_open else 2 * lasts_s, Aim)
         self.aims = tuple(one for one in plan if isinstance(one, Aim))
         # By default, every message sent during the workload arrives before the end.
-        most_s = min(lasts_s, MAX_LATENCY_S)
-        usual = Link(latency=Pareto(least_s=0.005, shape=1.0, most_s=most_s))
-        self.link = link or usual
+        max_s = min(lasts_s, MAX_LATENCY_S)
+        self.link = link or Link(latency=Pareto(least_s=0.005, shape=1.0, most_s=max_s))
         self._set_protocol(protocol, resolve(Cluster.__init__, protocol, settings))
 
     def __new__(cls, protocol: Any = None, *args: Any, **options: Any) -> Self:
@@ -250,12 +247,9 @@ class Trial:
 
     def _set_protocol(self, protocol: type[Any], settings: dict[str, Any]) -> None:
         arguments.require_protocol(protocol, self.calls, (*self.claims, *self.always))
-        for name, remedy in (
-            ("seed", "pass it to play(), seeds() or check()"),
-            ("nodes", "pass it to Trial()"),
-        ):
+        for name, to in ("seed", "play(), seeds() or check()"), ("nodes", "Trial()"):
             if name in settings:
-                reason = f"{name}={settings[name]!r} is not a setting: {remedy}"
+                reason = f"{name}={settings[name]!r} is not a setting: pass it to {to}"
                 raise LabError(reason)
         self.protocol, self.settings = protocol, settings
         claims = self.claims if isinstance(self.chaos, Nemesis) else ()
@@ -294,7 +288,7 @@ class Trial:
         steps += self._draw_calls(
             rng, mix.rate_hz, 0.0, partial(gt, mix.lasts_s), mix.favorite, set()
         )
-        return msgspec.structs.replace(empty, steps=_sort_steps(steps), ends_s=ends_s)
+        return structs.replace(empty, steps=_sort_steps(steps), ends_s=ends_s)
 
     def _draw_calls(
         self,
@@ -308,9 +302,8 @@ class Trial:
         """Draw the calls of a dictionary workload, which do not wait for each other."""
         at_s, verbs = from_s + rng.expovariate(rate_hz), sorted(self.calls)
         verbs += [favorite] * (FAVORITE_WEIGHT - 1) if favorite else []
-        nodes = range(self.nodes)
         while verbs and goes_on(at_s):
-            verb, node = rng.choice(verbs), rng.choice(nodes)
+            verb, node = rng.choice(verbs), rng.choice(range(self.nodes))
             args = self._draw_arguments(rng, verb, written)
             yield Step(round(at_s, 6), "call", (node, verb, *args))
             at_s += rng.expovariate(rate_hz)
@@ -360,7 +353,7 @@ class Trial:
         # The settling time is an estimate, and a slow recovery is no violation.
         if mix and played.outcome == "inconclusive" and _lacks_success(played.history):
             mix = mix._replace(settles_s=OVERTIME_FACTORS[0] * mix.settles_s)
-            case = msgspec.structs.replace(case, ends_s=mix.lasts_s + mix.settles_s)
+            case = structs.replace(case, ends_s=mix.lasts_s + mix.settles_s)
             played = _note_overtime(self._run(case, mix, carrier, watched))
         over_s = played.began_s + (case.ends_s or 2 * self.lasts_s)
         is_early = played.broke_s is not None and played.broke_s < over_s
@@ -398,7 +391,7 @@ class Trial:
         settles_s = self.mix(case.seed).settles_s
         for factor in OVERTIME_FACTORS:
             ends_s = (case.ends_s or 2 * self.lasts_s) + (factor - 1) * settles_s
-            again = self._replay(msgspec.structs.replace(case, ends_s=ends_s))
+            again = self._replay(structs.replace(case, ends_s=ends_s))
             if not again.is_storm and claims.isdisjoint(x.claim for x in again.wrong):
                 again = self._replay(again.case, watched) if watched else again
                 return _note_overtime(again)
@@ -436,15 +429,19 @@ class Trial:
         probe: Callable[[Run], object] | None = None,
     ) -> Played:
         """Run a case; with a `mix`, add client calls and targeted faults to it."""
-        if self.recovers and self.is_repeatable and self._served_everywhere is None:
-            self._survey_service(case, mix)
+        is_unknown = self.is_repeatable and self._served_everywhere is None
+        has_faults = any(x.do != "call" for x in case.steps) or (mix and mix.aims)
+        if self.recovers and is_unknown and (has_faults or self.aims):
+            calm = self._calm()  # shows which methods every node serves
+            calm.claims, calm.always, calm.recovers = (), (), False
+            self._served_everywhere = recovery.served_everywhere(calm.play(0).history)
         link, usual_s = self.link, case.usual_s
         if case.ends_s and usual_s is not None and not case.odd:
             # Unlike fixed per-message delays, a link lets faults such as `slow` act.
             link, usual_s = Link(latency=Constant(usual_s)), None
         book = DeliveryLog(f"{case.seed}/{case.luck}", usual_s, case.odd)
         if carrier == "virtual":
-            link = LoggedLink(**msgspec.structs.asdict(link), book=book)
+            link = LoggedLink(**structs.asdict(link), book=book)
         options: dict[str, Any] = {"progress": "none", "carrier": carrier, "link": link}
         options |= {"seed": case.seed, **self.settings}
         options = unambiguous(Cluster.__init__, self.protocol, options)
@@ -478,13 +475,6 @@ class Trial:
         shared = unsound.shared_state(self.protocol, before)
         return played._replace(verdicts=(*played.verdicts, *shared))
 
-    def _survey_service(self, case: Case, mix: FaultMix | None) -> None:
-        """Learn which methods every node serves, if this run has faults."""
-        if self.aims or (mix and mix.aims) or any(x.do != "call" for x in case.steps):
-            calm = self._calm()
-            calm.claims, calm.always, calm.recovers = (), (), False
-            self._served_everywhere = recovery.served_everywhere(calm.play(0).history)
-
     def _runaway_verdict(self, error: BaseException) -> Verdict:
         """Return the verdict of a run that a storm or the watchdog has ended."""
         if isinstance(error, Storm):
@@ -505,8 +495,11 @@ class Trial:
         began_s, rules = cluster.now(), cluster.run.rules
         invariants = judging.Invariants(self.always, cluster)
         follow(cluster.run, case.steps)  # the cluster's journal need not copy them
-        if self.plan:
-            case = _with_node_indices(case, cluster)
+        if self.plan:  # it may refer to nodes by name, and a case does so by index
+            named = {node for one in case.steps for node in one.nodes}
+            places = {node: cluster.run.record_of(node).index for node in named}
+            steps = tuple(one.among(places) for one in case.steps)
+            case = structs.replace(case, steps=steps)
         window = overlay = aiming = recording = None
         clients, added = list[ClosedLoopClient](), list[Step]()
         try:
@@ -557,7 +550,7 @@ class Trial:
             verdicts += unsound.dead_tasks(self.protocol, errors, case.nodes, calm_s)
             notes += (f"a task died of {name}" for name in errors)
         return Played(
-            msgspec.structs.replace(case, steps=steps),
+            structs.replace(case, steps=steps),
             history,
             cluster.trace,
             tuple(verdicts),
@@ -603,9 +596,8 @@ class Trial:
         self, cluster: Cluster, case: Case, mix: FaultMix, added: list[Step]
     ) -> list[ClosedLoopClient]:
         """Start the clients and reactive calls; the latter are appended to `added`."""
-        pace = ClientPacing(
-            lambda _: mix.rate_hz, self.patience_s, partial(gt, mix.lasts_s)
-        )
+        goes_on = partial(gt, mix.lasts_s)
+        pace = ClientPacing(lambda _: mix.rate_hz, self.patience_s, goes_on)
         if isinstance(self.chaos, Nemesis):
             calls = MAX_FINAL_CALLS * min(case.nodes, 10) * (len(self.calls) or 2)
             final_hz = max(mix.rate_hz, calls / (mix.settles_s or inf))
@@ -620,11 +612,8 @@ class Trial:
                 step.begin(cluster.run)
 
             rng = _rng(case, "recovery")
-            written = {
-                frozen(x.args[2:])
-                for x in case.steps
-                if x.do == "call" and x.args[1] in self._writes
-            }
+            planned = (one.args for one in case.steps if one.do == "call")
+            written = {frozen(args[2:]) for args in planned if args[1] in self._writes}
             if mix.burst and cluster.run.is_virtual:
                 draw = partial(self._draw_arguments, written=written)
                 verbs = sorted(self.calls)
@@ -632,13 +621,10 @@ class Trial:
             more = self._draw_calls(
                 rng, final_hz, mix.lasts_s, pace.goes_on, None, written
             )
-            ScheduleRunner(
-                cluster.run, ((one.at_s, partial(call, one)) for one in more)
-            )
+            ScheduleRunner(cluster.run, ((x.at_s, partial(call, x)) for x in more))
+        start = partial(ClosedLoopClient, pace, cluster)
         return [
-            ClosedLoopClient(
-                pace, cluster, node, self.client, _rng(case, "client", node)
-            )
+            start(node, self.client, _rng(case, "client", node))
             for node in range(case.nodes)
             if self.client
         ]
@@ -646,14 +632,12 @@ class Trial:
     def _start_injector(
         self, cluster: Cluster, case: Case, mix: FaultMix
     ) -> Injector | None:
-        if not (self.aims or mix.aims):
+        if not (aims := (*self.aims, *mix.aims)):
             return None
-        at_once, max_copies = case.nodes, inf
-        if isinstance(self.chaos, Nemesis):
-            max_copies = MAX_COPIES
-            at_once = self.chaos.at_once or max(1, (case.nodes - 1) // 2)
-        rng = _rng(case, "aims")
-        return Injector(cluster.run, (*self.aims, *mix.aims), rng, at_once, max_copies)
+        start = partial(Injector, cluster.run, aims, _rng(case, "aims"))
+        if not isinstance(self.chaos, Nemesis):
+            return start(case.nodes)
+        return start(self.chaos.at_once or max(1, (case.nodes - 1) // 2), MAX_COPIES)
 
     def compare(self, seed: int) -> Both:
         """Run a seed in virtual time and then, in real time, on real sockets."""
@@ -715,9 +699,7 @@ class Trial:
             took_s = monotonic() - began_s
             # A search that stops at a failure may need only a few seeds.
             is_long = not stops and took_s * len(seeds) > MIN_PARALLEL_S * done
-            if workers > 1 and took_s >= (
-                MIN_PARALLEL_S / 10 if is_long else MIN_PARALLEL_S
-            ):
+            if workers > 1 and took_s >= MIN_PARALLEL_S / (10 if is_long else 1):
                 break
             yield self._run_seeds([seeds[done]])
             done += 1
@@ -734,11 +716,9 @@ class Trial:
             played = self.play(seed)
             holds = played.holds or (False if played.wrong else None)
             attempts = judging.count_attempts(played.history)
-            reason = (
-                f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
-            )
+            why = f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
             rest = played.is_storm, played.reached, played.exposure
-            found.append(_Summary(seed, holds, attempts, reason, *rest))
+            found.append(_Summary(seed, holds, attempts, why, *rest))
             if played.is_storm:  # it ends the search
                 break
             del played
@@ -791,12 +771,12 @@ class Trial:
         """
         if not found.failed:
             return self.play(found.unknown[0], watched=True)
-        _say(f"Seed {found.failed[0]} fails; shrinking it for up to {SHRINK_S:g} s.")
-        played = self.play(found.failed[0])
-        if not played.wrong:
+        seed = found.failed[0]
+        _say(f"Seed {seed} fails; shrinking it for up to {SHRINK_S:g} s.")
+        if not (played := self.play(seed)).wrong:
             reason = (
-                f"seed {found.failed[0]} failed, but not when it was replayed: the "
-                "protocol or a property is not deterministic; try p2pkit test --twice"
+                f"seed {seed} failed, but not when it was replayed: the protocol or a "
+                "property is not deterministic; try p2pkit test --twice"
             )
             raise LabError(reason)
         is_stuck = any(one.claim == judging.NOT_STUCK_CLAIM for one in played.wrong)
@@ -837,9 +817,8 @@ class Trial:
         found = _combine_runs(self, len(done), done)
         counts = f"(operations: {found.operations})"
         if len(found.failed) > rate.planned - rate.needed:
-            reason = (
-                f"the properties held in {rate}, but {odds:.0%} is required {counts}"
-            )
+            required = f"{odds:.0%} is required {counts}"
+            reason = f"the properties held in {rate}, but {required}"
             raise AssertionError(reason)
         if not rate.is_enough or len(found.unknown) == len(done):
             reason = (
@@ -888,16 +867,10 @@ class Inconclusive(AssertionError):
 def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
     """Combine run results; none passes if together they exercised too little."""
     done = sorted(done, key=attrgetter("seed"))
-    attempts: Attempts = Counter()
-    for one in done:
-        attempts.update(one.attempts)
+    attempts: Attempts = sum((one.attempts for one in done), Counter())
     reached = coverage.count(trial.protocol, trial.aims, [x.reached for x in done])
-    operations = Operations(
-        *(
-            sum(calls for (_, outcome), calls in attempts.items() if outcome == wanted)
-            for wanted in Operations._fields
-        )
-    )
+    outcomes = Counter(outcome for _, outcome in attempts.elements())
+    operations = Operations(*(outcomes[one] for one in Operations._fields))
     runs = [one.exposure for one in done], trial.nodes, operations
     never = (
         judging.describe_no_success(attempts)
@@ -950,14 +923,13 @@ def _lacks_success(calls: Sequence[Call], since_s: float = -inf) -> bool:
 
 def relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
     """Return calls or message records with times relative to `began_s`."""
-    return tuple(map(partial(_shift_times, began_s), some) if began_s else some)
 
+    def shift(one: Any) -> Any:
+        names = "began_s", "ended_s", "sent_s", "heard_s"
+        known = (name for name in names if getattr(one, name, None) is not None)
+        return structs.replace(one, **{x: getattr(one, x) - began_s for x in known})
 
-def _shift_times(began_s: float, one: T) -> T:
-    times = ("began_s", "ended_s", "sent_s", "heard_s")
-    found = {name: getattr(one, name, None) for name in times}
-    moved = {name: at_s - began_s for name, at_s in found.items() if at_s is not None}
-    return msgspec.structs.replace(one, **moved)  # type: ignore[type-var]
+    return tuple(map(shift, some) if began_s else some)
 
 
 def _retime_verdict(
@@ -966,25 +938,12 @@ def _retime_verdict(
     """Return a verdict whose text quotes the `new` calls in place of the `old` ones."""
     if verdict.outcome != "fails":
         return verdict
-    texts = {
-        str(a): str(b)
-        for a, b in zip(old, new, strict=True)
-        if str(a) in verdict.detail
-    }
+    pairs = zip(old, new, strict=True)
+    texts = {str(a): str(b) for a, b in pairs if str(a) in verdict.detail}
     if not texts:
         return verdict
-    pattern = "|".join(map(re.escape, texts))
-    return replace(
-        verdict, detail=re.sub(pattern, lambda x: texts[x[0]], verdict.detail)
-    )
-
-
-def _with_node_indices(case: Case, cluster: Cluster) -> Case:
-    """Return a case whose steps refer to nodes by index, not by name."""
-    named = {node for one in case.steps for node in one.nodes}
-    places = {node: cluster.run.record_of(node).index for node in named}
-    steps = tuple(one.among(places) for one in case.steps)
-    return msgspec.structs.replace(case, steps=steps)
+    pattern = re.compile("|".join(map(re.escape, texts)))
+    return replace(verdict, detail=pattern.sub(lambda x: texts[x[0]], verdict.detail))
 
 
 def _sort_steps(steps: Iterable[Step]) -> tuple[Step, ...]:

@@ -41,9 +41,8 @@ def _user_classes(protocol: type[Any]) -> list[type[Any]]:
         if one in found or one.__module__.partition(".")[0] in SKIP_PACKAGES:
             continue
         found.append(one)
-        for method in map(
-            inspect.unwrap, filter(inspect.isfunction, vars(one).values())
-        ):
+        functions = filter(inspect.isfunction, vars(one).values())
+        for method in map(inspect.unwrap, functions):
             for name in method.__code__.co_names if inspect.isfunction(method) else ():
                 if isinstance(used := method.__globals__.get(name), type):
                     todo += used.__mro__ if used.__module__ == one.__module__ else ()
@@ -84,9 +83,8 @@ def dead_tasks(
     """
     for name, records in errors.items():
         kind = name.partition(" ")[0]
-        is_excused = kind != "OSError" and any(
-            one.__name__ == kind for one in protocol.expected_errors
-        )
+        expected = (one.__name__ for one in protocol.expected_errors)
+        is_excused = kind != "OSError" and kind in expected
         if NETWORK_ERROR.search(kind):
             is_excused |= "Timeout" in kind or len(records) > nodes
             is_excused |= records[-1].at_s >= calm_until_s

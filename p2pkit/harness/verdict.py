@@ -154,11 +154,8 @@ class Verdict(msgspec.Struct, frozen=True):
     @property
     def passed(self) -> bool:
         """Whether every property holds in full."""
-        return (
-            bool(self.findings)
-            and not self.stopped
-            and all(one.holds for one in self.findings)
-        )
+        is_checked = bool(self.findings) and not self.stopped
+        return is_checked and all(one.holds for one in self.findings)
 
 
 def ask(

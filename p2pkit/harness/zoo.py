@@ -120,9 +120,7 @@ def _check_views_full(run: Any) -> Verdict:
         views = {one: one.inspect() for one in run.alive}
         lack = [one for one in views if len(views[one]["active"]) < run.config.active]
         not_full = {one.address for one in lack}
-        return [
-            one.name for one in lack if not_full.intersection(views[one]["passive"])
-        ]
+        return [x.name for x in lack if not_full.intersection(views[x]["passive"])]
 
     with suppress(RequestTimeout):
         run.wait_until(lambda _: not underfilled(), timeout_s=10 * run.config.shuffle_s)
@@ -173,9 +171,7 @@ def _check_search(run: Any) -> Verdict:
     run.pause(paused.name)
     run.advance(12)
     found = {x.name: [hit.address for hit in x.search("last", want=9)] for x in others}
-    return check_each(
-        "what is there is found", found, lambda one: one == [owner.address]
-    )
+    return check_each("what is there is found", found, lambda x: x == [owner.address])
 
 
 def _check_mean(run: Any) -> Verdict:
@@ -200,9 +196,8 @@ def _check_rumor(run: Any) -> Verdict:
     rumor = run[0].publish(b"last")
     run.advance(60 * run.config.round_s)
     found = {x.name: (x.knows(rumor), x.inspect()["hot"]) for x in run.alive}
-    return check_each(
-        "all hear a rumor, and it ends", found, lambda x: x[0] and not x[1]
-    )
+    claim = "all hear a rumor, and it ends"
+    return check_each(claim, found, lambda x: x[0] and not x[1])
 
 
 def _check_events(run: Any) -> Verdict:
@@ -214,9 +209,7 @@ def _check_events(run: Any) -> Verdict:
     for one in run.trace:
         if isinstance(one.event, UserEvent):
             received[one.node].append(one.event.name)
-    return check_each(
-        "all get each event, once", received, lambda one: sorted(one) == sent
-    )
+    return check_each("all get each event, once", received, lambda x: sorted(x) == sent)
 
 
 def _check_rtt_error(run: Any) -> Verdict:
