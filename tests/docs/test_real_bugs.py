@@ -18,7 +18,10 @@ from tests.docs.test_testing import BLOCK, PAGE
 pytestmark = [pytest.mark.slow, pytest.mark.sockets]
 
 kademlia = pytest.importorskip("kademlia.network")
-pysyncobj = pytest.importorskip("pysyncobj")
+with pytest.MonkeyPatch.context() as patch:
+    # Its import replaces this function with one that works only on Windows.
+    patch.setattr(socket, "inet_ntop", socket.inet_ntop)
+    pysyncobj = pytest.importorskip("pysyncobj")
 
 
 def python(folder: Path, program: str) -> str:
