@@ -121,7 +121,7 @@ class Metainfo(Struct, frozen=True):
 
     def tree(self, index: int) -> Tree:
         """Return the version 2 Merkle tree of the file that contains a piece."""
-        return self.trees[bisect_right(self.trees, index, key=lambda x: x.first) - 1]
+        return self.trees[bisect_right(self.trees, index, key=_first_piece) - 1]
 
     def piece_size(self, index: int) -> int:
         """Return the size of one piece in bytes."""
@@ -157,6 +157,10 @@ class Metainfo(Struct, frozen=True):
     def magnet(self, peers: Sequence[Address] = ()) -> str:
         """Return the magnet link, with peers that have the content."""
         return str(self.link(peers))
+
+
+def _first_piece(tree: Tree) -> int:
+    return tree.first
 
 
 def _with_roots(files: list[File], rooted: list[File]) -> tuple[File, ...]:
