@@ -91,14 +91,12 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
     if len(share) > 1:
         reason = "a node shares one torrent: put the files into one folder"
         raise LocalProtocolError(reason)
-    path, config, tracker = share[0], plan.config, plan.config.announce
-    with _progress_bar("reading", path.name) as bar:
-        files = _files_to_share(path.resolve())
-        metainfo, store = torrents.describe_path(
-            path.resolve(), bar.update, config.version, files
-        )
-    metainfo = replace(metainfo, announce=tracker)
-    torrent = _write_torrent(path.resolve(), metainfo)
+    path, version = share[0].resolve(), plan.config.version
+    with _progress_bar("reading", share[0].name) as bar:
+        files = _files_to_share(path)
+        metainfo, store = torrents.describe_path(path, bar.update, version, files)
+    metainfo = replace(metainfo, announce=plan.config.announce)
+    torrent = _write_torrent(path, metainfo)
 
     @asynccontextmanager
     async def seeding(node: NetNode) -> AsyncIterator[dict[str, Any]]:
@@ -155,7 +153,7 @@ def run_get(
 
     With `http`, also serve media players at that address until a signal arrives.
     """
-    wanted, http_address = _read(torrent), parse_address(http) if http else None
+    wanted, player = _read(torrent), parse_address(http) if http else None
     contacts = [parse_address(one) for one in peers]
     if isinstance(wanted, Magnet):
         contacts += wanted.peers
@@ -169,13 +167,11 @@ def run_get(
             "of the DHT with --bootstrap HOST:PORT"
         )
         raise LocalProtocolError(reason)
-    for one in (*contacts, *nodes, http_address):
+    for one in (*contacts, *nodes, player):
         if one and not outside:
             require_loopback(one)
     folder.mkdir(parents=True, exist_ok=True)
-    getter = Downloader(
-        contacts, wanted.trackers, nodes, outside=outside, http=http_address
-    )
+    getter = Downloader(contacts, wanted.trackers, nodes, outside=outside, http=player)
     try:
         run_loop(lambda: getter.get(wanted, folder))
     except asyncio.CancelledError:

@@ -38,6 +38,5 @@ def play(
     """
     from p2pkit.systems.bittorrent.cli import run_get
 
-    run_get(
-        torrent, into, peer or (), bootstrap or (), outside=allow_outside, http=http
-    )
+    peers, nodes = peer or (), bootstrap or ()
+    run_get(torrent, into, peers, nodes, outside=allow_outside, http=http)

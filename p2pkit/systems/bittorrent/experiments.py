@@ -180,9 +180,7 @@ def steady_interest(
         for _ in range(samples):
             sim.advance(gap_s / samples)
             if i > leechers:
-                seen += _interest_ratios(
-                    [one.protocol.inspect() for one in present[1:]]
-                )
+                seen += _interest_ratios([x.protocol.inspect() for x in present[1:]])
             for one in [one for one in present[1:] if one.protocol.complete.done]:
                 one.stop()
                 present.remove(one)

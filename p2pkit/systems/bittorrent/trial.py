@@ -9,16 +9,11 @@ from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.safeguards import Patch, Removal, check_each, disable
 from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
-from p2pkit.systems.bittorrent.protocol import BitTorrent
+from p2pkit.systems.bittorrent.protocol import BitTorrent, pieces
 from p2pkit.systems.bittorrent.protocol.download import PieceRefused
-from p2pkit.systems.bittorrent.protocol.pieces import (
-    BLOCK_BYTES,
-    MemoryStore,
-    describe_bytes,
-)
 
-_FILE = b"".join(bytes([block]) * BLOCK_BYTES for block in range(1, 9))
-_TORRENT = describe_bytes("file", _FILE, 2 * BLOCK_BYTES)
+_FILE = b"".join(bytes([block]) * pieces.BLOCK_BYTES for block in range(1, 9))
+_TORRENT = pieces.describe_bytes("file", _FILE, 2 * pieces.BLOCK_BYTES)
 _POLLUTER = 3
 
 
@@ -27,7 +22,7 @@ class Sharer(BitTorrent):
 
     def seed(self, is_honest: bool) -> None:
         """Seed the file; unless `is_honest`, serve zeros instead."""
-        store = MemoryStore(_FILE if is_honest else len(_FILE))
+        store = pieces.MemoryStore(_FILE if is_honest else len(_FILE))
         self.take_part(_TORRENT, store, (1 << _TORRENT.count) - 1)
 
     def get(self) -> Operation[bytes]:
@@ -87,7 +82,7 @@ WHOLE = {
             Step(4.0, "kill", (1,), 1.0),
         ],
         topology="ring",
-        max_upload=4.0 * BLOCK_BYTES,
+        max_upload=4.0 * pieces.BLOCK_BYTES,
         round_s=1.0,
     )
 }

@@ -19,16 +19,14 @@ def types(payload: ByteSlices) -> Types:
     codes, min_len, max_len = (np.full(256, UNKNOWN, np.int64) for _ in range(3))
     for code, (number, kind) in enumerate(messages.MESSAGE_TYPES.items()):
         codes[number], min_len[number] = code, messages.FORMATS[kind].size
-        max_len[number] = (
-            np.iinfo(np.int64).max if messages.ends_in_bytes(kind) else min_len[number]
-        )
+        has_tail = messages.ends_in_bytes(kind)
+        max_len[number] = np.iinfo(np.int64).max if has_tail else min_len[number]
     first, length = payload.byte(0), payload.length
     fits = (length >= min_len[first]) & (length <= max_len[first])
     found.codes[:] = np.where(fits, codes[first], UNKNOWN)
     found.codes[length == 0] = found.code("KeepAlive")
-    is_handshake = payload.starts_with(messages.PREAMBLE) & (
-        length == messages.HANDSHAKE_BYTES
-    )
+    has_preamble = payload.starts_with(messages.PREAMBLE)
+    is_handshake = has_preamble & (length == messages.HANDSHAKE_BYTES)
     found.codes[is_handshake] = found.code("Handshake")
     return found
 
@@ -43,9 +41,8 @@ def tracker(payload: ByteSlices) -> Types:
 
 def is_tracker_connect(payload: ByteSlices) -> Mask:
     """Return a mask of the UDP tracker connect requests, which start every exchange."""
-    return np.asarray(
-        payload.starts_with(PROTOCOL_ID) & (payload.length == CONNECT_BYTES)
-    )
+    has_magic = payload.starts_with(PROTOCOL_ID)
+    return np.asarray(has_magic & (payload.length == CONNECT_BYTES))
 
 
 WIRE = Wire("bittorrent", look=types)

@@ -24,15 +24,9 @@ from p2pkit.core import (
 )
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
-from p2pkit.systems.edonkey import protocol
+from p2pkit.systems.edonkey import protocol, service
 from p2pkit.systems.edonkey.protocol.files import File
 from p2pkit.systems.edonkey.protocol.messages import high_id
-from p2pkit.systems.edonkey.service import (
-    files_in,
-    has_content,
-    hash_file,
-    open_part_file,
-)
 
 
 def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
@@ -43,7 +37,8 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
             "--bootstrap HOST:PORT, or add --set role=peer to serve without one"
         )
         raise LocalProtocolError(reason)
-    files = [hash_file(path, plan.config.part_bytes) for path in files_in(share)]
+    paths = service.files_in(share)
+    files = [service.hash_file(path, plan.config.part_bytes) for path in paths]
     if share and not files:
         reason = f"there is no file to share in {', '.join(map(str, share))}"
         raise LocalProtocolError(reason)
@@ -82,14 +77,14 @@ def run_get(
         if not outside:
             require_loopback(address)
     path, fetched = folder / link.name, 0
-    if not has_content(path, link):
+    if not service.has_content(path, link):
         if not servers and not sources:
             reason = (
                 f"the link names no source of {link.name!r}: add --bootstrap with a "
                 "server's HOST:PORT, or --peer with a peer's"
             )
             raise LocalProtocolError(reason)
-        with open_part_file(link, folder) as file:
+        with service.open_part_file(link, folder) as file:
             fetched = run_loop(lambda: _fetch(file, servers, sources, outside=outside))
     fields = {"link": str(link), "path": str(path), "bytes": link.size_bytes}
     say(json.dumps({"event": "complete", **fields, "fetched": fetched}))
@@ -124,19 +119,13 @@ async def _fetch(
 
     listen = "0.0.0.0" if outside else "127.0.0.1", 0
     network = Network(seed=secrets.randbits(256), on_record=on_record, outside=outside)
-    size = file.link.size_bytes
-    with tqdm(
-        desc="getting", total=size, unit="B", unit_scale=True, disable=None
-    ) as bar:
+    size, config = file.link.size_bytes, protocol.EdonkeyConfig(role="peer")
+    bar = tqdm(desc="getting", total=size, unit="B", unit_scale=True, disable=None)
+    with bar:
         async with network:
-            config = protocol.EdonkeyConfig(role="peer")
-            peer: protocol.Edonkey = network.add(
-                NAME, protocol.Edonkey, listen, config=config
-            ).protocol
-            peer.bootstrap(servers).then(on_login)
-            download = peer.add_file(file, sources)
-            download.then(
-                lambda x: ended.fail(x.error) if x.error else ended.finish(None)
-            )
+            node = network.add(NAME, protocol.Edonkey, listen, config=config)
+            node.protocol.bootstrap(servers).then(on_login)
+            done = node.protocol.add_file(file, sources)
+            done.then(lambda x: ended.fail(x.error) if x.error else ended.finish(None))
             await network.run(ended, inf)  # a download has its own time limits
     return fetched

@@ -82,9 +82,8 @@ def sampled_unavailability(
     rng, shares = np.random.default_rng(cluster.seed), []
     for _ in range(BATCHES):
         up = rng.random((-(-outages // BATCHES), len(cluster)), np.float32) >= down
-        shares.append(
-            np.mean(np.einsum("on,nv", up.astype(np.float32), holds) < cluster.config.k)
-        )
+        reachable = np.einsum("on,nv", up.astype(np.float32), holds)
+        shares.append(np.mean(reachable < cluster.config.k))
     return float(np.mean(shares)), float(np.std(shares, ddof=1)) / sqrt(BATCHES)
 
 
@@ -158,13 +157,10 @@ def under_churn(
 
     def moved_by(node: Any) -> int:
         sent = node.counters.sent
-        return sum(
-            sent[one].payload_bytes for one in ("Store", "Fetched") if one in sent
-        )
+        return sum(sent[x].payload_bytes for x in ("Store", "Fetched") if x in sent)
 
-    with settled_cluster(
-        Storage, nodes, seed, **{"round_s": 2.0} | settings
-    ) as cluster:
+    settings.setdefault("round_s", 2.0)
+    with settled_cluster(Storage, nodes, seed, **settings) as cluster:
         stored = fill(cluster, values, size)
         moved, began_s = -sum(map(moved_by, cluster)), cluster.now()
         for second in range(1, seconds + 1):

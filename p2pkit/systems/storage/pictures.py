@@ -6,7 +6,7 @@ Each returns matplotlib's axes, those given as `ax` or new ones.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import short
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
     from p2pkit.systems.storage.dynamo import Reading
-    from p2pkit.systems.storage.dynamo.versions import Clock
 
 PARITY, LOST = "#f2c078", "#cc3311"
 CENTERED: dict[str, Any] = {"ha": "center", "va": "center"}
@@ -43,9 +42,8 @@ def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
             )
     for y, (key, holders) in enumerate(rows):
         for name, index in holders.items():
-            face, ink = (
-                (KNOWN_COLOR, "white") if index < k or k == 1 else (PARITY, "black")
-            )
+            is_data = index < k or k == 1
+            face, ink = (KNOWN_COLOR, "white") if is_data else (PARITY, "black")
             ax.plot(columns[name], y, "s", color=face, markersize=14)
             ax.text(columns[name], y, str(index), color=ink, size=8, **CENTERED)
         ink, note = (LOST, ", too few") if left[key] < k else ("black", "")
@@ -80,9 +78,7 @@ def siblings(cluster: Any, key: bytes | str, ax: Axes | None = None) -> Axes:
     gets = (one for one in cluster.history if (one.verb, one.outcome) == ("get", "ok"))
     seen = dict.fromkeys(one.result for one in gets if one.args == (key,))
     states = sorted(seen, key=lambda one: sum(n for _, n in one.context))[-MAX_ROWS:]
-    earlier = {
-        b: [a for a in states if _precedes(a.context, b.context)] for b in states
-    }
+    earlier = {b: [a for a in states if _precedes(a, b)] for b in states}
     depth: dict[Reading, int] = {}
     levels: dict[int, list[Reading]] = defaultdict(list)
     for state in states:
@@ -96,29 +92,25 @@ def siblings(cluster: Any, key: bytes | str, ax: Axes | None = None) -> Axes:
             face = PARITY if len(state.values) > 1 else RANGE_COLOR
             frame = {"boxstyle": "round,pad=0.4", "fc": face, "ec": KNOWN_COLOR}
             x, label = place / (len(level) + 1), _label(state, names)
-            boxes[state] = ax.text(
-                x, y, label, bbox=frame, parse_math=False, **CENTERED
-            )
+            box = ax.text(x, y, label, bbox=frame, parse_math=False, **CENTERED)
+            boxes[state] = box
     for state, before in earlier.items():
         parents = (a for a in before if not any(a in earlier[b] for b in before))
-        _arrows(ax, [boxes[one] for one in parents], boxes[state])
+        for start, end in ((boxes[one], boxes[state]) for one in parents):
+            ends = {"patchA": start.get_bbox_patch(), "patchB": end.get_bbox_patch()}
+            arrow = {"arrowstyle": "-|>", "color": KNOWN_COLOR, **ends}
+            ax.annotate("", end.get_position(), start.get_position(), arrowprops=arrow)
     ax.set(xlim=(0, 1), ylim=(len(levels) - 0.4, -0.5))
     ax.set_axis_off()
     return ax
 
 
-def _precedes(a: Clock, b: Clock) -> bool:
-    return a != b and all(count <= dict(b).get(writer, 0) for writer, count in a)
+def _precedes(a: Reading, b: Reading) -> bool:
+    is_known = all(count <= dict(b.context).get(who, 0) for who, count in a.context)
+    return a.context != b.context and is_known
 
 
 def _label(state: Reading, names: dict[str, str]) -> str:
     values = "  |  ".join(repr(one)[2:-1][:MAX_VALUE_CHARS] for one in state.values)
     counts = (f"{names.get(who.split('/')[0], who)}: {n}" for who, n in state.context)
     return f"{values or 'nothing'}\n[{', '.join(counts)}]"
-
-
-def _arrows(ax: Axes, sources: Iterable[Any], target: Any) -> None:
-    for source in sources:
-        ends = {"patchA": source.get_bbox_patch(), "patchB": target.get_bbox_patch()}
-        arrow = {"arrowstyle": "-|>", "color": KNOWN_COLOR, **ends}
-        ax.annotate("", target.get_position(), source.get_position(), arrowprops=arrow)

@@ -51,9 +51,8 @@ def register_trial(*promises: str, **settings: Any) -> Trial:
         Settings of the store, such as ``r=1``, and of the `Trial`.
     """
     if unknown := [one for one in promises if one not in GUARANTEES]:
-        reason = (
-            f"there is no promise {unknown[0]!r}; there are {', '.join(GUARANTEES)}"
-        )
+        known = ", ".join(GUARANTEES)
+        reason = f"there is no promise {unknown[0]!r}; there are {known}"
         raise LabError(reason)
     usual: dict[str, Any] = {
         "nodes": 5, "chaos": CHAOS, "rate_hz": 60.0, "patience_s": 0.3,
@@ -123,21 +122,17 @@ SIBLINGS_TRIAL = Trial(
 
 def counts_every_increment(run: Any) -> Verdict:
     """Check that each node's counter equals the sum of all increments."""
-    done = [
-        one for one in run.history if (one.verb, one.outcome) == ("increment", "ok")
-    ]
+    done = [x for x in run.history if (x.verb, x.outcome) == ("increment", "ok")]
     total, counts = sum(one.args[1] for one in done), [n.count(KEY) for n in run.alive]
     detail = f"Clients added {total}, and nodes have {counts}."
-    return Verdict(
-        "every increment counts once", counts.count(total), len(counts), detail
-    )
+    claim = "every increment counts once"
+    return Verdict(claim, counts.count(total), len(counts), detail)
 
 
 def _converges_after_gossip(run: Any) -> Verdict:
     run.advance(2.0)  # ten more rounds, for slow replies
-    return history.converges(lambda n: (n.count(KEY), n.elements(KEY), n.read(KEY)))(
-        run
-    )
+    check = history.converges(lambda n: (n.count(KEY), n.elements(KEY), n.read(KEY)))
+    return check(run)
 
 
 CRDTS = Trial(

@@ -36,9 +36,7 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     ax, names = ax or axes(height=4.0), sorted(rows)
     first_s = min(row[0][0] for row in rows.values())
     last_s = max(row[-1][0] for row in rows.values())
-    full_s = (
-        max(_buffer_level_s(event) for row in rows.values() for _, event in row) or 1.0
-    )
+    full_s = max(_buffer_level_s(x) for row in rows.values() for _, x in row) or 1.0
     for y, name in enumerate(names):
         ends_s, outline = [at_s for at_s, _ in rows[name][1:]], []
         for (at_s, event), end_s in zip(rows[name], [*ends_s, last_s], strict=True):
@@ -49,9 +47,8 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
                 ax.barh(y, end_s - at_s, 0.9, x, color=FAILED_COLOR, hatch="///")
                 ax.plot(x, y, "X", color="black", mec="white", ms=9, zorder=3)
         tops = [y + 0.45 - 0.9 * level_s / full_s for _, level_s in outline]
-        ax.fill_between(
-            [x for x, _ in outline], y + 0.45, tops, color=KNOWN_COLOR, lw=0
-        )
+        xs = [x for x, _ in outline]
+        ax.fill_between(xs, y + 0.45, tops, color=KNOWN_COLOR, lw=0)
     step = -(-len(names) // MAX_TICK_LABELS)
     labels = list(map(escape_mathtext, names[::step]))
     ax.set_yticks(range(0, len(names), step), labels, fontsize=7)

@@ -14,12 +14,8 @@ from p2pkit.core import LocalProtocolError, brief
 from p2pkit.observe.inputs.tables import decoded
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.streaming.protocol import Stream, hls
+from p2pkit.systems.streaming.protocol import messages as m
 from p2pkit.systems.streaming.protocol.buffer import Segment
-from p2pkit.systems.streaming.protocol.messages import (
-    BACKLOG,
-    MAX_SEGMENT_BYTES,
-    MAX_SEGMENT_S,
-)
 from p2pkit.systems.web import text
 
 POLL_S = 0.1
@@ -106,15 +102,14 @@ class Camera:
     def _next_sequence(self, playlist: hls.Playlist) -> int:
         """Return the next segment number; a live playlist starts near its end."""
         first, end = playlist.first, playlist.first + len(playlist.items)
-        start = first if playlist.has_ended else max(first, end - BACKLOG)
+        start = first if playlist.has_ended else max(first, end - m.BACKLOG)
         if self._next is None:
             return start
         # A playlist that is shorter on only one poll may be partly written.
         went_back, self._rewound = self._rewound, end < self._next
         if went_back and self._rewound:
-            self._report(
-                SourceError(self.path, "has started anew"), "the show follows it"
-            )
+            problem = SourceError(self.path, "has started anew")
+            self._report(problem, "the show follows it")
         elif self._next < first:
             problem = SourceError(self.path, "runs ahead of the clock")
             self._report(problem, "segments are left out; give ffmpeg the option -re")
@@ -138,21 +133,20 @@ class Camera:
         if not self._is_live:  # a wrong target duration must not delay players
             stated_s = playlist.target_s if playlist.target_s > 0 else 0
             longest_s = max(one.duration_s for one in playlist.items)
-            stated_s = min(MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
+            stated_s = min(m.MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
             self._target_s = max(1, int(max(stated_s, duration_s) + 0.5))
         elif int(duration_s + 0.5) > self._target_s:
             late = SourceError(item.media.uri, "is longer than the target duration")
             self._report(late, "players may stall; make key frames at a fixed interval")
-        self.relay.publish(
-            init + data, duration_s, len(init), follows_gap, self._target_s
-        )
+        segment = init + data
+        self.relay.publish(segment, duration_s, len(init), follows_gap, self._target_s)
         self._follows_gap, self._is_live = False, True
-        self._due_s = max(self._due_s, self.now() - BACKLOG * duration_s) + duration_s
+        self._due_s = max(self._due_s, self.now() - m.BACKLOG * duration_s) + duration_s
 
     def _check_timing(self, playlist: hls.Playlist, item: hls.PlaylistItem) -> None:
         """Accept a segment's duration if plausible; warn if its date is off."""
         longest_s = 2 * playlist.target_s if playlist.target_s > 0 else inf
-        if 0.01 <= item.duration_s <= min(longest_s, MAX_SEGMENT_S):
+        if 0.01 <= item.duration_s <= min(longest_s, m.MAX_SEGMENT_S):
             self._duration_s = item.duration_s
         else:
             problem = SourceError(item.media.uri, "has a duration that cannot be right")
@@ -173,19 +167,16 @@ class Camera:
             if len(found) > 1:
                 found = [one for one in found[:20] if self._is_master(one)] or found
             if len(found) > 1:
-                problem = SourceError(file, "has several playlists")
-                self._report(
-                    problem, f"{found[0].name} is sent unless you name another"
-                )
+                then = f"{found[0].name} is sent unless you name another"
+                self._report(SourceError(file, "has several playlists"), then)
             file = found[0]
         playlist = self._read_playlist(file)
         if playlist.variants:
             chosen = playlist.variants[0]
             others = {kind for uri, kind in playlist.separate.items() if uri != chosen}
             if others:
-                problem = SourceError(
-                    file, f"has separate {' and '.join(sorted(others))}"
-                )
+                kinds = " and ".join(sorted(others))
+                problem = SourceError(file, f"has separate {kinds}")
                 self._report(problem, f"only {chosen} is sent; mux all tracks into it")
             file = self._resolve_uri(file.parent, chosen)
             playlist = self._read_playlist(file)
@@ -214,8 +205,8 @@ class Camera:
         def read(part: hls.MediaRange, max_bytes: int) -> bytes:
             return _read_range(self._resolve_uri(folder, part.uri), part, max_bytes)
 
-        init = read(item.init, MAX_SEGMENT_BYTES) if item.init else b""
-        return init, read(item.media, MAX_SEGMENT_BYTES - len(init))
+        init = read(item.init, m.MAX_SEGMENT_BYTES) if item.init else b""
+        return init, read(item.media, m.MAX_SEGMENT_BYTES - len(init))
 
     def _resolve_uri(self, folder: Path, uri: str) -> Path:
         """Resolve a playlist URI to a file, which must be in the source folder."""
@@ -244,9 +235,8 @@ def _read_range(file: Path, part: hls.MediaRange, max_bytes: int) -> bytes:
     except OSError as error:
         raise SourceError(part.uri, f"cannot be read ({error.strerror})") from error
     if not 0 < len(data) <= max_bytes:
-        raise SourceError(
-            part.uri, f"is over {max_bytes / 2**20:.0f} MiB" if data else "is empty"
-        )
+        why = f"is over {max_bytes / 2**20:.0f} MiB" if data else "is empty"
+        raise SourceError(part.uri, why)
     return data
 
 
@@ -259,7 +249,7 @@ class PlayerServer:
 
     def _on_segment(self, segment: Segment) -> None:
         self.playlist.add(segment, segment.header.target_s)
-        if len(self.playlist.slots) >= (1 if self.playlist.has_ended else BACKLOG):
+        if len(self.playlist.slots) >= (1 if self.playlist.has_ended else m.BACKLOG):
             self._is_ready.set()
         else:
             self._is_ready.clear()
@@ -274,13 +264,11 @@ class PlayerServer:
                 await asyncio.wait_for(self._is_ready.wait(), START_TIMEOUT_S)
             except TimeoutError:
                 return text(503, "no show has come yet: check that its source runs")
-            return _no_store_response(
-                self.playlist.playlist().encode(), "application/vnd.apple.mpegurl"
-            )
+            body = self.playlist.playlist().encode()
+            return _no_store_response(body, "application/vnd.apple.mpegurl")
         if data := self.playlist.file(name):
-            return _no_store_response(
-                data, "video/mp2t" if name.endswith(".ts") else "video/mp4"
-            )
+            kind = "video/mp2t" if name.endswith(".ts") else "video/mp4"
+            return _no_store_response(data, kind)
         return text(404, "there is no such segment, or no longer: see /live.m3u8")
 
 

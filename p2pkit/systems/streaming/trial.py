@@ -21,9 +21,8 @@ def _check_playback(run: Any) -> Verdict:
     got = Counter(one.node for one in run.trace if isinstance(one.event, Buffered))
     viewers = [run[i].name for i in range(1, len(run)) if i != 2]
     right = sum(got[one] >= 7 for one in viewers)  # a late joiner may miss segment 1
-    return Verdict(
-        "viewers get the show", right, len(viewers), f"They got {dict(got)}."
-    )
+    detail = f"They got {dict(got)}."
+    return Verdict("viewers get the show", right, len(viewers), detail)
 
 
 def _check_eviction(run: Any) -> Verdict:
@@ -31,9 +30,7 @@ def _check_eviction(run: Any) -> Verdict:
     run.advance(15)
     alive = [one for one in run.snapshot().nodes if one.state == "alive"]
     found = {one.name: [edge.to.address for edge in one.edges] for one in alive}
-    return check_each(
-        "who hangs is let go", found, lambda one: run[2].address not in one
-    )
+    return check_each("who hangs is let go", found, lambda x: run[2].address not in x)
 
 
 WHOLE = {

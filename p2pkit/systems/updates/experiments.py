@@ -106,9 +106,8 @@ def rollout(
         came = [*crowd.events(Fetched), *crowd.events(Delivered)]
         times_s = [at_s - began_s for at_s, name, _ in came if name != publisher]
     times_s += [inf] * (machines - len(times_s))
-    return Rollout(
-        tuple(times_s), tuple(one / PATCH_BYTES for one in crowd.sent_bytes())
-    )
+    copies = tuple(one / PATCH_BYTES for one in crowd.sent_bytes())
+    return Rollout(tuple(times_s), copies)
 
 
 def rollback(machines: int = 20, *, versions: bool = True, seed: int = 7) -> int:

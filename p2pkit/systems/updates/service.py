@@ -12,6 +12,7 @@ from email.parser import BytesHeaderParser
 from email.utils import formatdate
 from functools import partial
 from pathlib import Path
+from subprocess import PIPE
 from urllib.parse import quote
 
 from p2pkit.core import LocalProtocolError, P2PError, Recent, TransportError, brief
@@ -108,10 +109,8 @@ class PackageScanner:
         try:
             if path.suffix == ".deb":
                 command = ["dpkg-deb", "--field", str(path.absolute())]
-                ran = subprocess.run(
-                    command, capture_output=True, check=True, timeout=60
-                )
-                return ran.stdout[:MAX_META_BYTES].decode(errors="replace")
+                out = subprocess.check_output(command, stderr=PIPE, timeout=60)
+                return out[:MAX_META_BYTES].decode(errors="replace")
             return _requires_python(path) if path.suffix == ".whl" else ""
         except FileNotFoundError:
             self._warn(f"{path} cannot be listed for apt: install dpkg, which reads it")
@@ -159,9 +158,8 @@ class Mirror:
                 names = [one.name for one in await self._entries()]
                 return text(200, "\n".join(names) or ("no peer shares a package yet"))
             case ["simple", *project] if len(project) < 2:
-                return await self._serve_index(
-                    request, indexes.normalize_name("".join(project))
-                )
+                name = indexes.normalize_name("".join(project))
+                return await self._serve_index(request, name)
             case ["Release"]:
                 listed = indexes.render_packages(await self._entries())
                 return Response(200, indexes.release(listed, formatdate(usegmt=True)))
@@ -198,9 +196,8 @@ class Mirror:
         else:
             hint = "/simple/ lists the available projects"
             return text(404, f"no peer offers {brief(project)}: {hint}")
-        return Response(
-            200, page.encode(), (("Content-Type", form), ("Vary", "Accept"))
-        )
+        headers = ("Content-Type", form), ("Vary", "Accept")
+        return Response(200, page.encode(), headers)
 
     async def _serve_file(self, name: str) -> Response | StreamedResponse:
         """Stream a file as its blocks arrive, so the client does not time out."""
@@ -228,6 +225,5 @@ class Mirror:
                 yield (await block(at // size))[max(0, start - at) : end - at]
 
         await block(0)  # fail early, while an error response can still be sent
-        return StreamedResponse(
-            read, entry.size, (("Content-Type", "application/octet-stream"),)
-        )
+        headers = (("Content-Type", "application/octet-stream"),)
+        return StreamedResponse(read, entry.size, headers)

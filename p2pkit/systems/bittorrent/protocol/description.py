@@ -107,9 +107,8 @@ def _keep_downloading(stage: Stage) -> Script:
 def _look(node: BitTorrent) -> Look:
     if node.config.choking == "free-rider":  # it never seeds
         return Look(FREE_RIDER)
-    return Look(
-        SEEDER if node.exchange and not node.exchange.content.missing else LEECHER
-    )
+    is_seeder = node.exchange and not node.exchange.content.missing
+    return Look(SEEDER if is_seeder else LEECHER)
 
 
 def _tables(node: BitTorrent) -> Iterator[PanelTable]:
@@ -122,9 +121,8 @@ def _tables(node: BitTorrent) -> Iterator[PanelTable]:
         )
         for one in sorted(node.peers.values(), key=lambda one: one.am_choking)
     )
-    yield PanelTable(
-        "Choke state", ("peer", "pieces", "upload to it", "download from it"), rows
-    )
+    columns = "peer", "pieces", "upload to it", "download from it"
+    yield PanelTable("Choke state", columns, rows)
 
 
 def _state(is_choked: bool, is_interested: bool) -> str:

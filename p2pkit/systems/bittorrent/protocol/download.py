@@ -63,8 +63,7 @@ class Downloader:
     def request_blocks(self, peer: Neighbor) -> None:
         """Fill a neighbor's request pipeline, unless it is choking us."""
         while not peer.peer_choking and len(peer.outstanding) < peer.depth:
-            request = self.picker.next(peer)
-            if request is None:
+            if (request := self.picker.next(peer)) is None:
                 return
             if not peer.outstanding:
                 peer.last_block_s = self.ctx.now()  # its timeout starts now
@@ -136,10 +135,8 @@ class Downloader:
     def on_round(self) -> None:
         """Time out the outstanding requests to neighbors that have gone silent."""
         for peer in self.neighbors.values():
-            if (
-                peer.outstanding
-                and self.ctx.now() - peer.last_block_s > self.config.patience_s
-            ):
+            silent_s = self.ctx.now() - peer.last_block_s
+            if peer.outstanding and silent_s > self.config.patience_s:
                 peer.depth = 2
                 self._release(peer)
             peer.last_received, peer.received = peer.received, 0
@@ -196,7 +193,5 @@ class Downloader:
             self._ban(senders[0])
             return
         self.picker.suspect.add(index)
-        self._evidence[index] = [
-            (peer, request, self.content.digest(request))
-            for request, peer in sent.items()
-        ]
+        digest = self.content.digest
+        self._evidence[index] = [(peer, x, digest(x)) for x, peer in sent.items()]

@@ -15,12 +15,7 @@ from collections.abc import Callable, Generator
 from hashlib import sha1
 
 from p2pkit.core import RemoteProtocolError
-from p2pkit.systems.bittorrent.protocol.messages import (
-    MAX_MESSAGE_BYTES,
-    PREAMBLE,
-    PeerFraming,
-    Secret,
-)
+from p2pkit.systems.bittorrent.protocol import messages as m
 
 PRIME = int(
     "FFFFFFFFFFFFFFFFC90FDAA22168C234C4C6628B80DC1CD129024E088A67CC74020BBEA63B139B22"
@@ -51,7 +46,7 @@ class PeerStream:
     """
 
     def __init__(self) -> None:
-        self._framing = PeerFraming()
+        self._framing = m.PeerFraming()
         self._steps: Steps | None = self._key_exchange()
         self._sent_plaintext = False  # we have sent plaintext
         self._inbox, self._decrypted = bytearray(), bytearray()
@@ -65,14 +60,13 @@ class PeerStream:
         """Return a new framing for another stream."""
         return PeerStream()
 
-    def resume(self) -> PeerFraming:
+    def resume(self) -> m.PeerFraming:
         """Return the framing for a capture that joins a stream after its handshake."""
         return self._framing
 
     def wrap(self, payload: bytes) -> bytes:
         """Return the bytes to write for one message."""
-        secret = Secret.read(payload)
-        if secret is not None:
+        if secret := m.Secret.read(payload):
             return self._answer(secret) if self._steps is not None else b""
         data = self._framing.wrap(payload)
         if not self._own_key:
@@ -86,11 +80,11 @@ class PeerStream:
     def split(self, buffer: bytearray) -> list[bytes]:
         """Take the complete messages off the front of `buffer`."""
         if self._steps is not None and not self._own_key and not self._peer_key:
-            if len(buffer) < len(PREAMBLE[:4]):
+            if len(buffer) < len(m.PREAMBLE[:4]):
                 return []
-            is_open = buffer.startswith(PREAMBLE[:4]) or self._sent_plaintext
+            is_open = buffer.startswith(m.PREAMBLE[:4]) or self._sent_plaintext
             # A length without a handshake is an error of a plain peer, not a key.
-            if is_open or int.from_bytes(buffer[:4], "big") <= MAX_MESSAGE_BYTES:
+            if is_open or int.from_bytes(buffer[:4], "big") <= m.MAX_MESSAGE_BYTES:
                 self._steps = None
         if self._steps is None and self._encrypt is None:
             return self._framing.split(buffer)
@@ -104,15 +98,14 @@ class PeerStream:
         self._inbox.clear()
         return self._framing.split(self._decrypted)
 
-    def _answer(self, secret: Secret) -> bytes:
+    def _answer(self, secret: m.Secret) -> bytes:
         """Return our next message in the key exchange."""
         if self._own_key:
             return self._build_proof() if self._encrypt is None else self._pending
         number, padding = secret.chance[:20], secret.chance[20:]
         self._own_key = int.from_bytes(number, "big") | 1
-        self._infohashes = [
-            secret.names[at : at + 20] for at in range(0, len(secret.names), 20)
-        ]
+        names = secret.names
+        self._infohashes = [names[at : at + 20] for at in range(0, len(names), 20)]
         return pow(2, self._own_key, PRIME).to_bytes(KEY_BYTES, "big") + padding
 
     def _hash(self, word: bytes, name: bytes = b"") -> bytes:
@@ -138,7 +131,7 @@ class PeerStream:
         """Parse the peer's half of the key exchange; yield to wait for more data."""
         is_caller = bool(self._own_key)
         self._peer_key = int.from_bytes((yield from self._take(KEY_BYTES)), "big")
-        yield [Secret.ASKED]
+        yield [m.Secret.ASKED]
         if is_caller:
             yield from self._skip_past(self._decrypt(VERIFICATION))
             method = yield from self._read_methods()
@@ -161,7 +154,7 @@ class PeerStream:
         if method == PLAINTEXT:
             self._encrypt = self._decrypt = bytes
         if not is_caller:
-            yield [Secret.ASKED, *self._framing.split(self._decrypted)]
+            yield [m.Secret.ASKED, *self._framing.split(self._decrypted)]
 
     def _read_methods(self) -> Generator[list[bytes], None, int]:
         """Read the crypto method field, and skip the padding after it."""

@@ -70,11 +70,8 @@ def read_extension_handshake(peer: Neighbor, payload: bytes) -> int:
 def peers_message(number: int, peers: Iterable[Address]) -> Extended:
     """Return a peer exchange message, using the receiver's extension id `number`."""
     four, six = pack_peers(peers)
-    fields = {
-        b"added": four,
-        b"added.f": bytes(len(four) // IPV4_BYTES),
-        b"dropped": b"",
-    }
+    flags = bytes(len(four) // IPV4_BYTES)
+    fields = {b"added": four, b"added.f": flags, b"dropped": b""}
     if six:
         fields |= {b"added6": six, b"added6.f": bytes(len(six) // IPV6_BYTES)}
     return Extended(number, bencode(fields))
@@ -208,10 +205,9 @@ class Metadata:
 
     def _request_part(self) -> None:
         """Request the next 16 KiB of metadata from the peer we are fetching from."""
-        for peer in self.sources:
+        if peer := next(iter(self.sources), None):
             part = len(self._received) // PART_BYTES
             self._send(peer, {b"msg_type": REQUEST, b"piece": part})
-            return
 
     def _answer(self, peer: Neighbor, part: int) -> None:
         data = self.info[part * PART_BYTES : (part + 1) * PART_BYTES]

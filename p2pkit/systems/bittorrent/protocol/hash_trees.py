@@ -227,8 +227,7 @@ class LayerFetcher:
             return
         asked = self._next_request()
         if isinstance(message, HashReject):
-            self._drop_source()
-            self.request_next()
+            self.forget(peer)
         elif isinstance(message, Hashes) and message.index == asked.index:
             self._is_silent = False
             self._on_hashes(peer, split(message.hashes)[: asked.length])

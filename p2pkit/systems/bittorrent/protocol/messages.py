@@ -317,10 +317,8 @@ class PeerCodec:
         kind, head, has_tail = _READERS[data[0]]
         if len(data) < head.size or (len(data) > head.size and not has_tail):
             raise RemoteProtocolError("malformed message")
-        fields = head.unpack_from(data)[1:]
-        if has_tail:
-            fields = (*fields, data[head.size :])
-        message: Message = kind(*fields)
+        tail = (data[head.size :],) if has_tail else ()
+        message: Message = kind(*head.unpack_from(data)[1:], *tail)
         return message
 
 

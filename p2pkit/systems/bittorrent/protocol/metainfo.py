@@ -73,9 +73,8 @@ class Metainfo(Struct, frozen=True):
         """
         meta = untrusted.info(info)
         listing, size = untrusted.PathSanitizer(), meta[b"piece length"]
-        name = listing.name(
-            untrusted.prefer_utf8(meta, b"name"), sha1(info).hexdigest()
-        )
+        given = untrusted.prefer_utf8(meta, b"name")
+        name = listing.name(given, sha1(info).hexdigest())
         is_v2 = untrusted.is_v2_only(meta)
         rooted = list((listing if is_v2 else untrusted.PathSanitizer()).file_tree(meta))
         # Version 2 lists a single file under the torrent's own name.
@@ -142,9 +141,8 @@ class Metainfo(Struct, frozen=True):
         if self.web_seeds:
             whole[b"url-list"] = [one.encode() for one in self.web_seeds]
         if self.trees:
-            whole[b"piece layers"] = {
-                x.root: x.layer for x in self.trees if x.count > 1
-            }
+            layers = {x.root: x.layer for x in self.trees if x.count > 1}
+            whole[b"piece layers"] = layers
         # The info dictionary keeps its original bytes, because they are hashed.
         parts = {key: bencode(one) for key, one in whole.items()} | {b"info": self.info}
         return b"d%se" % b"".join(bencode(key) + parts[key] for key in sorted(parts))
@@ -211,10 +209,8 @@ def describe(
     file root. With both, the torrent is a hybrid.
     """
     paths = [[part.encode(errors="replace") for part in one.path] for one in files]
-    info: dict[bytes, Any] = {
-        b"name": name.encode(errors="replace"),
-        b"piece length": piece_length,
-    }
+    title = name.encode(errors="replace")
+    info: dict[bytes, Any] = {b"name": title, b"piece length": piece_length}
     if pieces := b"".join(hashes):
         info[b"pieces"] = pieces
         if paths == [[]]:
@@ -229,7 +225,7 @@ def describe(
         for one, path in zip(files, paths, strict=True):
             if not one.is_padding:
                 folder = info[b"file tree"]
-                for part in path or [info[b"name"]]:
+                for part in path or [title]:
                     folder = folder.setdefault(part, {})
                 root = {b"pieces root": one.root} if one.length else {}
                 folder[b""] = _file_entry(one) | root
@@ -315,12 +311,11 @@ class Magnet(Struct, frozen=True):
         return cls(infohash, name, tuple(peers), trackers, second, seeds, tuple(notes))
 
     def __str__(self) -> str:
-        kinds = (
-            [f"urn:btmh:{untrusted.SHA256}{self.sha256.hex()}"] if self.sha256 else []
-        )
+        params = []
         if self.infohash != self.sha256[:20]:
-            kinds.insert(0, f"urn:btih:{self.infohash.hex()}")
-        params = [("xt", one) for one in kinds]
+            params.append(("xt", f"urn:btih:{self.infohash.hex()}"))
+        if self.sha256:
+            params.append(("xt", f"urn:btmh:{untrusted.SHA256}{self.sha256.hex()}"))
         params += [("dn", self.name)] if self.name else []
         params += [("x.pe", format_address(one)) for one in self.peers]
         params += [("tr", one) for one in self.trackers]

@@ -260,18 +260,15 @@ class BitTorrent(Protocol):
         was_there = self._handshaking.pop(stream, None) is not None
         if stream in self._dialing:
             self._dialing.discard(stream)
-            self._on_refused(stream, is_open=was_there)
+            # Retry in the next round, or soon if the peer may require encryption.
+            self._refused.add(stream)
+            if stream in self._needs_crypto:
+                del self._needs_crypto[stream]  # encryption failed too
+            elif was_there:
+                self._needs_crypto.put(stream, None)
+                self.ctx.after(ENCRYPTED_RETRY_S, lambda: self._retry_encrypted(stream))
         if stream in self.peers:
             self._forget(self.peers.pop(stream))
-
-    def _on_refused(self, stream: Address, *, is_open: bool) -> None:
-        """Retry in the next round, or soon if the peer may require encryption."""
-        self._refused.add(stream)
-        if stream in self._needs_crypto:
-            del self._needs_crypto[stream]  # encryption failed too
-        elif is_open:
-            self._needs_crypto.put(stream, None)
-            self.ctx.after(ENCRYPTED_RETRY_S, lambda: self._retry_encrypted(stream))
 
     def _retry_encrypted(self, stream: Address) -> None:
         """Reconnect with encryption, unless the peer is already connected to us."""
@@ -294,8 +291,7 @@ class BitTorrent(Protocol):
         if isinstance(message, m.Secret):
             self._start_encryption(stream)
             return
-        peer = self.peers.get(stream)
-        if peer is None:
+        if (peer := self.peers.get(stream)) is None:
             self._on_handshake(stream, message)
             return
         peer.silent_rounds = 0
@@ -401,12 +397,8 @@ class BitTorrent(Protocol):
             self.ctx.close(peer.stream)
 
     def _forget(self, peer: Neighbor) -> None:
-        if self.metadata is not None:
-            self.metadata.forget(peer)
-        if self.hashes is not None:
-            self.hashes.forget(peer)
-        if self.exchange is not None:
-            self.exchange.forget(peer)
+        for part in filter(None, (self.metadata, self.hashes, self.exchange)):
+            part.forget(peer)
 
     # --- Extension messages.
 
@@ -432,10 +424,8 @@ class BitTorrent(Protocol):
 
     def _send_pex(self, peer: Neighbor) -> None:
         """Send a peer the addresses of neighbors that it has not been sent yet."""
-        addresses = [x.address for x in self.peers.values() if x is not peer]
-        news = [
-            one for one in addresses if one is not None and one not in peer.pex_sent
-        ]
+        others = (x.address for x in self.peers.values() if x is not peer and x.address)
+        news = [one for one in others if one not in peer.pex_sent]
         if news and "ut_pex" in peer.extension_ids and not self.is_private:
             del news[extensions.MAX_PEERS_PER_MESSAGE :]
             for one in news:
@@ -460,12 +450,8 @@ class BitTorrent(Protocol):
                 self.ctx.send(peer.stream, m.KeepAlive())
             if self._rounds % PEX_ROUNDS == 0:
                 self._send_pex(peer)
-        if self.metadata is not None:
-            self.metadata.on_round()
-        if self.hashes is not None:
-            self.hashes.on_round()
-        if self.exchange is not None:
-            self.exchange.on_round()
+        for part in filter(None, (self.metadata, self.hashes, self.exchange)):
+            part.on_round()
         self._dial_peers()
 
     def _begin(self, link: Magnet, info: bytes) -> None:
@@ -489,18 +475,16 @@ class BitTorrent(Protocol):
             self.learned.fail(error)
             return
         self.is_private = metainfo.is_private
-        if metainfo.unknown:
-            known = partial(self._on_hashes, metainfo)
-            self.hashes = LayerFetcher(
-                self.ctx, metainfo.unknown, self.peers, known, self.ban
-            )
-            self.hashes.request_next()
-        else:
+        if not (trees := metainfo.unknown):
             self.learned.finish(metainfo)
+            return
 
-    def _on_hashes(self, metainfo: Metainfo, layers: dict[bytes, bytes]) -> None:
-        self.hashes = None
-        self.learned.finish(Metainfo.of(metainfo.info, layers))
+        def on_known(layers: dict[bytes, bytes]) -> None:
+            self.hashes = None
+            self.learned.finish(Metainfo.of(metainfo.info, layers))
+
+        self.hashes = LayerFetcher(self.ctx, trees, self.peers, on_known, self.ban)
+        self.hashes.request_next()
 
     def _fetch(self, operation: Operation[bytes], learned: Operation[Metainfo]) -> None:
         if learned.error is not None:

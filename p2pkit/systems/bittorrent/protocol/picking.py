@@ -138,11 +138,8 @@ class Picker:
         """
         if self.unstarted or any(piece.unrequested for piece in self.partial.values()):
             return None
-        late = [
-            i
-            for i, one in self.partial.items()
-            if one.missing and self._may_send(peer, i)
-        ]
+        unfinished = (index for index, one in self.partial.items() if one.missing)
+        late = [index for index in unfinished if self._may_send(peer, index)]
         if not late:
             return None
         return self.rng.choice(list(self.partial[self.rng.choice(late)].missing))

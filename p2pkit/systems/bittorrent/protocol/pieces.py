@@ -37,11 +37,9 @@ def piece_indices(pieces: int) -> list[int]:
     >>> piece_indices(0b1101)
     [0, 2, 3]
     """
-    bits, found = f"{pieces:b}"[::-1], list[int]()
-    at = bits.find("1")
-    while at >= 0:
+    bits, found, at = f"{pieces:b}"[::-1], list[int](), -1
+    while (at := bits.find("1", at + 1)) >= 0:
         found.append(at)
-        at = bits.find("1", at + 1)
     return found
 
 
@@ -221,13 +219,11 @@ def metainfo_of_store(
         hashes = [piece_hash(read, at, min(piece_length, length - at)) for at in places]
     if version == "v1":
         return describe(name, piece_length, hashes, files)
-    rooted, layers, at = list[File](), dict[bytes, bytes](), 0
-    for one in files:
+    rooted, layers, at = list(files), dict[bytes, bytes](), 0
+    for index, one in enumerate(files):
         if one.length and not one.is_padding:
             tree = build_tree(read, at, one.length, piece_length)
             layers[tree.root] = tree.layer
-            rooted.append(replace(one, root=tree.root))
-        else:
-            rooted.append(one)
+            rooted[index] = replace(one, root=tree.root)
         at += one.length
     return describe(name, piece_length, hashes, rooted, layers)

@@ -32,14 +32,8 @@ from p2pkit.core import (
 )
 from p2pkit.core.libraries import Bencodable, bencode
 from p2pkit.protocols.http import HttpFraming
-from p2pkit.systems.bittorrent.protocol import lenient
+from p2pkit.systems.bittorrent.protocol import extensions, lenient
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
-from p2pkit.systems.bittorrent.protocol.extensions import (
-    IPV6_BYTES,
-    MAX_PEERS_PER_MESSAGE,
-    pack_peers,
-    unpack_peers,
-)
 
 
 class Ask(Message, frozen=True):
@@ -79,10 +73,10 @@ class TrackerCodec:
 
     def encode(self, message: Any) -> bytes:
         """Encode a request or a response."""
-        if not isinstance(message, Ask | Answer):
-            return udp.encode(message)
         if isinstance(message, Ask):
             return f"GET {message.target} HTTP/1.0\r\n\r\n".encode()
+        if not isinstance(message, Answer):
+            return udp.encode(message)
         reason = "OK" if message.status == 200 else "Not Found"
         head = f"HTTP/1.0 {message.status} {reason}\r\nContent-Type: text/plain\r\n"
         length = f"Content-Length: {len(message.body)}\r\n\r\n"
@@ -121,10 +115,9 @@ class Tracker(Protocol):
 
     def __init__(self, ctx: BothContext, config: TrackerConfig | None = None) -> None:
         super().__init__(ctx, self.Config.of(config))
-        self.torrents = Recent[bytes, Recent[Address, tuple[float, int]]](
-            self.config.max_torrents
-        )
-        self.downloads = Recent[bytes, int](self.config.max_torrents)
+        limit = self.config.max_torrents
+        self.torrents = Recent[bytes, Recent[Address, tuple[float, int]]](limit)
+        self.downloads = Recent[bytes, int](limit)
         self._secret = ctx.rng.randbytes(16)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
@@ -164,7 +157,7 @@ class Tracker(Protocol):
         port, left = _parse_int(params.get("port")), _parse_int(params.get("left"))
         if len(infohash) != 20 or not 0 < port < 65_536:
             return {b"failure reason": b"info_hash has 20 bytes, and port is a number"}
-        want = _parse_int(params.get("numwant"), MAX_PEERS_PER_MESSAGE)
+        want = _parse_int(params.get("numwant"), extensions.MAX_PEERS_PER_MESSAGE)
         event = params.get("event", "")
         found = self._record_announce(infohash, (host, port), left, event, want)
         seeders, _, leechers = self._counts(infohash)
@@ -178,7 +171,7 @@ class Tracker(Protocol):
                 {b"ip": host.encode(), b"port": port} for host, port in found
             ]
             return {**answer, b"peers": named}
-        four, six = pack_peers(found)
+        four, six = extensions.pack_peers(found)
         return {**answer, b"peers": four, **({b"peers6": six} if six else {})}
 
     # --- Over UDP.
@@ -203,16 +196,16 @@ class Tracker(Protocol):
         else:
             peer, event = (sender[0], message.port or sender[1]), message.event
             event_name = udp.EVENTS[event] if event < len(udp.EVENTS) else ""
-            want = message.want if message.want >= 0 else MAX_PEERS_PER_MESSAGE
+            default = extensions.MAX_PEERS_PER_MESSAGE
+            want = message.want if message.want >= 0 else default
             is_ipv6 = ":" in sender[0]  # reply with peers of the sender's IP version
             listed = self._record_announce(
                 message.infohash, peer, message.left, event_name, want
             )
-            found = pack_peers(listed)[is_ipv6]
+            found = extensions.pack_peers(listed)[is_ipv6]
             seeders, _, leechers = self._counts(message.infohash)
             every_s = self.config.interval_s
-            answer = udp.Announced(tid, every_s, leechers, seeders, found)
-            self.ctx.send(sender, answer)
+            self.ctx.send(sender, udp.Announced(tid, every_s, leechers, seeders, found))
 
     def _conn_id(self, sender: Address, minute: int) -> bytes:
         """Return a host's connection id: a keyed hash, so no state is needed.
@@ -235,7 +228,7 @@ class Tracker(Protocol):
             peers.put(peer, (self.ctx.now(), left))
         if event == "completed":
             self.downloads.put(infohash, self.downloads.get(infohash, 0) + 1)
-        count = min(MAX_PEERS_PER_MESSAGE, len(others), want)
+        count = min(extensions.MAX_PEERS_PER_MESSAGE, len(others), want)
         return self.ctx.rng.sample(others, count)
 
     def _peers(self, infohash: bytes) -> Recent[Address, tuple[float, int]]:
@@ -276,14 +269,13 @@ def read_reply(body: bytes) -> TrackerReply:
     def field(key: bytes, default: Any) -> Any:
         return reply[key] if type(reply.get(key)) is type(default) else default
 
-    peers = unpack_peers(field(b"peers", b"")) + list(_dict_peers(field(b"peers", [])))
-    peers += unpack_peers(field(b"peers6", b""), IPV6_BYTES)
-    times = (min(field(key, 0), 86_400) for key in (b"interval", b"min interval"))
-    failure, warning = (
-        field(key, b"")[:200].decode(errors="replace")
-        for key in (b"failure reason", b"warning message")
-    )
-    interval_s, min_interval_s = times
+    peers = extensions.unpack_peers(field(b"peers", b""))
+    peers += _dict_peers(field(b"peers", []))
+    peers += extensions.unpack_peers(field(b"peers6", b""), extensions.IPV6_BYTES)
+    interval_s = min(field(b"interval", 0), 86_400)
+    min_interval_s = min(field(b"min interval", 0), 86_400)
+    failure = field(b"failure reason", b"")[:200].decode(errors="replace")
+    warning = field(b"warning message", b"")[:200].decode(errors="replace")
     tracker_id = field(b"tracker id", b"")[:200]
     return TrackerReply(peers, interval_s, min_interval_s, failure, warning, tracker_id)
 
@@ -291,9 +283,8 @@ def read_reply(body: bytes) -> TrackerReply:
 def _dict_peers(peers: list[Any]) -> Iterator[Address]:
     """Yield the peers of a non-compact list, skipping those with host names."""
     for one in peers:
-        host, port = (
-            (one.get(b"ip"), one.get(b"port")) if isinstance(one, dict) else (b"", 0)
-        )
+        fields = one if isinstance(one, dict) else {}
+        host, port = fields.get(b"ip"), fields.get(b"port")
         if isinstance(host, bytes) and type(port) is int and 0 < port < 65_536:
             with suppress(ValueError):
                 yield str(ip_address(host.decode("latin-1"))), port
@@ -301,5 +292,4 @@ def _dict_peers(peers: list[Any]) -> Iterator[Address]:
 
 def _parse_int(text: str | None, default: int = 0) -> int:
     """Parse a non-negative integer parameter, or return the default."""
-    is_number = text is not None and text.isascii() and text.isdigit()
-    return int(text[:18]) if text is not None and is_number else default
+    return int(text[:18]) if text and text.isascii() and text.isdigit() else default

@@ -223,20 +223,17 @@ class PathSanitizer:
         self, parts: Sequence[Any], meta: dict[bytes, Any], root: bytes
     ) -> Iterator[File]:
         if not 0 < len(parts) <= MAX_DEPTH:
-            _refuse(
-                f"a path has {len(parts):,} parts, and 1 to {MAX_DEPTH} are allowed"
-            )
+            count = len(parts)
+            _refuse(f"a path has {count:,} parts, and 1 to {MAX_DEPTH} are allowed")
         path = self._unique_path(list(map(self.name, parts)))
         attributes = _attributes(meta)
-        target = meta.get(b"symlink path")
         if b"l" not in attributes:
             yield File(path, _length(meta), False, root, b"x" in attributes)
-        elif (link := self._target(path, target)) is not None:
+        elif (link := self._target(path, meta.get(b"symlink path"))) is not None:
             yield File(path, 0, link=link)
         else:
-            self._add_warning(
-                f"the link {'/'.join(path)[:60]!r} is skipped: it leads outside"
-            )
+            shown = "/".join(path)[:60]
+            self._add_warning(f"the link {shown!r} is skipped: it leads outside")
 
     def _target(self, path: tuple[str, ...], parts: Any) -> tuple[str, ...] | None:
         """Return a link's target below the torrent's folder; None if it has none.
@@ -268,9 +265,8 @@ class PathSanitizer:
                 given = PurePosixPath(truncate_name(name))
                 path[at] = f"{given.stem}.{self._copies[key]}{given.suffix}"
             if path[at] != name:
-                self._add_warning(
-                    f"a second {name[:60]!r} is saved as {path[at][:60]!r}"
-                )
+                note = f"a second {name[:60]!r} is saved as {path[at][:60]!r}"
+                self._add_warning(note)
                 self._copies[key] -= not is_file  # its other files go there too
             number = 0 if is_file else len(self._entries) + 1
             folder = self._entries.setdefault((folder, path[at]), number)

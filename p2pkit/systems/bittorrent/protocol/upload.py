@@ -89,8 +89,7 @@ class Uploader:
         """
         limit, sent = self.config.max_upload, 0
         for _ in range(1 if limit else BATCH_SIZE):
-            peer = next(iter(self._waiting), None)
-            if peer is None:
+            if (peer := next(iter(self._waiting), None)) is None:
                 break
             del self._waiting[peer]
             if peer.queued:
@@ -108,8 +107,7 @@ class Uploader:
 
     def _send_block(self, peer: Neighbor, request: m.Request) -> int:
         """Send a block or reject the request; return the number of bytes sent."""
-        block = self.content.read(request)
-        if not block:
+        if not (block := self.content.read(request)):
             self._reject(peer, request)
             return 0
         self.ctx.send(peer.stream, m.Piece(request.index, request.begin, block))

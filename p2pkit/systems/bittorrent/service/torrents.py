@@ -180,8 +180,7 @@ class FileStore:
 
     def _get_file(self, index: int, *, is_written: bool) -> FileIO:
         key = index, is_written
-        file = self._open.pop(key, None)
-        if file is None:
+        if (file := self._open.pop(key, None)) is None:
             path = self.root.joinpath(*self.files[index].path)
             if is_written:
                 self._require_inside(path)
@@ -260,8 +259,7 @@ def describe_path(
     `files`: those to include; by default all that `files_in` finds.
     """
     files = files or files_in(path)[0]
-    length = sum(one.length for one in files)
-    if not length:
+    if not (length := sum(one.length for one in files)):
         reason = f"{path} has no content to share"
         raise LocalProtocolError(reason)
     size = default_piece_length(length)

@@ -15,12 +15,8 @@ from urllib.parse import urlencode
 from p2pkit.core import Address, Id, Operation, P2PError, TransportError, format_address
 from p2pkit.net.node import NetNode, datagram_socket
 from p2pkit.protocols import Kademlia
+from p2pkit.systems.bittorrent.protocol import extensions
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
-from p2pkit.systems.bittorrent.protocol.extensions import (
-    IPV4_BYTES,
-    IPV6_BYTES,
-    unpack_peers,
-)
 from p2pkit.systems.bittorrent.protocol.tracker import TrackerReply, read_reply
 from p2pkit.systems.bittorrent.service import web_client
 
@@ -135,9 +131,7 @@ class Announcer:
             return 0.0
         self._is_listed, self._is_listed_as_leecher = True, not was_complete
         if event != "stopped":
-            self._add_peers(
-                [one for reply in replies for one in reply.peers], replies[0]
-            )
+            self._add_peers([x for reply in replies for x in reply.peers], replies[0])
         is_satisfied = self.peer.complete.done or self.peer.peers
         wait_s = min(replies[0].interval_s, MAX_INTERVAL_S) if is_satisfied else 0
         return max(wait_s, MIN_INTERVAL_S, self._min_interval_s)
@@ -202,9 +196,8 @@ class Announcer:
 
             async def ask(kind: type[Any], connection: bytes, *fields: Any) -> Any:
                 tid, reply = self.peer.ctx.rng.randbytes(4), None
-                await loop.sock_sendall(
-                    sock, udp.encode(kind(connection, tid, *fields))
-                )
+                request = udp.encode(kind(connection, tid, *fields))
+                await loop.sock_sendall(sock, request)
                 while reply is None or reply.tid != tid:
                     reply = udp.decode(await loop.sock_recv(sock, 1 << 16))
                 return reply
@@ -216,18 +209,19 @@ class Announcer:
                     *_progress(self.node).values(), udp.EVENTS.index(event),
                     0, self._key, -1, self.node.me.address[1],
                 )  # fmt: skip
-            size = IPV6_BYTES if sock.family == socket.AF_INET6 else IPV4_BYTES
+            is_ipv6 = sock.family == socket.AF_INET6
         if isinstance(reply, udp.Announced):
-            return TrackerReply(unpack_peers(reply.peers, size), reply.interval_s)
+            size = extensions.IPV6_BYTES if is_ipv6 else extensions.IPV4_BYTES
+            peers = extensions.unpack_peers(reply.peers, size)
+            return TrackerReply(peers, reply.interval_s)
         reason = getattr(reply, "reason", b"") or b"unexpected reply"
         return TrackerReply([], failure=reason[:200].decode(errors="replace"))
 
 
 def _progress(node: NetNode) -> dict[str, int]:
     """Return a node's downloaded, remaining and uploaded content bytes."""
-    left, exchange = UNKNOWN_LEFT_BYTES, node.protocol.exchange
-    if exchange is not None:
-        left = exchange.content.missing_bytes
+    exchange = node.protocol.exchange
+    left = UNKNOWN_LEFT_BYTES if exchange is None else exchange.content.missing_bytes
     received, sent = (  # a Piece message has 9 bytes before its block
         one["Piece"].payload_bytes - 9 * one["Piece"].messages if "Piece" in one else 0
         for one in (node.counters.received, node.counters.sent)
@@ -272,9 +266,8 @@ async def _keep_searching(node: NetNode, dht: Kademlia, joined: Operation[int]) 
             infohash = Id(int.from_bytes(name, "big"))
             with suppress(P2PError):  # the routing table is still empty
                 peer.meet(await run(dht.get_peers(infohash), web_client.TIMEOUT_S))
-                stored = await run(
-                    dht.announce(infohash, node.me.address[1]), web_client.TIMEOUT_S
-                )
+                announced = dht.announce(infohash, node.me.address[1])
+                stored = await run(announced, web_client.TIMEOUT_S)
         # While the DHT is small, nodes that join later must get the announce too.
         is_known = stored >= dht.config.k and (peer.peers or peer.complete.done)
         await asyncio.sleep(REANNOUNCE_S if is_known else MIN_INTERVAL_S)

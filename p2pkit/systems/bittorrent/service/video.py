@@ -54,9 +54,8 @@ class VideoServer:
         kind = mimetypes.guess_type(request.path)[0] or ""
         if not kind.startswith(("video/", "audio/", "image/")) or "xml" in kind:
             kind = "application/octet-stream"  # never render an untrusted page
-        return StreamedResponse(
-            partial(self._read, offset), length, (("Content-Type", kind),)
-        )
+        read = partial(self._read, offset)
+        return StreamedResponse(read, length, (("Content-Type", kind),))
 
     async def _read(
         self, offset: int, start: int, end: int

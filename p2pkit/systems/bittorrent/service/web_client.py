@@ -43,10 +43,9 @@ class Response(NamedTuple):
 
 async def get(url: str, node: NetNode, headers: str = "") -> Response:
     """Send a GET request from a node's address, and follow redirects."""
+    outside = node.network.outside
     for _ in range(MAX_REDIRECTS):
-        scheme, place, path = split_url(
-            url, ("http", "https"), outside=node.network.outside
-        )
+        scheme, place, path = split_url(url, ("http", "https"), outside=outside)
         # On loopback a tracker lists a peer at its request's source address.
         is_same = (":" in place[0]) == (":" in node.me.address[0])
         reader, writer = await asyncio.open_connection(

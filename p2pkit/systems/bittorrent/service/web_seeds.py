@@ -67,11 +67,8 @@ class WebSeed:
 
         is_fast = bytes.fromhex("0000000000000004")
         send(m.Handshake(self.metainfo.infohash, self._peer_id, is_fast), m.HaveAll())
-        send(
-            m.Extended(0, bencode({b"reqq": MAX_PIPELINED})),
-            *self._suggestions(-1),
-            m.Unchoke(),
-        )
+        extensions = m.Extended(0, bencode({b"reqq": MAX_PIPELINED}))
+        send(extensions, *self._suggestions(-1), m.Unchoke())
         while data := await reader.read(1 << 16):
             buffer += data
             received = [codec.decode(one) for one in framing.split(buffer)]

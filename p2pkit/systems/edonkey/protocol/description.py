@@ -124,13 +124,10 @@ def _tables(node: Edonkey) -> Iterator[PanelTable]:
     if node.server:
         yield from _server_tables(node.server)
         return
-    session, uploads = node.session, node.uploads
-    login = [
-        (Peer(x), session.id, session.endpoint.is_low) for x in session.servers[:1]
-    ]
-    yield PanelTable(
-        "Server", ("node", "our id", "low id"), login if session.id else []
-    )
+    session, uploads, slots = node.session, node.uploads, node.uploads.slots
+    servers = session.servers[:1] if session.id else []
+    login = [(Peer(x), session.id, session.endpoint.is_low) for x in servers]
+    yield PanelTable("Server", ("node", "our id", "low id"), login)
     files = (
         (one.link.name, f"{one.have.bit_count()} of {one.parts}")
         for one in node.files.values()
@@ -141,11 +138,9 @@ def _tables(node: Edonkey) -> Iterator[PanelTable]:
         (
             Peer((one.peer.stream[0], one.peer.port)),
             round(uploads.credit_of(one.peer.user), 1),
-            "in a slot"
-            if one.peer.user in uploads.slots
-            else round(uploads.score(one)),
+            "in a slot" if one.peer.user in slots else round(uploads.score(one)),
         )
-        for one in (*uploads.slots.values(), *waiting)
+        for one in (*slots.values(), *waiting)
     )
     yield PanelTable("Upload queue", ("peer", "credit", "score"), rows)
 

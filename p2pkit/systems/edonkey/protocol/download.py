@@ -88,8 +88,7 @@ class Download:
     """The download of one file; `operation` ends when every part is verified."""
 
     def __init__(self, file: File, connections: Connections) -> None:
-        self.file = file
-        self.connections = connections
+        self.file, self.connections = file, connections
         self.session = connections.session
         self.ctx, self.config = connections.ctx, self.session.config
         self.hash, self.name = file.link.hash, file.link.name
@@ -110,11 +109,10 @@ class Download:
         self.session.send(m.GetSources(self.hash, self.file.link.size_bytes))
 
     def add_sources(self, endpoints: Iterable[m.Endpoint]) -> None:
+        sources = self.sources.values()
         for endpoint in map(identity, endpoints):
-            if len(self.sources) >= MAX_SOURCES:
-                dead = (
-                    x for x in self.sources.values() if x.attempts > 2 and not x.peer
-                )
+            if len(sources) >= MAX_SOURCES:
+                dead = (x for x in sources if x.attempts > 2 and not x.peer)
                 if evicted := next(dead, None):
                     del self.sources[evicted.endpoint]
             if endpoint.id and len(self.sources) < MAX_SOURCES:
@@ -142,9 +140,8 @@ class Download:
         was_queued = source.state == "queued"
         source.peer, source.part, source.has_slot = None, None, False
         # A source that closes an idle connection keeps our place and calls back.
-        pause_s = (
-            REASK_S if was_queued and source.attempts > 2 else self._backoff(source)
-        )
+        calls_back = was_queued and source.attempts > 2
+        pause_s = REASK_S if calls_back else self._backoff(source)
         self._set_state(source, "queued" if was_queued else "unconnected", pause_s)
         if forget:
             del self.sources[source.endpoint]
@@ -216,8 +213,7 @@ class Download:
         """Request the next part or an upload slot from a source, or mark it idle."""
         if self.operation.done:
             return
-        part = self._pick_part(source)
-        if part is None:
+        if (part := self._pick_part(source)) is None:
             self._release(source)
             self._set_state(source, "idle", self.config.retry_s)
         elif source.has_slot:
@@ -302,21 +298,18 @@ class Download:
             if now_s >= source.due_s and len(source.corrupt) < MAX_CORRUPT_PARTS:
                 self._on_due(source)
         states = [one.state for one in self.sources.values()]
-        is_sending = "sending" in states
+        is_sending, idle_s = "sending" in states, now_s - self._last_data_s
         if "queued" in states:
             self._queued_s = now_s
-            is_waiting = (
-                not is_sending and now_s - self._last_data_s > self.config.retry_s
-            )
+            is_waiting = not is_sending and idle_s > self.config.retry_s
             if is_waiting and self._reported_s != self._last_data_s:
                 self._reported_s = self._last_data_s
                 self.ctx.emit(Queued(self.name, states.count("queued")))
         waited_s = now_s - max(self._last_data_s, self._queued_s)
         is_stuck = waited_s > self.config.give_up_s and not is_sending
-        if is_stuck or now_s - self._last_data_s > self.config.queue_s:
-            self.end(
-                PeerUnreachable(f"cannot download {self.name!r}: {self._why_failed()}")
-            )
+        if is_stuck or idle_s > self.config.queue_s:
+            reason = f"cannot download {self.name!r}: {self._why_failed()}"
+            self.end(PeerUnreachable(reason))
 
     def _on_due(self, source: Source) -> None:
         if source.peer is None:

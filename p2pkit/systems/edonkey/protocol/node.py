@@ -18,6 +18,7 @@ from p2pkit.core import (
     format_address,
     parse_address,
 )
+from p2pkit.core.context import done
 from p2pkit.systems.edonkey.protocol import messages as m
 from p2pkit.systems.edonkey.protocol.config import EdonkeyConfig
 from p2pkit.systems.edonkey.protocol.connections import Connection, Connections
@@ -72,9 +73,8 @@ class Edonkey(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
         """Log in to a server via the contacts; without any, become the server."""
-        others = [
-            m.Endpoint.at(x).address for x in contacts if x != self.ctx.me.address
-        ]
+        me = self.ctx.me.address
+        others = [m.Endpoint.at(x).address for x in contacts if x != me]
         role, is_alone = self.config.role, not (others or self.session.servers)
         if self.server or role == "server" or (role == "auto" and is_alone):
             self.server = self.server or Ed2kServer(self.ctx, self.config)
@@ -83,9 +83,8 @@ class Edonkey(Protocol):
 
     def share(self, name: str, data: bytes = b"") -> str:
         """Share a file from memory, and return its link."""
-        file = File.from_store(
-            name, len(data), MemoryStore(data), self.config.part_bytes
-        )
+        store = MemoryStore(data)
+        file = File.from_store(name, len(data), store, self.config.part_bytes)
         self.add_file(file)
         return str(file.link)
 
@@ -104,14 +103,12 @@ class Edonkey(Protocol):
     def download(self, link: str) -> Operation[bytes]:
         """Download a file into memory, and share its parts as they are verified."""
         parsed = Ed2kLink.parse(link)
-        if parsed.size_bytes > MAX_MEMORY_BYTES:
+        if (size := parsed.size_bytes) > MAX_MEMORY_BYTES:
             reason = f"{parsed.name!r} is too large for memory: use p2pkit get"
             raise LocalProtocolError(reason)
         known = self.files.get(parsed.hash)
-        if known and known.link.size_bytes != parsed.size_bytes:
-            reason = (
-                f"this peer has that hash with another size than {parsed.size_bytes}"
-            )
+        if known and known.link.size_bytes != size:
+            reason = f"this peer has that hash with another size than {size}"
             raise LocalProtocolError(reason)
         file = known or File(parsed, MemoryStore(), self.config.part_bytes)
         result: Operation[bytes] = Operation("download", began_s=self.ctx.now())
@@ -120,7 +117,7 @@ class Edonkey(Protocol):
             if fetched.error:
                 result.fail(fetched.error)
             else:
-                result.finish(file.store.read(0, parsed.size_bytes))
+                result.finish(file.store.read(0, size))
 
         self.add_file(file, parsed.sources).then(on_done)
         return result
@@ -142,9 +139,7 @@ class Edonkey(Protocol):
                 running.file.store = file.store
                 running.end()
             self.session.offer([file])
-            done: Operation[None] = Operation("share")
-            done.finish(None)
-            return done
+            return done("share")
         download = self.downloads[key] = running or Download(file, self.connections)
         download.add_sources(endpoints)
         download.operation.then(lambda _: self._on_download_ended(download))

@@ -116,8 +116,7 @@ class Ed2kServer(Protocol):
                     del self.index[file_hash]
 
     def receive(self, stream: Address, message: Any) -> None:
-        client = self.clients.get(stream)
-        if client is None:
+        if (client := self.clients.get(stream)) is None:
             if isinstance(message, m.HelloAnswer):
                 self._end_probe(stream, message.user)
             return
@@ -135,9 +134,8 @@ class Ed2kServer(Protocol):
                 self.ctx.send(stream, m.SearchResult(tuple(hits)))
             case m.GetSources():
                 holders = self.index.get(message.hash, {}).values()
-                found = [
-                    x.endpoint for x in holders if x.endpoint.id and x is not client
-                ]
+                peers = (one.endpoint for one in holders if one is not client)
+                found = [one for one in peers if one.id]
                 some = self.ctx.rng.sample(found, min(len(found), MAX_SOURCES))
                 self.ctx.send(stream, m.FoundSources(message.hash, tuple(some)))
             case m.CallbackRequest():
@@ -207,9 +205,8 @@ class Ed2kServer(Protocol):
 
     def _relay(self, caller: Client, low_id: int) -> None:
         """Ask a low-id client to connect to the caller, which must be reachable."""
-        called = next(
-            (x for x in self.clients.values() if x.endpoint.id == low_id), None
-        )
+        clients = self.clients.values()
+        called = next((x for x in clients if x.endpoint.id == low_id), None)
         if called is None or caller.endpoint.is_low or not 0 < low_id < m.LOW_ID_LIMIT:
             self.ctx.send(caller.stream, m.CallbackFailed())
         else:
@@ -225,11 +222,8 @@ class Ed2kServer(Protocol):
 
     def inspect(self) -> dict[str, Any]:
         """Return the numbers of clients and indexed files."""
-        return {
-            "role": "server",
-            "clients": len(self.clients),
-            "files": len(self.index),
-        }
+        clients, files = len(self.clients), len(self.index)
+        return {"role": "server", "clients": clients, "files": files}
 
 
 def edge(ctx: StreamContext, kind: str, address: Address) -> Edge:

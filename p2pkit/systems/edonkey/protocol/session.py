@@ -87,8 +87,7 @@ class Session:
             self.ctx.connect(self.stream)
             return
         tried = ", ".join(map(format_address, self._tried))
-        self.stream = None
-        self._tried = []
+        self.stream, self._tried = None, []
         self.due_s = self.ctx.now() + self._backoff_s
         self._backoff_s = min(2 * self._backoff_s, MAX_RETRY_S)
         reason = f"cannot log in at {tried}: check that an eDonkey server runs there"
@@ -137,11 +136,9 @@ class Session:
                 self._searches.popleft().finish(list(map(_make_hit, message.files)))
             case m.ServerMessage():
                 self.ctx.emit(ServerNotice(message.text[:500]))
-            case (
-                m.ServerStatus() | m.ServerList() | m.CallbackFailed() | m.Unsupported()
-            ):
+            case m.ServerStatus() | m.ServerList() | m.CallbackFailed():
                 pass
-            case _:
+            case _ if not isinstance(message, m.Unsupported):
                 raise RemoteProtocolError("unexpected message")
 
     def send(self, message: Any) -> None:

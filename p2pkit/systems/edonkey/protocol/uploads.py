@@ -6,6 +6,7 @@ uploaded to us, for any file and at any time, advances up to ten times as fast.
 
 from collections import deque
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf, sqrt
 from typing import Any
 
@@ -89,9 +90,9 @@ class Uploads:
         return (self.ctx.now() - waiter.since_s) * self.credit_of(waiter.peer.user)
 
     def _fill_slots(self) -> None:
-        while len(self.slots) < self.config.slots and (
-            ready := self._reachable_peers()
-        ):
+        while len(self.slots) < self.config.slots:
+            if not (ready := self._reachable_peers()):
+                return
             best = max(ready, key=self.score)
             self.slots[best.peer.user] = self.queue.pop(best.peer.user)
             best.active_s = self.ctx.now()
@@ -113,23 +114,21 @@ class Uploads:
             self._fill_slots()
             return
         file = self.files.get(message.hash)
-        reply: Any = None
+        reply = partial(self.ctx.send, peer.stream)
         if file is None or not file.have:
-            reply = m.NoFile(message.hash)
+            reply(m.NoFile(message.hash))
         elif isinstance(message, m.FileRequest):
-            reply = m.FileName(message.hash, file.link.name)
+            reply(m.FileName(message.hash, file.link.name))
         elif isinstance(message, m.StatusRequest):
             parts = 0 if file.is_complete else file.parts
             bits = file.have.to_bytes((parts + 7) // 8, "little") if parts else b""
-            reply = m.FileStatus(message.hash, parts, bits)
+            reply(m.FileStatus(message.hash, parts, bits))
         elif isinstance(message, m.HashSetRequest):
-            reply = m.HashSet(message.hash, tuple(file.hashes))
+            reply(m.HashSet(message.hash, tuple(file.hashes)))
         elif isinstance(message, m.SlotRequest):
             self._enqueue(peer)
         else:
             self._on_request(peer, file, message.ranges)
-        if reply is not None:
-            self.ctx.send(peer.stream, reply)
 
     def _enqueue(self, peer: Connection) -> None:
         now_s = self.ctx.now()
@@ -190,9 +189,8 @@ class Uploads:
             return 0
         if stop < end:
             slot.pending.appendleft((file, stop, end))
-        self.ctx.send(
-            slot.peer.stream, m.SendingPart(file.link.hash, start, stop, data)
-        )
+        packet = m.SendingPart(file.link.hash, start, stop, data)
+        self.ctx.send(slot.peer.stream, packet)
         slot.sent_bytes += len(data)
         slot.active_s = self.ctx.now()
         self.account(slot.peer.user).sent += len(data)
@@ -217,10 +215,8 @@ class Uploads:
         if (waiter := self.queue.get(peer.user)) and waiter.peer is peer:
             waiter.is_connected = False
         for user, slot in list(self.slots.items()):
-            was_dialed = (
-                not slot.is_connected and slot.peer.endpoint.address == peer.stream
-            )
-            if slot.peer is peer or was_dialed:
+            is_at_address = slot.peer.endpoint.address == peer.stream
+            if slot.peer is peer or (is_at_address and not slot.is_connected):
                 del self.slots[user]
         self._fill_slots()
 

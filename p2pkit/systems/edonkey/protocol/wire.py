@@ -5,6 +5,7 @@ Source: the behavior of aMule 2.3.3, and the dissector of Wireshark.
 
 import struct
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, NamedTuple, Self
 
 from msgspec.structs import astuple
@@ -140,9 +141,8 @@ def _write_query(query: m.Query) -> bytes:
         return bytes([0, query.code]) + b"".join(map(_write_query, query[1:]))
     if isinstance(query.value, str):
         return b"\2" + TEXT.write(query.value) + _prefix_length(query.tag)
-    return struct.pack("<BIB", 3, query.value, query.comparison) + _prefix_length(
-        query.tag
-    )
+    condition = struct.pack("<BIB", 3, query.value, query.comparison)
+    return condition + _prefix_length(query.tag)
 
 
 def _read_ranges(reader: Reader) -> tuple[tuple[int, int], ...]:
@@ -227,10 +227,8 @@ class EdonkeyCodec:
             return m.Unsupported(protocol, opcode)
         # Hello and Login share an opcode. Hello starts with 16, as a user hash may.
         if MESSAGE_TYPES[opcode] is m.Login and data.startswith(b"\x10", HEADER.size):
-            try:
+            with suppress(RemoteProtocolError):
                 return _decode(m.Hello, data)
-            except RemoteProtocolError:
-                return _decode(m.Login, data)
         return _decode(MESSAGE_TYPES[opcode], data)
 
 

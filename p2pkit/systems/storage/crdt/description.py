@@ -34,9 +34,7 @@ def increment(node: Actor, counter: str = "likes", by: int = 1) -> Script:
     require_between("by", by, -(10**9), 10**9)
     stage, name = node.stage, counter.encode()
     yield node.increment(name, by)
-    total = yield from await_agreement(
-        stage, counter, lambda one: one.count(name), node
-    )
+    total = yield from await_agreement(stage, counter, lambda x: x.count(name), node)
     replicas = f"every replica{on_its_side(node)}"
     return f"{node} added {by} to {counter}; {replicas} counts {total}."
 
@@ -54,9 +52,8 @@ def remove(node: Actor, element: str = "milk", of: str = "cart") -> Script:
 
 
 def _elements(node: Actor, name: str) -> Script:
-    held = yield from await_agreement(
-        node.stage, name, lambda one: one.elements(name.encode()), node
-    )
+    stage, key = node.stage, name.encode()
+    held = yield from await_agreement(stage, name, lambda x: x.elements(key), node)
     elements = b", ".join(held).decode(errors="replace")
     return f"{name} is {{{elements}}} at every replica{on_its_side(node)}"
 

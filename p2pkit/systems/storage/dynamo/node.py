@@ -67,10 +67,8 @@ class Dynamo(members.Member):
     def put(self, key: bytes, value: bytes, context: Any = None) -> Operation[None]:
         """Write a value that replaces the versions in `context`, by default all."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
-        return self._start_operation(
-            "put",
-            self.coordinator.put(_require_key(key), value, _require_clock(context)),
-        )
+        task = self.coordinator.put(_require_key(key), value, _require_clock(context))
+        return self._start_operation("put", task)
 
     def delete(self, key: bytes, context: Any = None) -> Operation[None]:
         """Delete the versions of a key in `context`, by default all."""
@@ -85,9 +83,8 @@ class Dynamo(members.Member):
         if not m.fits_limit(state):
             reason = f"the siblings of a key have at most {m.MAX_STATE_BYTES:,} bytes"
             raise LocalProtocolError(reason)
-        return self._start_operation(
-            "merge", self.coordinator.write(_require_key(key), state)
-        )
+        task = self.coordinator.write(_require_key(key), state)
+        return self._start_operation("merge", task)
 
     def _handle_request(
         self, request: m.Read | m.Stamp | m.Write | m.Compare
@@ -98,9 +95,7 @@ class Dynamo(members.Member):
                 return m.State(tid, replica.get(request.key))
             case m.Stamp() if replica.stamp(request):
                 return m.State(tid, replica.get(request.key))
-            case m.Write() if replica.accept(
-                request.key, request.siblings, request.home
-            ):
+            case m.Write(_, key, siblings, home) if replica.accept(key, siblings, home):
                 return m.Written(tid)
             case m.Compare():
                 tree = replica.trees.get(request.asker) or MerkleTree()
@@ -112,16 +107,14 @@ class Dynamo(members.Member):
         replica, every = self.replica, self.config.sync_rounds
         replica.sync_with_ring()
         if replica.hints and self._handoff.done:
-            self._handoff = run_pooled(
-                map(replica.hand_off, replica.deliverable_keys()), MAX_HANDOFFS
-            )
+            tasks = map(replica.hand_off, replica.deliverable_keys())
+            self._handoff = run_pooled(tasks, MAX_HANDOFFS)
         peers = [one for one in self.members.up if one != self.members.me]
         if peers and every and self.members.round % every == 0 and self._sync.done:
             self._syncs += 1
             peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # round-robin
-            self._sync = start(
-                pull(self.members, peer, replica.trees[peer], replica.accept)
-            )
+            task = pull(self.members, peer, replica.trees[peer], replica.accept)
+            self._sync = start(task)
 
     def inspect(self) -> dict[str, Any]:
         """Return values, clocks and hints, each by key in hexadecimal."""
@@ -151,6 +144,5 @@ def _require_key(key: object) -> bytes:
 
 
 def _require_clock(context: object) -> Any:
-    return members.require_type(
-        context, Clock | None, "context, such as get(key).context"
-    )
+    what = "context, such as get(key).context"
+    return members.require_type(context, Clock | None, what)

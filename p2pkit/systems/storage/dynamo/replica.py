@@ -62,9 +62,8 @@ class Replica:
         key = write.key
         if write.nonce not in self.nonces and self._can_store(key):
             old, name = self.get(key), self.writers[key]
-            if self.accept(
-                key, old.write(name, write.value, write.context, write.time_us)
-            ):
+            new = old.write(name, write.value, write.context, write.time_us)
+            if self.accept(key, new):
                 self.nonces.put(write.nonce, None)
         if key not in self.data:
             self.writers.pop(key, None)

@@ -54,10 +54,9 @@ def _look(node: Storage) -> Look:
         return Look(SPARE, cells=others, group="spare nodes, for repair")
     index = held[SHOWN_KEY].index
     group = f"'hello': any {k} of {n} fragments rebuild it"
-    color, badge = (
-        (DATA, f"D{index + 1}") if index < k else (PARITY, f"P{index - k + 1}")
-    )
-    return Look(color, badge, cells=others, group=group)
+    if index < k:
+        return Look(DATA, f"D{index + 1}", cells=others, group=group)
+    return Look(PARITY, f"P{index - k + 1}", cells=others, group=group)
 
 
 def _combine(overview: Overview) -> dict[str, Look]:

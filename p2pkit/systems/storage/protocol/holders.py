@@ -116,9 +116,8 @@ class Holders:
             length = fragment_bytes(part.size, self.k)
             if len(data) >= length or len(part.data) < m.SLICE_BYTES:
                 whole = part.with_data(bytes(data))
-                return (
-                    whole if len(data) == length and whole.is_intact(self.key) else None
-                )
+                is_good = len(data) == length and whole.is_intact(self.key)
+                return whole if is_good else None
 
     def _upload(self, peer: Address, fragment: m.Fragment) -> Task[bool]:
         store = partial(m.Store, key=self.key, replaces=self.answers.get(peer))

@@ -43,8 +43,7 @@ def driver(k: int, n: int) -> Any:
 
 def encode(data: bytes, k: int, n: int) -> list[bytes]:
     """Encode `data` into n fragments, each 1/k of its length."""
-    fast = driver(k, n)
-    if fast is None:
+    if (fast := driver(k, n)) is None:
         return reed_solomon.encode(data, k, n)
     pieces, parity = reed_solomon.split(data, k), [BytesIO() for _ in range(k, n)]
     for at in range(0, len(pieces[0]), STRIPE_BYTES):
@@ -59,8 +58,7 @@ def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
     indices = reed_solomon.choose_indices(fragments, k, size)
     if indices[-1] < k:
         return b"".join(fragments[index] for index in indices)[:size]
-    fast = driver(k, indices[-1] + 1)
-    if fast is None:
+    if (fast := driver(k, indices[-1] + 1)) is None:
         return reed_solomon.decode(fragments, k, size)
     length, data = reed_solomon.fragment_bytes(size, k), BytesIO()
     for at in range(0, length, STRIPE_BYTES):

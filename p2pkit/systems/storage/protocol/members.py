@@ -11,7 +11,7 @@ DeCandia et al., "Dynamo", SOSP 2007, section 4.8.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta, ValidationError, convert
@@ -183,7 +183,10 @@ class Members:
                     self.ctx.send(sender, Gossip(self.terms, self.table(), True))
             case Join():
                 if message.terms == self.terms and not message.is_guest:
-                    self._admit(sender)
+                    if sender in self.ring:
+                        self.up[sender] = self.round
+                        self.on_lost(sender)
+                    self.merge(((sender, 0, True),))
                 self.ctx.send(sender, Welcome(message.tid, self.terms, self.table()))
             case _:
                 self.ctx.send(sender, self.answer(message))
@@ -194,9 +197,8 @@ class Members:
         is_guest = self.config.read_only
 
         def greet(peer: Address) -> Task[None]:
-            reply = yield self.ask(
-                peer, lambda t: Join(t, self.terms, is_guest), Welcome
-            )
+            join = partial(Join, terms=self.terms, is_guest=is_guest)
+            reply = yield self.ask(peer, join, Welcome)
             if reply and reply.terms != self.terms:
                 reason = (
                     f"the store at {format_address(peer)} has {reply.terms}, and this "
@@ -266,12 +268,6 @@ class Members:
                 self.on_lost(peer)
             elif is_up:
                 self.up[peer] = self.round
-
-    def _admit(self, peer: Address) -> None:
-        if peer in self.ring:
-            self.up[peer] = self.round
-            self.on_lost(peer)
-        self.merge(((peer, 0, True),))
 
 
 class Member(Protocol):
@@ -350,10 +346,8 @@ def require_bytes(what: str, given: object, max_bytes: int) -> bytes:
         reason = f"{what} is bytes or text, not {brief(given)}"
         raise LocalProtocolError(reason)
     data = bytes(given)
-    if len(data) > max_bytes:
-        reason = (
-            f"{what} has at most {max_bytes:,} bytes, and this one has {len(data):,}"
-        )
+    if (size := len(data)) > max_bytes:
+        reason = f"{what} has at most {max_bytes:,} bytes, and this one has {size:,}"
         raise LocalProtocolError(reason)
     return data
 

@@ -12,12 +12,7 @@ from zlib import crc32
 from msgspec import Meta, Struct
 
 from p2pkit.core import Event, LocalProtocolError
-from p2pkit.systems.storage.protocol.members import (
-    MemberConfig,
-    Reply,
-    Request,
-    Seconds,
-)
+from p2pkit.systems.storage.protocol import members
 from p2pkit.systems.storage.protocol.reed_solomon import require_code
 
 KEY_BYTES = 20
@@ -44,9 +39,8 @@ class Fragment(Struct, frozen=True, array_like=True):
 
     @classmethod
     def of(cls, key: bytes, index: int, size: int, data: bytes) -> Self:
-        return cls(
-            index, size, crc32(data, crc32(b"%b%d/%d" % (key, index, size))), data
-        )
+        checksum = crc32(data, crc32(b"%b%d/%d" % (key, index, size)))
+        return cls(index, size, checksum, data)
 
     def is_intact(self, key: bytes) -> bool:
         return self == self.of(key, self.index, self.size, self.data)
@@ -58,28 +52,28 @@ class Fragment(Struct, frozen=True, array_like=True):
         return self.with_data(self.data[offset : offset + SLICE_BYTES])
 
 
-class Probe(Request, frozen=True):
+class Probe(members.Request, frozen=True):
     """A request for the index of the receiver's fragment of a value."""
 
     key: Key
 
 
-class Holds(Reply, frozen=True):
+class Holds(members.Reply, frozen=True):
     index: Index | None
 
 
-class Fetch(Request, frozen=True):
+class Fetch(members.Request, frozen=True):
     """A request for a slice of the receiver's fragment."""
 
     key: Key
     offset: Size
 
 
-class Fetched(Reply, frozen=True):
+class Fetched(members.Reply, frozen=True):
     part: Fragment | None
 
 
-class Store(Request, frozen=True):
+class Store(members.Request, frozen=True):
     """A request to store a fragment's slice; it may overwrite fragment `replaces`."""
 
     key: Key
@@ -88,7 +82,7 @@ class Store(Request, frozen=True):
     replaces: Index | None
 
 
-class Stored(Reply, frozen=True):
+class Stored(members.Reply, frozen=True):
     ok: bool
 
 
@@ -100,7 +94,7 @@ class Repaired(Event, frozen=True):
     made: int
 
 
-class StorageConfig(MemberConfig, frozen=True, kw_only=True):
+class StorageConfig(members.MemberConfig, frozen=True, kw_only=True):
     """Settings of redundancy and repair.
 
     Parameters
@@ -125,8 +119,8 @@ class StorageConfig(MemberConfig, frozen=True, kw_only=True):
     n: int = 4
     w: int | None = None
     repair_at: int | None = None
-    grace_s: Seconds = 2.0
-    audit_s: Seconds = 120.0
+    grace_s: members.Seconds = 2.0
+    audit_s: members.Seconds = 120.0
     capacity_bytes: Annotated[int, Meta(ge=0)] = 1 << 28
 
     def __post_init__(self) -> None:

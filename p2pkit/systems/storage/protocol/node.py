@@ -98,9 +98,8 @@ class Storage(members.Member):
             case m.Probe():
                 return m.Holds(request.tid, held.index if held else None)
             case m.Fetch():
-                return m.Fetched(
-                    request.tid, held.slice(request.offset) if held else None
-                )
+                part = held.slice(request.offset) if held else None
+                return m.Fetched(request.tid, part)
             case m.Store():
                 if self.config.w:  # the put may end with fragments missing
                     self.repair.schedule([request.key])
@@ -117,9 +116,8 @@ class Storage(members.Member):
 
     def save(self) -> bytes:
         """Save the membership table and the fragments."""
-        return msgpack.encode(
-            (self.members.saved(), self.config.k, self.disk.fragments)
-        )
+        state = self.members.saved(), self.config.k, self.disk.fragments
+        return msgpack.encode(state)
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""

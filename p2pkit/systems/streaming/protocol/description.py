@@ -60,17 +60,15 @@ def _look(node: Stream) -> Look:
 def _tables(node: Stream) -> Iterator[PanelTable]:
     it = node.spreading.playback
     row = (it.playhead, float(it.buffer_s), float(it.delay_s), it.stalls)
-    yield PanelTable(
-        "Playback", ("next segment", "buffer (s)", "delay (s)", "stalls"), [row]
-    )
+    titles = "next segment", "buffer (s)", "delay (s)", "stalls"
+    yield PanelTable("Playback", titles, [row])
     lately_s = node.ctx.now() - node.config.patience_s
     rows = (
         (Peer(address), one.sent_s > lately_s, one.received_s > lately_s)
         for address, one in node.spreading.peers.items()
     )
-    yield PanelTable(
-        "Chunk exchange", ("peer", "we send to it", "it sends to us"), rows
-    )
+    columns = "peer", "we send to it", "it sends to us"
+    yield PanelTable("Chunk exchange", columns, rows)
     yield from views(node)
 
 

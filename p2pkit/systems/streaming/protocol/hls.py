@@ -82,9 +82,8 @@ def parse(text: str) -> Playlist:
                 span = value
             case "#EXT-X-MAP":
                 attrs = dict(re.findall(r'(URI|BYTERANGE)="([^"]*)"', value))
-                item.init = _media_range(
-                    attrs.get("URI", ""), attrs.get("BYTERANGE", ""), 0
-                )
+                init, where = attrs.get("URI", ""), attrs.get("BYTERANGE", "")
+                item.init = _media_range(init, where, 0)
             case "#EXT-X-DISCONTINUITY":
                 item.follows_gap = True
             case "#EXT-X-PROGRAM-DATE-TIME":
@@ -97,9 +96,8 @@ def parse(text: str) -> Playlist:
                 named = codecs[1].lower().split(",") if codecs else [""]
                 is_audio = all(one.startswith(AUDIO_CODECS) for one in named)
             case "#EXT-X-MEDIA":
-                kind, uri = (
-                    re.search(x, value) for x in (r"TYPE=(\w+)", 'URI="(.*?)"')
-                )
+                kind = re.search(r"TYPE=(\w+)", value)
+                uri = re.search('URI="(.*?)"', value)
                 if kind and uri:
                     found.separate[uri[1]] = kind[1].lower()
             case "#EXT-X-ENDLIST":
@@ -123,12 +121,9 @@ def _seconds(text: str) -> float:
 
 
 def _media_range(uri: str, span: str, after: int) -> MediaRange:
-    found = re.fullmatch(r"([0-9]{1,18})(?:@([0-9]{1,18}))?", span)
-    return (
-        MediaRange(uri, int(found[1]), int(found[2] or after))
-        if found
-        else MediaRange(uri)
-    )
+    if found := re.fullmatch(r"([0-9]{1,18})(?:@([0-9]{1,18}))?", span):
+        return MediaRange(uri, int(found[1]), int(found[2] or after))
+    return MediaRange(uri)
 
 
 class PlaylistSlot(Struct, frozen=True):

@@ -247,12 +247,17 @@ class Relay:
                 self._on_announce(sender, message)
             case m.Chunk(), Peer() as giver:
                 self._on_chunk(giver, message)
-            case m.Pull(), Peer() as asker:
-                self._on_pull(asker, message)
-            case m.Pull(number, index), None:
-                self.send(sender, m.Busy(number, index))
+            case m.Pull(number, index), asker:
+                segment = self.buffer.get(number)
+                has_time = self.uplink.wait_s < self.config.round_s
+                if asker and segment and segment.mask >> index & 1 and has_time:
+                    self.uplink.send(asker, segment.chunk(index))
+                else:
+                    self.send(sender, m.Busy(number, index))
             case m.Busy(number, index), Peer() as busy:
-                self._on_busy(busy, m.Pull(number, index))
+                busy.pulled.pop(pull := m.Pull(number, index), None)
+                if isinstance(self.strategy, Mesh):
+                    self.strategy.on_busy(busy, pull)
 
     def on_up(self, peer: Address) -> None:
         self._last_seen_s[peer] = self.ctx.now()
@@ -318,19 +323,6 @@ class Relay:
             if peer != sender:
                 self.send(peer, news)
         return segment
-
-    def _on_pull(self, peer: Peer, pull: m.Pull) -> None:
-        segment = self.buffer.get(pull.number)
-        has_time = self.uplink.wait_s < self.config.round_s
-        if segment is not None and segment.mask >> pull.index & 1 and has_time:
-            self.uplink.send(peer, segment.chunk(pull.index))
-        else:
-            self.send(peer.address, m.Busy(pull.number, pull.index))
-
-    def _on_busy(self, peer: Peer, pull: m.Pull) -> None:
-        peer.pulled.pop(pull, None)
-        if isinstance(self.strategy, Mesh):
-            self.strategy.on_busy(peer, pull)
 
     def _on_chunk(self, peer: Peer, chunk: m.Chunk) -> None:
         segment = self.buffer.get(chunk.number)

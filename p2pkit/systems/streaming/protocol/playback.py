@@ -44,20 +44,17 @@ class Playback:
         self.ctx, self.config, self.buffer = ctx, config, buffer
         self.on_segment: Callable[[Segment], None] = lambda _: None
         self.playhead = 0  # the first segment not yet given to the player
-        self.underrun_s: float | None = (
-            None  # buffer underrun time; None unless playing
-        )
+        # Buffer underrun time; None unless playing
+        self.underrun_s: float | None = None
         self.delay_s = 0.0  # how far it is behind the source
         self.stalls, self.is_stalled = 0, False
 
     @property
     def buffer_s(self) -> float:
         """Seconds of playback left in the buffer."""
-        return (
-            0.0
-            if self.underrun_s is None
-            else max(0.0, self.underrun_s - self.ctx.now())
-        )
+        if self.underrun_s is None:
+            return 0.0
+        return max(0.0, self.underrun_s - self.ctx.now())
 
     def advance(self) -> None:
         """Play complete segments, skip overdue ones, and detect stalls."""
@@ -94,8 +91,7 @@ class Playback:
         if self.underrun_s is None:
             wait_s = self.config.buffer_s
         self.playhead = segment.number + 1
-        self.is_stalled = False
-        self.underrun_s = None
+        self.is_stalled, self.underrun_s = False, None
         if segment.header.size:
             self.underrun_s = now_s + wait_s + duration_s
             self.delay_s = now_s + wait_s - segment.created_s

@@ -12,13 +12,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, Recent
+from p2pkit.systems.streaming.protocol import messages as m
 from p2pkit.systems.streaming.protocol.mesh import Mesh
-from p2pkit.systems.streaming.protocol.messages import (
-    CHUNKS,
-    WINDOW,
-    Branches,
-    BufferMap,
-)
 from p2pkit.systems.streaming.protocol.trees import BACKOFF_FACTOR, Trees
 
 if TYPE_CHECKING:
@@ -30,16 +25,15 @@ class MeshSource(Mesh):
 
     def __init__(self, relay: Relay) -> None:
         super().__init__(relay)
-        self.offers = Recent[int, dict[Address, int]](WINDOW)  # masks, by segment
-        self.offered_s = Recent[tuple[int, int], float](WINDOW * CHUNKS)
+        self.offers = Recent[int, dict[Address, int]](m.WINDOW)  # masks, by segment
+        self.offered_s = Recent[tuple[int, int], float](m.WINDOW * m.CHUNKS)
 
     def on_round(self) -> None:
         """Offer chunks that no neighbor has, and re-offer those that are stuck."""
         relay, now_s, peers = self.relay, self.ctx.now(), list(self.peers.values())
         patience_s = relay.config.patience_s
-        for segment in relay.buffer.since(
-            min((x.map.needed for x in peers), default=0)
-        ):
+        first = min((one.map.needed for one in peers), default=0)
+        for segment in relay.buffer.since(first):
             number, taken, offered = segment.number, 0, 0
             self.offers.put(number, self.offers.get(number, {}))
             for one in peers:
@@ -48,7 +42,7 @@ class MeshSource(Mesh):
             settled = [one for one in peers if now_s > one.added_s + patience_s]
             # Near the deadline serve all: some may have no other neighbor.
             is_late = relay.playback.is_late(segment)
-            for index in range(CHUNKS):
+            for index in range(m.CHUNKS):
                 age_s = now_s - self.offered_s.get((number, index), 0.0)
                 wait_s = patience_s if taken >> index & 1 else self.reply_timeout_s
                 if not (taken | offered) >> index & 1:
@@ -67,10 +61,10 @@ class MeshSource(Mesh):
             offers[chosen] = offers.get(chosen, 0) | bit
             self.offered_s.put((number, index), self.ctx.now())
 
-    def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:
+    def map_for(self, peer: Address, ours: m.BufferMap) -> m.BufferMap:
         window = self.relay.buffer.window
         masks = tuple(self.offers.get(one, {}).get(peer, 0) for one in window)
-        return BufferMap(ours.first, masks, ours.needed)
+        return m.BufferMap(ours.first, masks, ours.needed)
 
 
 class TreeSource(Trees):
@@ -84,15 +78,12 @@ class TreeSource(Trees):
         """Spread the stripes evenly over the neighbors, and push their chunks."""
         self._drop_idle_heads()
         fit = [x for x, peer in self.peers.items() if not peer.in_backoff] or self.peers
+        load = self._stripe_count
         for stripe, heads in enumerate(self.heads):
-            least = min(map(self._stripe_count, fit), default=0)
-            for one in [
-                x for x in heads if x not in fit or self._stripe_count(x) > least + 1
-            ]:
+            least = min(map(load, fit), default=0)
+            for one in [x for x in heads if x not in fit or load(x) > least + 1]:
                 del heads[one]
-            others = sorted(
-                (one for one in fit if one not in heads), key=self._stripe_count
-            )
+            others = sorted((one for one in fit if one not in heads), key=load)
             for one in others[: self.relay.copies(stripe) - len(heads)]:
                 heads[one] = self.relay.ctx.now()
         for peer in self.peers.values():
@@ -102,9 +93,8 @@ class TreeSource(Trees):
         """Back off from children that did not forward their stripe in time."""
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
-        old = [
-            x.number for x in self.relay.buffer.since(0) if x.announced_s < long_ago_s
-        ]
+        segments = self.relay.buffer.since(0)
+        old = [one.number for one in segments if one.announced_s < long_ago_s]
         for stripe, heads in enumerate(self.heads if old else ()):
             others = [peer for one, peer in self.peers.items() if one not in heads]
             if others and all(x.map.lacking(old[-1]) >> stripe & 1 for x in others):
@@ -115,6 +105,7 @@ class TreeSource(Trees):
     def _stripe_count(self, peer: Address) -> int:
         return sum(peer in heads for heads in self.heads)
 
-    def map_for(self, peer: Address, ours: BufferMap) -> BufferMap:
+    def map_for(self, peer: Address, ours: m.BufferMap) -> m.BufferMap:
         routes = tuple((self.name,) if peer in one else () for one in self.heads)
-        return BufferMap(ours.first, ours.masks, ours.needed, Branches(routes, 0, 0, 0))
+        branches = m.Branches(routes, 0, 0, 0)
+        return m.BufferMap(ours.first, ours.masks, ours.needed, branches)

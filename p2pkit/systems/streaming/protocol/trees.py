@@ -100,9 +100,8 @@ class Trees:
         """Push to a child the chunks that it is missing."""
         if peer.branches.wanted:
             for segment in self.relay.buffer.since(peer.map.needed):
-                for index in chunk_indices(
-                    segment.mask & peer.map.lacking(segment.number)
-                ):
+                useful = segment.mask & peer.map.lacking(segment.number)
+                for index in chunk_indices(useful):
                     self.push(peer, segment, index)
 
     def push(self, child: Peer, segment: Segment, index: int) -> None:

@@ -60,10 +60,7 @@ def refresh(node: Actor) -> Script:
 def _look(node: Updates) -> Look:
     depot, trust = node.spreading, node.spreading.trust
     color = CURRENT if all(map(depot.has, trust.files.values())) else FETCHING
-    is_publisher = trust.files and set(trust.files.values()) <= set(
-        depot.directory.shared
-    )
-    if is_publisher:
+    if trust.files and set(trust.files.values()) <= set(depot.directory.shared):
         return Look(PUBLISHER, f"signed v{trust.version}", data=trust.version)
     return Look(color, f"v{trust.version}", data=trust.version)
 
@@ -77,11 +74,7 @@ def _combine(overview: Overview) -> dict[str, Look]:
 def _tables(node: Updates) -> Iterator[PanelTable]:
     depot = node.spreading
     rows = (
-        (
-            name,
-            one.size,
-            f"{len(depot.stored.get(one.id, (one, ()))[1])} of {len(one.blocks)}",
-        )
+        (name, one.size, f"{len(depot.held(one.id))} of {len(one.blocks)}")
         for name, one in depot.trust.files.items()
     )
     title = f"Packages of version {depot.trust.version}"

@@ -86,9 +86,8 @@ class Download:
         if self.idle_rounds > MAX_IDLE_ROUNDS:
             liars = ", ".join(map(format_address, self.banned))
             why = f" (changed bytes came from {liars})" if liars else ""
-            reason = (
-                f"no peer sends {self.entry.name}{why}: start a node that shares it"
-            )
+            name = self.entry.name
+            reason = f"no peer sends {name}{why}: start a node that shares it"
             self.operation.fail(PeerUnreachable(reason))
 
     def _request_blocks(self, peers: list[Address]) -> None:

@@ -90,13 +90,9 @@ def render_packages(entries: Iterable[Entry]) -> bytes:
     """Render apt's Packages index from the control fields of the .deb entries."""
     stanzas = []
     for one in entries:
-        fields = {
-            found[1].lower(): found[0] for found in _CONTROL_FIELD.finditer(one.about)
-        }
+        fields = {x[1].lower(): x[0] for x in _CONTROL_FIELD.finditer(one.about)}
         if one.name.endswith(".deb") and {"package", "version"} <= fields.keys():
-            lines = [
-                line for name, line in fields.items() if name not in _GENERATED_FIELDS
-            ]
+            lines = [fields[name] for name in fields if name not in _GENERATED_FIELDS]
             lines += f"Filename: files/{one.name}", f"Size: {one.size}"
             stanzas.append("\n".join([*lines, f"SHA256: {one.sha256.hex()}\n"]))
     return "\n".join(stanzas).encode()

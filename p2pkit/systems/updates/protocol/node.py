@@ -75,9 +75,7 @@ class Directory:
     def send_sharers(self, peers: Iterable[Address]) -> None:
         """Expire old sharers, and send the remaining ones to `peers`."""
         now_s, ttl_s = self.ctx.now(), EXPIRY_SHUFFLES * self.config.shuffle_s
-        self.seen_s = {
-            x: at_s for x, at_s in self.seen_s.items() if now_s - at_s < ttl_s
-        }
+        self.seen_s = {x: t for x, t in self.seen_s.items() if now_s - t < ttl_s}
         self.absent &= self.seen_s.keys()
         ages = tuple((one, now_s - at_s) for one, at_s in self.seen_s.items())
         for peer in peers if ages or self.shared else ():
@@ -170,10 +168,11 @@ class Repository:
     def known_peers(self) -> list[Address]:
         return list(self.node.views.active | dict.fromkeys(self.directory.seen_s))
 
+    def held(self, file: bytes) -> set[int]:
+        return self.stored[file][1] if file in self.stored else set()
+
     def has(self, entry: Entry) -> bool:
-        return entry.id in self.stored and len(self.stored[entry.id][1]) == len(
-            entry.blocks
-        )
+        return entry.id in self.stored and len(self.held(entry.id)) == len(entry.blocks)
 
     def offer(self, entries: tuple[Entry, ...]) -> None:
         """Share these files from the store, replacing those shared before."""
@@ -234,12 +233,11 @@ class Repository:
                 data = self.store.read(entry, index) if entry and index in held else b""
                 self.send(peer, m.Block(file, index, data))
             case m.Want(file):
-                linked = [
-                    x for x in self._interested.get(file, ()) if x in self.node.links
-                ]
+                links = self.node.links
+                linked = [x for x in self._interested.get(file, ()) if x in links]
                 self._interested.put(file, dict.fromkeys([*linked, peer]))
-                if file in self.stored and self.stored[file][1]:
-                    self.send(peer, m.Holds(file, tuple(sorted(self.stored[file][1]))))
+                if blocks_held := self.held(file):
+                    self.send(peer, m.Holds(file, tuple(sorted(blocks_held))))
             case m.Release():
                 self.on_release(peer, message)
             case m.Sharers():
@@ -283,9 +281,8 @@ class Repository:
         for download in list(self.downloads.values()):
             # Followers, of which there may be thousands, ask sharers only at the end.
             spares = self.config.follow and download.idle_rounds < MAX_IDLE_ROUNDS - 1
-            download.send_wants(
-                list(self.node.views.active) if spares else self.known_peers()
-            )
+            peers = list(self.node.views.active) if spares else self.known_peers()
+            download.send_wants(peers)
             download.on_round()
         wait_s = self.config.patience_s
         self._timer = self.ctx.after(wait_s, self._on_round) if self.downloads else None
@@ -385,8 +382,7 @@ class Updates(HyParView):
         """Return the peer views, the release version and a map of the blocks held."""
         depot, pieces, count = self.spreading, 0, 0
         for entry in depot.trust.files.values():
-            held = depot.stored.get(entry.id, (entry, ()))[1]
-            pieces |= sum(1 << index for index in held) << count
+            pieces |= sum(1 << index for index in depot.held(entry.id)) << count
             count += len(entry.blocks)
         return super().inspect() | {
             "role": "sharer" if depot.directory.shared else "machine",
@@ -402,10 +398,9 @@ class Updates(HyParView):
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
+        kind = tuple[int, bytes, m.Release | None]
         try:
-            number, peers, release = decode(
-                saved, type=tuple[int, bytes, m.Release | None]
-            )
+            number, peers, release = decode(saved, type=kind)
         except (msgspec.MsgspecError, UnicodeDecodeError):
             number, peers, release = 0, b"", None
         trust = self.spreading.trust
