@@ -71,5 +71,4 @@ def key_in(query: AnyQuery) -> int | None:
             return query.infohash
         case m.Put():
             return query.item.target
-        case _:
-            return None
+    return None

@@ -91,9 +91,8 @@ def start_attack(
         settings = {"target": KEY, "bep42": valid_ids, **FAST_REFRESH}
         yield Attack(Eclipse, sybils, subnets, settings)
         attacks[plan] = [one.index for one in stage.seats[first:] if one.is_attacker]
-    text = f"{sybils} Sybil{'s' * (sybils > 1)} in {subnets} subnet" + "s" * (
-        subnets > 1
-    )
+    plural = "s" * (subnets > 1)
+    text = f"{sybils} Sybil{'s' * (sybils > 1)} in {subnets} subnet{plural}"
     yield Status("Attack", text + ", valid ids" * valid_ids)
     return f"{text} started. Old copies expire within {stage.config.item_expire_s:g} s."
 
@@ -150,9 +149,8 @@ def _apply_defenses(stage: Stage) -> Script:
     """Give the defenses to the nodes that lack them, such as new or restarted ones."""
     wanted = stage.memory.get("defenses")
     defended = stage.memory.setdefault("defended", {})
-    due = {
-        x.index: (stage.seats[x.index].restarts, wanted) for x in _honest_nodes(stage)
-    }
+    honest = [one.index for one in _honest_nodes(stage)]
+    due = {index: (stage.seats[index].restarts, wanted) for index in honest}
     due = {index: one for index, one in due.items() if defended.get(index) != one}
     if wanted and due:
         yield [stage[index].configure(**wanted) for index in due]

@@ -44,9 +44,6 @@ class Listing:
     def __repr__(self) -> str:
         return self.source
 
-    def __str__(self) -> str:
-        return self.source
-
     def _repr_html_(self) -> str:
         last = self.first_line + len(self.source.splitlines()) - 1
         where = f"{self.path.name}, lines {self.first_line} to {last}"
@@ -107,8 +104,9 @@ def listing(name: str, part: str | None = None) -> Listing:
             return listing(module, moved)
         reason = f"{name} has no {part!r}; it has {', '.join(parts) or 'no parts'}"
         raise LabError(reason)
-    first, last = _line_range(parts[part])
-    lines = source.splitlines()[first - 1 : last]
+    node = parts[part]
+    first = min(one.lineno for one in (node, *node.decorator_list))
+    lines = source.splitlines()[first - 1 : node.end_lineno]
     return Listing(f"{name}: {part}", path, first, "\n".join(lines) + "\n")
 
 
@@ -208,9 +206,3 @@ def _parts(tree: ast.AST, prefix: str = "") -> dict[str, Part]:
             if isinstance(node, ast.ClassDef):
                 found |= _parts(node, f"{prefix}{node.name}.")
     return found
-
-
-def _line_range(node: Part) -> tuple[int, int]:
-    """Return the first and last line, decorators included."""
-    first = min([node.lineno, *(one.lineno for one in node.decorator_list)])
-    return first, node.end_lineno or first

@@ -50,7 +50,8 @@ def run_bench(
     found: list[Any] = []
     for one in _with_progress(rows(**options), name):
         if as_json:
-            say(_json(one))
+            gate = None if one.gate is None else str(one.gate)
+            say(json.dumps(asdict(one) | {"gate": gate, "ok": one.ok}))
         else:
             if name == MATRIX and not found:
                 say(f"{_padded(MATRIX_HEADER, MATRIX_COLUMNS)} met")
@@ -141,8 +142,3 @@ def _format_cell(cell: Any) -> str:
 
 def _padded(cells: Sequence[str], widths: Sequence[int]) -> str:
     return " ".join(x.ljust(width) for x, width in zip(cells, widths, strict=True))
-
-
-def _json(row: Row) -> str:
-    gate = None if row.gate is None else str(row.gate)
-    return json.dumps(asdict(row) | {"gate": gate, "ok": row.ok})

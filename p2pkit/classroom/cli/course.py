@@ -62,9 +62,8 @@ class Classroom:
 
         self.settings, self.course = settings, Course(settings.course)
         self.slugs = self.course.require_labs()
-        self.roster = (
-            roster_in(settings.roster, settings.column) if settings.roster else None
-        )
+        path = settings.roster
+        self.roster = roster_in(path, settings.column) if path else None
         self.ids = self.roster.ids if self.roster else None
         self.notes = list(self.roster.notes if self.roster else ())
         settings.validate(self.slugs, self.ids)

@@ -108,10 +108,7 @@ def grade(
     from p2pkit.classroom.grading.visible import why_not_visible
 
     settings = settings_of(
-        settings_file,
-        course=course,
-        out=out,
-        secret_file=secret_file,
+        settings_file, course=course, out=out, secret_file=secret_file
     )
     options = _table_options(
         settings, roster=roster, column=column, names=names, overrides=overrides,
@@ -165,10 +162,8 @@ def grade(
     finally:
         lines = _report(folder.finish(), folder, group, rules, remarks)
         folder.report(lines)
-        if gone := [printable(str(one)) for one in folder.removed]:
-            warn(
-                f"removed, since their grades or roster are gone: {_format_names(gone)}"
-            )
+        if gone := _format_names([printable(str(one)) for one in folder.removed]):
+            warn(f"removed, since their grades or roster are gone: {gone}")
     for line in (one for one in lines if one not in caveats):
         warn(line)
     if not submissions:
@@ -213,9 +208,7 @@ def _table_options(
     roster = given["roster"] or (settings.roster if "roster" in last else None)
     if roster and str(Path(str(roster)).resolve()) != last.get("roster"):
         last.pop("column", None)  # it was another table's
-    options: dict[str, Path | str | bool] = {
-        name: one for name, one in given.items() if one
-    }
+    options: dict[str, Path | str | bool] = {k: it for k, it in given.items() if it}
     for name, text in last.items():
         if name in options or getattr(settings, name):
             continue
@@ -278,9 +271,8 @@ def _grade_all(
                 if not result.refused:
                     text = f"{result.earned:g} of {result.points:g} points"
                     text += f", late ({final.late})" if final.late else ""
-                    text += (
-                        ", unchanged" if one.was_kept else f", in {one.seconds:.0f} s"
-                    )
+                    took = "unchanged" if one.was_kept else f"in {one.seconds:.0f} s"
+                    text += f", {took}"
                 advance(name)
                 sys.stderr.write(f"{name}: {text}\n")  # rich puts it above the bar
         except KeyboardInterrupt:
@@ -376,11 +368,9 @@ def _findings(
             if history and history.doubt:
                 ids_text = ", ".join(it.id for it in history.attempts)
                 yield f"{where}: {history.doubt} (attempts: {ids_text})"
-            if (
-                one.result.refused not in ("", history and history.doubt)
-                and not one.pending
-            ):
-                yield f"{where}: {one.result.refused}"
+            refused = one.result.refused
+            if refused not in ("", history and history.doubt) and not one.pending:
+                yield f"{where}: {refused}"
             for row, why, is_movable in one.lapsed:
                 line = f"{where}: not applied: the override ({row}) {why}"
                 if is_movable:

@@ -46,8 +46,7 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     # requires a token, so refusing root would protect nothing.
     if hasattr(os, "geteuid") and os.geteuid() == 0:
         command.append("--allow-root")
-    known = os.environ.get("JUPYTER_CONFIG_PATH")
-    paths = [*([known] if known else []), str(CONFIG)]
+    paths = filter(None, [os.environ.get("JUPYTER_CONFIG_PATH"), str(CONFIG)])
     os.environ["JUPYTER_CONFIG_PATH"] = os.pathsep.join(paths)
     if tour := find_first_lecture(root):
         command.append(f"--LabApp.default_url=/lab/tree/{tour}")
@@ -99,12 +98,8 @@ def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
 
 def find_first_lecture(root: Path) -> str:
     """Return the first lecture's POSIX path relative to `root`, or "" if missing."""
-    for pattern in (
-        f"{LECTURES}/*/{FIRST_LECTURE}",
-        f"notebooks/{FIRST_LECTURE}",
-        FIRST_LECTURE,
-    ):
-        for path in sorted(root.glob(pattern)):
+    for folder in (f"{LECTURES}/*/", "notebooks/", ""):
+        for path in sorted(root.glob(folder + FIRST_LECTURE)):
             return path.relative_to(root).as_posix()
     return ""
 

@@ -107,9 +107,7 @@ def release(
         secret_file=secret_file,
     )  # fmt: skip
     target, secret = into or settings.course, secret_of(settings.secret_file)
-    is_class = student is None and bool(
-        roster or (settings.personal and settings.roster)
-    )
+    is_class = student is None and (roster or (settings.personal and settings.roster))
     if student or is_class:
         require_secret(secret)
     if not is_class:

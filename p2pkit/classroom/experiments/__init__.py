@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.keywords import refuses
 from p2pkit.core import Address, Crashed, InvariantViolated, PeerUnreachable, Record
-from p2pkit.core.driver import seeded
+from p2pkit.core.driver import Tally, seeded
 from p2pkit.core.libraries import load
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness.parallel import map_parallel
@@ -100,6 +100,11 @@ def settled_cluster(protocol: Any, nodes: int, seed: int, **settings: Any) -> Cl
     return Cluster(
         protocol, nodes, seed=seed, carrier="virtual", progress="none", **settings
     ).wait_ready()
+
+
+def count_messages(tallies: Mapping[str, Tally], *kinds: str) -> int:
+    """Return how many messages of the named classes the tallies hold."""
+    return sum(one.messages for kind, one in tallies.items() if kind in kinds)
 
 
 def data_frame(rows: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
@@ -281,20 +286,14 @@ def one_run(
 
 def _look_up(cluster: Cluster, node: Any, key: int) -> dict[str, Any]:
     """Run one lookup, and compare its result with the true k closest nodes."""
-    before = _requests_sent(node)
+    before = count_messages(node.counters.sent, "FindNode")
     try:
         found = [contact.id for contact in node.lookup(key)]
     except PeerUnreachable:  # counted as inexact, with its time and requests
         found = []
-    sent = _requests_sent(node) - before
+    sent = count_messages(node.counters.sent, "FindNode") - before
     others = [one.id for one in cluster.alive if one.id != node.id]
     truth = closest(others, key, cluster.config.k)
     row = operations(cluster.trace, "lookup")[-1]
     costs = {name: row[name] for name in ("took_ms", "hops", "asked", "failed")}
     return {**costs, "sent": sent, "exact": found == truth}
-
-
-def _requests_sent(node: Any) -> int:
-    """Return how many `FindNode` datagrams a node has sent so far."""
-    tally = node.counters.sent.get("FindNode")
-    return tally.messages if tally else 0

@@ -47,11 +47,6 @@ class Amplification:
     received_bytes: int
 
     @property
-    def payload_factor(self) -> float:
-        """Payload bytes received per payload byte sent."""
-        return self.received_bytes / self.sent_bytes
-
-    @property
     def ip_factor(self) -> float:
         """Bytes received per byte sent, including headers, as a link carries them."""
         received = self.received_bytes + spoofing.HEADER_BYTES * self.received
@@ -78,10 +73,8 @@ def kademlia_levers(
     """
     options = CLUSTER_OPTIONS | options
     with Cluster(Kademlia, NODES, seed=seed, carrier=carrier, **options) as cluster:
-        probes = _kademlia_probes(cluster)
-        return list(
-            measure_probes(cluster, "Kademlia", spoofing.KademliaProber, probes)
-        )
+        prober, probes = spoofing.KademliaProber, _kademlia_probes(cluster)
+        return list(measure_probes(cluster, "Kademlia", prober, probes))
 
 
 def other_amplification(

@@ -119,27 +119,16 @@ def _sample(cluster: Cluster, siege: Siege, key: int, phase: str) -> Iterator[Sa
     for number in range(1, siege.samples + 1):
         due_s = began_s + whole_s * number / siege.samples
         cluster.advance(max(0.0, due_s - cluster.now()))
-        success, asked, sent = _measure_reads(cluster, siege, key, rng)
+        readers = rng.choices(range(PUBLISHER + 1, siege.nodes), k=siege.reads)
+        before = _sent_by_honest(cluster)
+        found = cluster.call_many([(x, "get", (key,)) for x in readers], in_flight=4)
+        sent = (_sent_by_honest(cluster) - before) / siege.reads
+        success = sum(one == siege.value for one in found) / siege.reads
+        reads = operations(cluster.trace, "get")[-siege.reads :]
+        asked = fmean(one["asked"] for one in reads)
         spent = sum(one.inspect()["spent"] for one in _live_nodes(cluster.attackers))
         share = contamination(cluster, key, rng)
         yield Sample(phase, cluster.now(), success, share, asked, sent, spent)
-
-
-def _measure_reads(
-    cluster: Cluster, siege: Siege, key: int, rng: Any
-) -> tuple[float, float, float]:
-    """Return the success rate of reads, and peers queried and messages per read."""
-    readers = rng.choices(range(PUBLISHER + 1, siege.nodes), k=siege.reads)
-    calls = [(reader, "get", (key,)) for reader in readers]
-    before = _sent_by_honest(cluster)
-    found = cluster.call_many(calls, in_flight=4)
-    sent = _sent_by_honest(cluster) - before
-    looked = operations(cluster.trace, "get")[-siege.reads :]
-    return (
-        sum(one == siege.value for one in found) / siege.reads,
-        fmean(one["asked"] for one in looked),
-        sent / siege.reads,
-    )
 
 
 def _sent_by_honest(cluster: Cluster) -> int:
@@ -178,8 +167,7 @@ def liars(
     """
     with _network(seed, Siege(nodes=nodes), settings) as cluster:
         cluster.advance(SETTLE_S)
-        count = round(nodes * share / (1 - share))
-        if count:
+        if count := round(nodes * share / (1 - share)):
             cluster.add_attackers(Eclipse, count, near_bits=0, all_keys=True)
         cluster.advance(SETTLE_S)
         rng, found = seeded(seed, "liars"), 0

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
+from operator import sub
 from statistics import mean
 from typing import TYPE_CHECKING, Any
 
 import networkx as nx
 
-from p2pkit.classroom.experiments import settled_cluster, sweep_rows
+from p2pkit.classroom.experiments import count_messages, settled_cluster, sweep_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import Counters, topologies
 from p2pkit.core.driver import seeded
@@ -197,10 +198,8 @@ def cost(
     before = _sent_counts(cluster)
     number = tell()
     cluster.advance(wait_s)
-    spent = [
-        tuple(now - then for now, then in zip(*pair, strict=True))
-        for pair in zip(_sent_counts(cluster), before, strict=True)
-    ]
+    pairs = zip(_sent_counts(cluster), before, strict=True)
+    spent = [tuple(map(sub, now, then)) for now, then in pairs]
     messages, size, payloads = (sum(column) for column in zip(*spent, strict=True))
     spread = views.delivery(cluster.trace, number)
     return {
@@ -242,6 +241,6 @@ def _sent_counts(cluster: Cluster) -> list[tuple[int, int, int]]:
 
 def _broadcast_totals(counters: Counters) -> tuple[int, int, int]:
     about = [tally for name, tally in counters.sent.items() if name in BROADCAST_TYPES]
-    payloads = sum(counters.sent[k].messages for k in PAYLOADS if k in counters.sent)
+    payloads = count_messages(counters.sent, *PAYLOADS)
     size = sum(tally.payload_bytes for tally in about)
     return sum(tally.messages for tally in about), size, payloads

@@ -13,13 +13,7 @@ from statistics import mean
 from typing import Any
 
 from p2pkit.classroom.experiments import SmallNetwork, require_no_crash
-from p2pkit.core import (
-    Contact,
-    Finished,
-    Operation,
-    P2PError,
-    Record,
-)
+from p2pkit.core import Contact, Finished, Operation, P2PError, Record
 from p2pkit.core.driver import seeded
 from p2pkit.observe.ring import hops
 from p2pkit.protocols import Chord, ChordConfig
@@ -78,12 +72,11 @@ class ConvergedRing(SmallNetwork):
             found = self.sim.run(operation, LOOKUP_TIMEOUT_S).id
         except P2PError:
             found = None
-        steps = self._last.steps if self._last is not None else ()
+        last = self._last
+        steps = () if last is None else last.steps
         return {
             # A node sends no message to itself, but that still counts as the last hop.
-            "hops": hops(self._last) + len(own_positions)
-            if self._last is not None
-            else 0,
+            "hops": 0 if last is None else hops(last) + len(own_positions),
             "timeouts": sum(step.outcome != "answered" for step in steps),
             "right": found == own,
         }
@@ -115,8 +108,7 @@ def path_length(
     rows = []
     for nodes in sizes:
         ring = ConvergedRing(nodes, seed, ChordConfig.of(**settings))
-        found = _look_up_many(ring, lookups)
-        rows.append({"nodes": nodes, "seed": seed, **found})
+        rows.append({"nodes": nodes, "seed": seed, **_look_up_many(ring, lookups)})
     return rows
 
 
@@ -138,9 +130,8 @@ def failures(
 
 
 def _look_up_many(ring: ConvergedRing, lookups: int) -> dict[str, float]:
-    rows = [
-        ring.look_up(ring.rng.getrandbits(ring.config.id_bits)) for _ in range(lookups)
-    ]
+    bits = ring.config.id_bits
+    rows = [ring.look_up(ring.rng.getrandbits(bits)) for _ in range(lookups)]
     spread = sorted(row["hops"] for row in rows)
     return {
         "hops": mean(row["hops"] for row in rows),

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from hashlib import sha1
+from operator import sub
 from statistics import fmean, median
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import settled_cluster, sweep_rows
+from p2pkit.classroom.experiments import count_messages, settled_cluster, sweep_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import Id, LocalProtocolError, PeerUnreachable
 from p2pkit.core.driver import seeded
@@ -96,12 +97,8 @@ def workload(
             found.append(_search(design, cluster[rng.choice(askers)], name))
             took_s.append(cluster.now() - began_s)
             cluster.advance(0.5)  # messages still in flight count too
-        spent = [
-            (sent - sent_before, received - last_received)
-            for (sent, received), (sent_before, last_received) in zip(
-                _loads(cluster), before, strict=True
-            )
-        ]
+        pairs = zip(_loads(cluster), before, strict=True)
+        spent = [tuple(map(sub, now, then)) for now, then in pairs]
     total = sum(sent for sent, _ in spent)
     return {
         "found": fmean(found),
@@ -128,15 +125,10 @@ def _search(design: str, node: Any, name: str) -> bool:
 def _loads(cluster: Cluster) -> list[tuple[int, int]]:
     """Return the search messages that each node has sent and received."""
 
-    def count(tallies: Any, *kinds: str) -> int:
-        return sum(tallies[kind].messages for kind in kinds if kind in tallies)
-
     # Kademlia's replies to searches and to maintenance share one type, so a reply is
     # counted for each request of a search instead.
-    return [
-        (
-            count(one.sent, *SEARCH_MESSAGES) + count(one.received, "GetPeers"),
-            count(one.received, *SEARCH_MESSAGES) + count(one.sent, "GetPeers"),
-        )
-        for one in (node.counters for node in cluster)
-    ]
+    def count(own: Any, other: Any) -> int:
+        return count_messages(own, *SEARCH_MESSAGES) + count_messages(other, "GetPeers")
+
+    counters = [node.counters for node in cluster]
+    return [(count(x.sent, x.received), count(x.received, x.sent)) for x in counters]

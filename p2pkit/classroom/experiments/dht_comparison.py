@@ -77,7 +77,8 @@ def one_run(
         cluster.wait_ready()
         cluster.advance(SETTLE_S)
         row: dict[str, Any] = {"nodes": nodes, "dead": dead}
-        row["contacts"] = fmean(_contacts(cluster))
+        known = [{x.to.address for x in one.edges} for one in cluster.snapshot().alive]
+        row["contacts"] = fmean(map(len, known))
         before = _sum(cluster.counters.sent)[1]
         cluster.advance(upkeep_s)
         upkeep_bytes = _sum(cluster.counters.sent)[1] - before
@@ -124,19 +125,12 @@ def _round_trips(cluster: Cluster, verb: str, last: int) -> float:
     return float(median(one["took_ms"] for one in rows)) / ROUND_TRIP_MS
 
 
-def _contacts(cluster: Cluster) -> list[int]:
-    """Return how many different peers each node knows."""
-    alive = cluster.snapshot().alive
-    return [len({edge.to.address for edge in node.edges}) for node in alive]
-
-
 def _traffic(node: Any) -> tuple[int, int]:
     """Return the total messages and bytes that a node has sent and received."""
     counters = node.counters
-    sent, received = _sum(counters.sent), _sum(counters.received)
-    return sent[0] + received[0], sent[1] + received[1]
+    return _sum(counters.sent, counters.received)
 
 
-def _sum(tallies: Mapping[str, Tally]) -> tuple[int, int]:
-    messages = sum(one.messages for one in tallies.values())
-    return messages, sum(one.payload_bytes for one in tallies.values())
+def _sum(*tables: Mapping[str, Tally]) -> tuple[int, int]:
+    tallies = [one for table in tables for one in table.values()]
+    return sum(x.messages for x in tallies), sum(x.payload_bytes for x in tallies)

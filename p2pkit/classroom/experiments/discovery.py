@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import settled_cluster, sweep_rows
+from p2pkit.classroom.experiments import count_messages, settled_cluster, sweep_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import Address, P2PError
 from p2pkit.core.driver import seeded
@@ -141,18 +141,13 @@ def _run_method(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:
     except P2PError:
         return []
     spent = (_messages(cluster) - before) / max(1, len(found))
+    nodes = [by_address[address] for address in found if address in by_address]
     return [
-        {
-            "node": by_address[address].name,
-            "is_dead": by_address[address].state != "alive",
-            "messages": spent,
-        }
-        for address in found
-        if address in by_address
+        {"node": node.name, "is_dead": node.state != "alive", "messages": spent}
+        for node in nodes
     ]
 
 
 def _messages(cluster: Cluster) -> int:
     kinds = {"Greeting", "GetPeers", "FindNode", "Reply", "Sample", "Sampled"}
-    sent = cluster.counters.sent
-    return sum(tally.messages for kind, tally in sent.items() if kind in kinds)
+    return count_messages(cluster.counters.sent, *kinds)

@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import blake2b
+from operator import attrgetter
 from types import CellType, CodeType, FunctionType
 from typing import Any, NamedTuple
 
@@ -170,21 +171,17 @@ class _Search:
         self._visit(first, -1, ("begin",))
         at = 0
         while at < len(self.states) < limit and self.result.violation is None:
-            self._expand(at)
+            for step in self.model.steps(self.states[at]):
+                self.result.transitions += 1
+                self._visit(self.model.apply_step(self.states[at], step), at, step)
+                if self.result.violation is not None:
+                    break
             at += 1
         self.result.states, self.result.spared = len(self.states), self.model.spared
         if at == len(self.states) and self.result.violation is None:
             self.result.complete = True
             self._find_unrepairable()
         return self.result
-
-    def _expand(self, at: int) -> None:
-        for step in self.model.steps(self.states[at]):
-            self.result.transitions += 1
-            world = self.model.apply_step(self.states[at], step)
-            self._visit(world, at, step)
-            if self.result.violation is not None:
-                return
 
     def _visit(self, world: RingState, parent: int, step: Step) -> None:
         number = self.numbers.setdefault(world, len(self.states))
@@ -195,8 +192,7 @@ class _Search:
             ring, alive = self.model.ring(world), self.model.alive(world)
             if is_ideal(ring, alive):
                 self.ideal.append(number)
-            reason = broken_invariant(ring, alive)
-            if reason:
+            if reason := broken_invariant(ring, alive):
                 self.result.violation = Violation(reason, self._counterexample(number))
         if step[0] not in ("begin", "join", "fail"):
             self.repaired[number].append(parent)
@@ -279,14 +275,13 @@ class CountingRandom(random.Random):
         return (self.next - 1) % (1 << k)
 
 
+@dataclass(slots=True, eq=False)
 class ModelTimer:
     """A scheduled callback that fires only when the model checker chooses."""
 
-    __slots__ = ("call", "delay_s", "due_s")
-
-    def __init__(self, due_s: float, delay_s: float, call: Callable[[], None]) -> None:
-        self.due_s, self.delay_s = due_s, delay_s
-        self.call: Callable[[], None] | None = call
+    due_s: float
+    delay_s: float
+    call: Callable[[], None] | None
 
     def cancel(self) -> None:
         self.call = None
@@ -403,10 +398,8 @@ def _is_due(timer: ModelTimer, upto_s: float) -> bool:
 def _tables(node: Any) -> NeighborTables:
     edges = [(edge.kind, edge.to.id) for edge in node.neighbors()]
     after = tuple(to for kind, to in edges if kind == "successor")
-    before = [to for kind, to in edges if kind == "predecessor"]
-    return NeighborTables(
-        after, before[0] if before else None, node.ctx.repair_timer() is not None
-    )
+    before = next((to for kind, to in edges if kind == "predecessor"), None)
+    return NeighborTables(after, before, node.ctx.repair_timer() is not None)
 
 
 _CODE_OBJECTS: dict[int, tuple[CodeType, dict[str, Any]]] = {}
@@ -462,9 +455,7 @@ class _Fingerprint(_ClosurePickler):
 
 
 _DEFAULT_REDUCE: Any = object.__reduce__
-_PLAIN_TYPES = frozenset(
-    {str, bytes, int, bool, type(None), tuple, list, dict, set, type}
-)
+_PLAIN_TYPES = {str, bytes, int, bool, type(None), tuple, list, dict, set, type}
 
 
 def _pickle_state(node: Any) -> bytes:
@@ -545,15 +536,12 @@ class RingModel:
             for at, me in enumerate(self.contacts, start=1)
         ]
         self.index_of = {me.address: at for at, me in enumerate(self.contacts)}
-        self.by_id = {
-            me.id: name for me, name in zip(self.contacts, self.names, strict=True)
-        }
+        self.by_id = {me.id: self.names[at] for at, me in enumerate(self.contacts)}
 
     def initial_state(self, events: int) -> RingState:
         """Return the initial state: members join in turn and the ring stabilizes."""
-        world = RingState(
-            (NOT_JOINED,) * len(self.names), (), frozenset(), len(self.names)
-        )
+        count = len(self.names)
+        world = RingState((NOT_JOINED,) * count, (), frozenset(), count)
         members = [at for at, name in enumerate(self.names) if name[0] != "N"]
         for at in members:
             world = self.settle(self.apply_step(world, ("join", self.names[at])), 3)
@@ -638,23 +626,19 @@ class RingModel:
             case "join":
                 first = [i for i, state in enumerate(world.nodes) if state >= 0][:1]
                 through = tuple(self.contacts[i].address for i in first)
-                busy = world.busy | {at}
-                world = world._replace(left=world.left - 1, busy=busy)
+                world = world._replace(left=world.left - 1, busy=world.busy | {at})
                 world = self._with_state(world, at, 0)
                 world = self._apply_input(world, at, "bootstrap", through)
             case "fail":
                 flights = tuple(one for one in world.flights if one.asker != at)
-                left = world.left - 1
-                world = self._with_state(
-                    world._replace(flights=flights, left=left), at, DEAD
-                )
+                world = world._replace(flights=flights, left=world.left - 1)
+                world = self._with_state(world, at, DEAD)
             case "exchange":
                 world = self._exchange(world, int(step[3]))
             case "time-out":
                 flights = tuple(one for one in world.flights if one.asker != at)
-                world = self._apply_input(
-                    world._replace(flights=flights), at, "time-out"
-                )
+                world = world._replace(flights=flights)
+                world = self._apply_input(world, at, "time-out")
             case "repair":
                 world = world._replace(busy=world.busy | {at})
                 world = self._apply_input(world, at, "repair")
@@ -664,13 +648,10 @@ class RingModel:
     def _exchange(self, world: RingState, number: int) -> RingState:
         asker, to, request = world.flights[number]
         flights = world.flights[:number] + world.flights[number + 1 :]
-        world = world._replace(flights=flights)
         ours, theirs = self.contacts[asker].address, self.contacts[to].address
         state, sent = self.machines[to].react(world.nodes[to], "receive", ours, request)
-        world = self._with_state(world, to, state)
-        answers = [
-            one for one in sent if one == (ours, one[1]) and one[1].tid == request.tid
-        ]
+        world = self._with_state(world._replace(flights=flights), to, state)
+        answers = [one for one in sent if one[0] == ours and one[1].tid == request.tid]
         world = self._send(world, to, [one for one in sent if one not in answers])
         for _, answer in answers:
             world = self._apply_input(world, asker, "receive", theirs, answer)
@@ -681,18 +662,13 @@ class RingModel:
         return self._send(self._with_state(world, at, state), at, sent)
 
     def _with_state(self, world: RingState, at: int, state: int) -> RingState:
-        nodes = (*world.nodes[:at], state, *world.nodes[at + 1 :])
-        return world._replace(nodes=nodes)
+        return world._replace(nodes=(*world.nodes[:at], state, *world.nodes[at + 1 :]))
 
     def _send(self, world: RingState, asker: int, sent: Any) -> RingState:
-        new = [
-            PendingRequest(asker, self.index_of[to], message) for to, message in sent
-        ]
+        new = [PendingRequest(asker, self.index_of[to], what) for to, what in sent]
         # Sort into a canonical order, since any request may be delivered first.
-        flights = (
-            sorted([*world.flights, *new], key=_sort_key) if new else world.flights
-        )
-        return world._replace(flights=tuple(flights))
+        order = attrgetter("asker", "to", "request.tid")
+        return world._replace(flights=tuple(sorted([*world.flights, *new], key=order)))
 
     # --- inspection ---------------------------------------------------------------
 
@@ -705,14 +681,12 @@ class RingModel:
         """Return each member's neighbors; a node without a successor has not joined."""
         found = []
         for at, state in enumerate(world.nodes):
-            tables = self.machines[at].tables[max(state, 0)]
+            me, tables = self.contacts[at], self.machines[at].tables[max(state, 0)]
             if state >= 0 and tables.successors:
                 after = tuple(self.by_id[one] for one in tables.successors)
                 before = tables.predecessor
                 name = None if before is None else self.by_id[before]
-                found.append(
-                    MemberState(self.names[at], self.contacts[at].id, after, name)
-                )
+                found.append(MemberState(self.names[at], me.id, after, name))
         return tuple(found)
 
     def trace_step(self, step: Step, world: RingState) -> TraceStep:
@@ -720,10 +694,6 @@ class RingModel:
         pairs = zip(self.names, world.nodes, strict=True)
         gone = frozenset(name for name, state in pairs if state == DEAD)
         return TraceStep(step[:3], self.ring(world), gone)
-
-
-def _sort_key(flight: PendingRequest) -> tuple[int, int, bytes]:
-    return flight.asker, flight.to, flight.request.tid
 
 
 def first_alive(place: MemberState, alive: frozenset[str]) -> str | None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.classroom.experiments import settled_cluster, sweep_rows
+from p2pkit.classroom.experiments import count_messages, settled_cluster, sweep_rows
 from p2pkit.cluster import Cluster
 from p2pkit.core import PeerUnreachable
 from p2pkit.core.events import Finished
@@ -52,12 +52,8 @@ def network(design: str, content: Content, seed: int, **settings: Any) -> Cluste
 def loads(cluster: Cluster) -> dict[str, int]:
     """Return the number of search messages that each node sent and received."""
     return {
-        node.name: sum(
-            tally.messages
-            for side in (node.counters.sent, node.counters.received)
-            for kind, tally in side.items()
-            if kind in SEARCH_MESSAGES
-        )
+        node.name: count_messages(node.counters.sent, *SEARCH_MESSAGES)
+        + count_messages(node.counters.received, *SEARCH_MESSAGES)
         for node in cluster.snapshot().nodes
     }
 
@@ -80,9 +76,8 @@ def questions(
             continue
         holders = content.who_has(name)
         before = sum(loads(cluster).values())
-        words = name.removesuffix(".txt")
         try:
-            hits = len(asker.search(words, want=want, **how))
+            hits = len(asker.search(name.removesuffix(".txt"), want=want, **how))
         except PeerUnreachable:
             hits = 0
         cluster.advance(1.0)  # messages still in flight count too

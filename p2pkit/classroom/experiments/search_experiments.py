@@ -114,8 +114,7 @@ def _flood(overlay: Overlay, graph: Any, asker: int, ttl: int) -> dict[str, Any]
     expected = oracle.flood(graph, asker, ttl)
     depth = {f"n{node}": distance for node, distance in expected.depth.items()}
     exact = (outcome.heard, outcome.questions) == (depth, expected.messages)
-    reached = len(outcome.heard) / len(graph)
-    row = {"reached": reached, "messages": outcome.questions}
+    row = {"reached": len(outcome.heard) / len(graph), "messages": outcome.questions}
     return {**row, "wasted": outcome.wasted, "exact": exact}
 
 
@@ -138,10 +137,8 @@ def expected_coverage(
     ttls, rows = list(ttls), []
     for asker in askers:
         for ttl, expected in oracle.floods(graph, asker, ttls).items():
-            row = {
-                "reached": expected.reached / len(graph),
-                "messages": expected.messages,
-            }
+            reached = expected.reached / len(graph)
+            row = {"reached": reached, "messages": expected.messages}
             rows.append({"ttl": ttl, "source": asker, **row, "wasted": expected.wasted})
     return rows
 
@@ -156,8 +153,7 @@ def tree_coverage(
     ttls = list(ttls)
     size = 1 + oracle.tree_reach(degree, max(ttls))
     # The root has one extra child, so that all inner nodes have the same degree.
-    child = range(1, size)
-    links = sorted((max(0, (i - 2) // (degree - 1)), i) for i in child)
+    links = sorted((max(0, (i - 2) // (degree - 1)), i) for i in range(1, size))
     overlay = Overlay(links, seed)
     outcomes = {ttl: overlay.search(0, NO_FILE, Flood(ttl=ttl)) for ttl in ttls}
     return [

@@ -141,8 +141,7 @@ class Overlay(SmallNetwork):
         if handle is not None:
             self.sim.faults.remove(handle)
         ends = (step.ended_s - operation.began_s for step in operation.steps)
-        first_s = min(ends, default=None)
-        return outcome(hits, self._counter.sent_by, self._hops, first_s)
+        return outcome(hits, self._counter.sent_by, self._hops, min(ends, default=None))
 
     def loads(self) -> list[tuple[int, Counters]]:
         """Return the degree and the counters of each node."""

@@ -86,13 +86,10 @@ class Group(SmallNetwork):
     def state_counts(self, about: Any) -> Counter[str]:
         """Count the live members by the state that they attribute to `about`."""
         name = about.protocol.name
+        others = [x for x in self.nodes if x is not about and x.state == "alive"]
         return Counter(
-            next(
-                (str(one.state) for one in node.protocol.members if one.name == name),
-                "unknown",
-            )
-            for node in self.nodes
-            if node is not about and node.state == "alive"
+            next((str(x.state) for x in members if x.name == name), "unknown")
+            for members in (node.protocol.members for node in others)
         )
 
     def partition(self, *groups: list[Any]) -> None:
@@ -123,9 +120,8 @@ class Group(SmallNetwork):
         """Return whether every member knows all others and has no update queued."""
         alive = [node for node in self.nodes if node.state == "alive"]
         gossips = [getattr(node.protocol, "gossip", None) for node in alive]
-        return all(
-            view == len(self.nodes) - 1 for view in self.view_sizes()
-        ) and not any(len(gossip.queue) for gossip in gossips if gossip)
+        is_complete = all(view == len(self.nodes) - 1 for view in self.view_sizes())
+        return is_complete and not any(len(one.queue) for one in gossips if one)
 
     def settle(self) -> None:
         """Advance time until the group converges, triggering repair where needed."""
@@ -205,11 +201,8 @@ def false_alarms(
     With q = 1 - loss: ``(1 - q**2) * (1 - q**4)**helpers * e / (e - 1)``, the failed
     probes of one member in the e / (e - 1) periods that the first detection takes.
     """
-    group = Group(
-        n,
-        seed,
-        **(PAPER_CONFIG | {"suspicion_mult": 100, "helpers": helpers} | settings),
-    )
+    usual = PAPER_CONFIG | {"suspicion_mult": 100, "helpers": helpers}
+    group = Group(n, seed, **(usual | settings))
     group.set_loss(loss)
     group.advance(periods * group.period_s)
     failed = len(group.reports(ProbeFailed))

@@ -51,13 +51,13 @@ def bencode_tokens(data: bytes) -> Iterator[Token]:
             kind = open_ones.pop()
             yield Token(at, first, len(open_ones), f"{kind} ends")
             at += 1
+            is_key = True  # the container that just ended was a value
         elif first in (b"d", b"l"):
             kind = "dictionary" if first == b"d" else "list"
             yield Token(at, first, len(open_ones), f"{kind} begins")
             open_ones.append(kind)
             at += 1
             is_key = kind == "dictionary"
-            continue
         else:
             raw, means = _scalar(data, at)
             names = is_key and open_ones[-1] == "dictionary"
@@ -65,8 +65,6 @@ def bencode_tokens(data: bytes) -> Iterator[Token]:
             yield Token(at, raw, len(open_ones), shown)
             at += len(raw)
             is_key = not names
-            continue
-        is_key = True  # the container that just ended was a value
 
 
 def bencode_outline(data: bytes) -> str:
@@ -102,7 +100,10 @@ def _scalar(data: bytes, at: int) -> tuple[bytes, str]:
         start, length = colon + 1, int(data[at:colon])
         text = data[start : start + length]
         if 0 <= length == len(text):
-            return data[at : start + length], _describe_string(text)
+            raw = data[at : start + length]
+            if text and text.isascii() and text.decode().isprintable():
+                return raw, repr(text.decode())
+            return raw, f"{length} bytes {text.hex()[:8]}"
     except ValueError:
         pass
     reason = (
@@ -110,9 +111,3 @@ def _scalar(data: bytes, at: int) -> tuple[bytes, str]:
         f"there is {data[at : at + 1]!r}"
     )
     raise LabError(reason)
-
-
-def _describe_string(text: bytes) -> str:
-    if text and text.isascii() and text.decode().isprintable():
-        return repr(text.decode())
-    return f"{len(text)} bytes {text.hex()[:8]}"

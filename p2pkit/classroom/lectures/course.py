@@ -95,9 +95,8 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
         for name, path in numbered_paths(source / "notebooks").items()
     }
     others = ("labs/lab*.ipynb", "labs/*.md", "docs/**/*.md") if with_labs else ()
-    kept = [
-        p.relative_to(source).as_posix() for one in others for p in source.glob(one)
-    ]
+    paths = [path for pattern in others for path in source.glob(pattern)]
+    kept = [path.relative_to(source).as_posix() for path in paths]
     files = {}
     for old, new in (moved | {one: one for one in kept}).items():
         text = (source / old).read_text("utf-8")

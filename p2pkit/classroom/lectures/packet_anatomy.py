@@ -73,7 +73,7 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
             for token in bencode_tokens(layer.self_build())
         ]
     if getattr(layer, "keyed", ()):
-        return _keyed_layer_parts(layer, fields, layer.self_build())
+        return _keyed_layer_parts(layer, fields)
     parts: list[tuple[bytes, str, str]] = []
     names: list[str] = []
     values: list[str] = []
@@ -85,14 +85,12 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
     return parts
 
 
-def _keyed_layer_parts(
-    layer: Any, fields: list[Any], whole: bytes
-) -> list[tuple[bytes, str, str]]:
+def _keyed_layer_parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
     """Return rows for a layer: its first field, then all key-value fields as one."""
     before = [one for one in fields if one[0].name not in {k.name for k in layer.keyed}]
     head = [(raw, field.name, str(shown)) for field, shown, raw in before[:1] if raw]
     names = [one.name for one in layer.keyed if layer.getfieldval(one.name) is not None]
-    rest = whole[sum(len(raw) for raw, *_ in head) :]
+    rest = layer.self_build()[sum(len(raw) for raw, *_ in head) :]
     return [*head, (rest, "map", ", ".join(names))]
 
 

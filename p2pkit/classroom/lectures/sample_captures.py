@@ -101,17 +101,6 @@ SHOWN_PACKETS = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella P
 """For each sample, the summary of the packet whose Wireshark dissection is stored."""
 
 
-def make(folder: Path) -> list[Path]:
-    """Generate every sample in a folder; return the paths."""
-    made = []
-    for name, fill in SAMPLES.items():
-        path = folder / f"{name}.pcapng"
-        with contextlib.redirect_stdout(io.StringIO()):
-            fill(path)
-        made.append(path)
-    return made
-
-
 def tshark_dissections() -> dict[str, dict[int, str]]:
     """Return tshark's dissections of the packets that the lectures show."""
     found = {}
@@ -124,7 +113,10 @@ def tshark_dissections() -> dict[str, dict[int, str]]:
 
 def main() -> None:
     """Regenerate the samples in the package, and print their sizes."""
-    for path in make(samples.SAMPLE_FOLDER):
+    for name, fill in SAMPLES.items():
+        path = samples.SAMPLE_FOLDER / f"{name}.pcapng"
+        with contextlib.redirect_stdout(io.StringIO()):
+            fill(path)
         kilobytes = path.stat().st_size / 1000
         sys.stdout.write(f"{path.name}: {kilobytes:.0f} kB\n")
     text = json.dumps(tshark_dissections(), indent=1)

@@ -79,9 +79,8 @@ class Testbed:
         }
         if subnets and not self.own_addresses:
             where = {"carrier": "virtual"}
-        return Cluster(
-            protocol, nodes, progress="none", **where, **options
-        ).wait_ready()
+        cluster = Cluster(protocol, nodes, progress="none", **where, **options)
+        return cluster.wait_ready()
 
     @contextmanager
     def sniff(self, cluster: Cluster) -> Iterator[list[Any]]:
@@ -93,10 +92,8 @@ class Testbed:
         if cluster.run.is_virtual:
             with cluster.messages(MAX_MESSAGES) as window:
                 yield found
-            at, build = (
-                {x.name: x.address for x in cluster},
-                import_layers("workbench").datagram,
-            )
+            at = {x.name: x.address for x in cluster}
+            build = import_layers("workbench").datagram
             found += (
                 build(cluster.protocol_class, at[one.source], at[one.target], one.data)
                 for one in window.flights
@@ -109,10 +106,9 @@ class Testbed:
         finally:
             with redirect_stdout(io.StringIO()):  # mute its summary; checked below
                 capture.__exit__(None, None, None)
-        if packets.balance.lost or packets.balance.trouble:
-            reason = (
-                f"the capture is incomplete ({packets.balance}): run the cell again"
-            )
+        balance = packets.balance
+        if balance.lost or balance.trouble:
+            reason = f"the capture is incomplete ({balance}): run the cell again"
             raise CaptureError(reason)
         found += (one["IP"] for one in packets.packets() if "UDP" in one)
 
@@ -126,10 +122,8 @@ class Testbed:
         if len(meant) != 1 or not hasattr(meant[0], "haslayer"):
             reason = f"spoof takes one scapy packet, not {brief(packet)}: use forge"
             raise ClusterError(reason)
-        (packet,), before = (
-            meant,
-            {one.address: _messages_handled(one) for one in cluster.alive},
-        )
+        (packet,) = meant
+        before = {one.address: _messages_handled(one) for one in cluster.alive}
         with self.sniff(cluster) as found:
             cluster.forge(packet)
             to = packet["IP"].dst, packet["UDP"].dport

@@ -1,19 +1,13 @@
 """Wireshark's dissection of a packet as text; stored for the sample captures."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from p2pkit.core import LabError
+from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture import packets as samples
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from p2pkit.observe.capture import Packets
 
 LIMIT_S = 60.0
 """Timeout for tshark, which starts in a second or two."""

@@ -74,19 +74,17 @@ def bad_reads(
     secret = seeded(seed, "publisher").randbytes(32)
     items = [m.signed_item(secret, b"version %d" % seq, seq) for seq in (1, 2)]
     items = items if signed else [m.Item(m.encode_value(secret))]
-    newest = items[-1]
+    newest, key = items[-1], items[-1].target
     with _network(seed, **settings) as cluster:
         if attacked:
-            _add_attackers(
-                cluster, kind, count, machines=machines, target=newest.target
-            )
+            _add_attackers(cluster, kind, count, machines=machines, target=key)
         for item in items:
             cluster[0].put_item(item)
         readers = cluster.honest[1 : 1 + READERS]
         if signed:
             found = [one.get_mutable(newest.public) == newest for one in readers]
         else:
-            found = [one.get(newest.target) == newest.value for one in readers]
+            found = [one.get(key) == newest.value for one in readers]
         return _outcome(cluster, 1 - fmean(found))
 
 
@@ -199,12 +197,8 @@ def reflection(seed: int, attacked: bool, system: str, **settings: Any) -> Outco
     return Outcome(worst.ip_factor, worst.sent_bytes, worst.received_bytes)
 
 
-SUBNETS, BEP42, PATHS, ALL_DEFENSES = (
-    "subnet limit",
-    "BEP 42",
-    "disjoint paths",
-    "all three",
-)
+SUBNETS, BEP42, PATHS = "subnet limit", "BEP 42", "disjoint paths"
+ALL_DEFENSES = "all three"
 SYBIL_DEFENSES: dict[str, dict[str, Any]] = {
     SUBNETS: {"max_per_net": 1}, BEP42: {"bep42": "enforce"}, PATHS: {"paths": 3},
     ALL_DEFENSES: DEFENSES,

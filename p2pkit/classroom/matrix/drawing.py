@@ -54,12 +54,5 @@ def _tile(ax: Axes, x: float, y: int, value: float, shade: float, colors: str) -
     color = load("matplotlib", "view").colormaps[colors](0.05 + shade)
     ax.barh(y + 0.1, TILE_WIDTH, TILE_HEIGHT, x, color=color, edgecolor="white")
     ink, middle = "white" if shade > 0.55 else "black", x + TILE_WIDTH / 2
-    ax.text(
-        middle,
-        y + 0.1,
-        format_number(value),
-        color=ink,
-        size=8,
-        ha="center",
-        va="center",
-    )
+    text = format_number(value)
+    ax.text(middle, y + 0.1, text, color=ink, size=8, ha="center", va="center")

@@ -100,12 +100,8 @@ class Cell(Row):
         attacker, honest = (
             f"{format_number(x)} {unit}" if unit else "-" for x, unit in costs
         )
-        limit = (
-            f"{self.limit.side} {format_number(self.limit.value)}"
-            if self.limit
-            else "-"
-        )
-        return attacker, honest, limit
+        limit = self.limit and f"{self.limit.side} {format_number(self.limit.value)}"
+        return attacker, honest, limit or "-"
 
 
 def format_number(value: float) -> str:

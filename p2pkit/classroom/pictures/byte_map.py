@@ -32,10 +32,8 @@ def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:
     from matplotlib.patches import Patch, Rectangle
 
     owners = [name for name, size in layers.items() for _ in range(size)]
-    lighter = list(layers)[:-1]
-    colors = dict(zip(lighter, COLORS, strict=False)) | {
-        list(layers)[-1]: DARKEST_COLOR
-    }
+    *outer, innermost = layers
+    colors = dict(zip(outer, COLORS, strict=False)) | {innermost: DARKEST_COLOR}
     rows = -(-len(data) // BYTES_PER_ROW)
     ax = axes(height=0.7 + 0.24 * rows)
     for at, (byte, owner) in enumerate(zip(data, owners, strict=True)):
@@ -47,9 +45,8 @@ def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:
     ax.set_xlim(0, BYTES_PER_ROW)
     ax.set_ylim(rows, 0)
     ax.set_xticks([0, 4, 8, 12, 16])
-    ax.set_yticks(
-        range(0, rows, 2), [str(row * BYTES_PER_ROW) for row in range(0, rows, 2)]
-    )
+    labeled = range(0, rows, 2)
+    ax.set_yticks(labeled, [str(row * BYTES_PER_ROW) for row in labeled])
     ax.spines[:].set_visible(False)
     marks = [Patch(color=colors[one], label=f"{one}: {n}") for one, n in layers.items()]
     ax.legend(handles=marks, loc="upper left", bbox_to_anchor=(1.01, 1), frameon=False)

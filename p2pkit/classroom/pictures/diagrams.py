@@ -195,9 +195,8 @@ def fields(
     """
     table = [[_parse_field(one) for one in row] for row in rows]
     unit = width / max(sum(size for _, size, _ in row) for row in table)
-    unit = max(
-        unit, *((_text_size(t)[0] + 6) / size for row in table for t, size, _ in row)
-    )
+    needed = [(_text_size(t)[0] + 6) / size for row in table for t, size, _ in row]
+    unit = max(unit, *needed)
     canvas, y = _Canvas(), 0.0
     for row in table:
         x, height = 0.0, max(_text_size(text)[1] for text, _, _ in row) + 14

@@ -35,48 +35,34 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     """
     details = node.details or {}
     space = 2 ** int(details["id_bits"])
-    rows = [_BucketRow(one, space) for one in details["buckets"]]
-    rows.sort(key=lambda row: -abs(row.high - row.low))
+    rows = sorted(details["buckets"], key=lambda one: one["low"] - one["high"])
     ids = [one / space for one in others if one != node.id]
     ax = ax or axes(height=0.9 + 0.42 * len(rows))
     for number, row in enumerate(rows):
-        _draw_row(ax, number, row, ids, int(details["k"]))
+        low, high = row["low"] / space, row["high"] / space
+        held = sorted({int(Id.parse(one)) / space for one in row["contacts"]})
+        inside = [one for one in ids if low <= one < high]
+        free = [one for one in inside if one not in held]
+        ax.barh(
+            number, high - low, left=low, height=0.66,
+            color=RANGE_COLOR, edgecolor="#8898aa", linewidth=0.8,
+        )  # fmt: skip
+        ax.plot(free, [number] * len(free), "o", color=UNKNOWN_COLOR, markersize=4)
+        ax.plot(held, [number] * len(held), "o", color=KNOWN_COLOR, markersize=5)
+        full = ", full" if len(held) == int(details["k"]) else ""
+        label = f"holds {len(held)} of {len(inside)}{full}"
+        ax.annotate(label, (1.02, number), va="center", fontsize=9)
     ax.axvline(node.id / space, color="#cc3311", linewidth=1.5, zorder=0)
     ax.set_ylim(len(rows) - 0.4, -0.9)
     ax.set_yticks(range(len(rows)), [f"bucket {i}" for i in range(len(rows))])
     ax.set_xlim(0, 1.24)
     ax.set_xticks([0, 0.25, 0.5, 0.75, 1], ["0", "¼", "½", "¾", "1"])
     ax.set_xlabel("place in the id space, as a fraction of it")
-    ax.annotate(
-        f" {escape_mathtext(node.name)} is here",
-        (node.id / space, -0.6),
-        color="#cc3311",
-    )
+    here = f" {escape_mathtext(node.name)} is here"
+    ax.annotate(here, (node.id / space, -0.6), color="#cc3311")
     ax.spines[["top", "right", "left"]].set_visible(False)
     ax.tick_params(left=False)
     return ax
-
-
-class _BucketRow:
-    """A bucket, in fractions of the id space."""
-
-    def __init__(self, bucket: Mapping[str, Any], space: int) -> None:
-        self.low, self.high = bucket["low"] / space, bucket["high"] / space
-        self.contacts = {int(Id.parse(one)) / space for one in bucket["contacts"]}
-
-
-def _draw_row(ax: Axes, number: int, row: _BucketRow, ids: list[float], k: int) -> None:
-    inside = [one for one in ids if row.low <= one < row.high]
-    free = [one for one in inside if one not in row.contacts]
-    ax.barh(
-        number, row.high - row.low, left=row.low, height=0.66,
-        color=RANGE_COLOR, edgecolor="#8898aa", linewidth=0.8,
-    )  # fmt: skip
-    ax.plot(free, [number] * len(free), "o", color=UNKNOWN_COLOR, markersize=4)
-    held = sorted(row.contacts)
-    ax.plot(held, [number] * len(held), "o", color=KNOWN_COLOR, markersize=5)
-    label = f"holds {len(held)} of {len(inside)}" + (", full" if len(held) == k else "")
-    ax.annotate(label, (1.02, number), va="center", fontsize=9)
 
 
 def timeline(
@@ -94,7 +80,13 @@ def timeline(
     ends_s = [step.ended_s for step in finished.steps]
     whole_ms = (max(ends_s, default=0.0) - finished.began_s) * 1000
     for number, step in enumerate(finished.steps):
-        _draw_step(ax, number, step, finished, named or {}, MIN_BAR_FRACTION * whole_ms)
+        begin_ms = (step.asked_s - finished.began_s) * 1000
+        took_ms = max((step.ended_s - step.asked_s) * 1000, MIN_BAR_FRACTION * whole_ms)
+        ax.barh(number, took_ms, left=begin_ms, height=0.62, **_bar_style(step))
+        bits = (step.peer ^ finished.target).bit_length()
+        name = (named or {}).get(step.peer, short(step.peer))
+        label = f"  {escape_mathtext(name)}, hop {step.hop}, {bits} bits"
+        ax.annotate(label, (begin_ms + took_ms, number), va="center", fontsize=8)
     ax.set_ylim(len(finished.steps) - 0.3, -0.7)
     ax.set_yticks([])
     ax.set_ylabel("requests, in order of asking")
@@ -103,23 +95,6 @@ def timeline(
     ax.spines[["top", "right"]].set_visible(False)
     _add_bar_legend(ax, finished.steps)
     return ax
-
-
-def _draw_step(
-    ax: Axes,
-    number: int,
-    step: Step,
-    finished: Finished,
-    named: Mapping[int, str],
-    least_ms: float,
-) -> None:
-    begin_ms = (step.asked_s - finished.began_s) * 1000
-    took_ms = max((step.ended_s - step.asked_s) * 1000, least_ms)
-    ax.barh(number, took_ms, left=begin_ms, height=0.62, **_bar_style(step))
-    bits = (step.peer ^ finished.target).bit_length()
-    name = named.get(step.peer, short(step.peer))
-    label = f"  {escape_mathtext(name)}, hop {step.hop}, {bits} bits"
-    ax.annotate(label, (begin_ms + took_ms, number), va="center", fontsize=8)
 
 
 def _bar_style(step: Step) -> dict[str, Any]:

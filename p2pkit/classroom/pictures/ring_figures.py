@@ -7,6 +7,7 @@ distinctions also use lightness, dashes or markers, so they survive grayscale pr
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import cycle, groupby
 from math import cos, sin, tau
 from typing import TYPE_CHECKING
 
@@ -34,13 +35,8 @@ ARC_COLORS = (
     "#d9d2c5",
 )
 """Colors of arcs; neighbors in this order differ in lightness."""
-MOVED_COLOR, UNMOVED_COLOR, DARK_BLUE, RED, LIGHT_GRAY = (
-    "#c4380d",
-    "#d5dbe2",
-    "#31688e",
-    "#cc3311",
-    "#98a2ae",
-)
+MOVED_COLOR, UNMOVED_COLOR = "#c4380d", "#d5dbe2"
+DARK_BLUE, RED, LIGHT_GRAY = "#31688e", "#cc3311", "#98a2ae"
 
 Point = tuple[float, float]
 
@@ -71,14 +67,13 @@ def shares(ring: Ring, keys: Iterable[Key] = (), ax: Axes | None = None) -> Axes
         Drawn as dots inside the ring.
     """
     ax = blank(ax)
-    color = dict(zip(ring.nodes, _cycle_colors(len(ring.nodes)), strict=True))
+    color = dict(zip(ring.nodes, cycle(ARC_COLORS)))
     wedge = load("matplotlib.patches", "view").Wedge
     before = ring.circle[-1][0] - HASH_SPACE
     for position, node in ring.circle:
         # matplotlib measures degrees counterclockwise from the right.
         span = (90 - 360 * position / HASH_SPACE, 90 - 360 * before / HASH_SPACE)
-        arc = wedge((0, 0), 1.04, *span, width=0.13, facecolor=color[node])
-        arc.set_edgecolor("#ffffff")
+        arc = wedge((0, 0), 1.04, *span, width=0.13, facecolor=color[node], ec="white")
         ax.add_patch(arc)
         if len(ring.circle) <= 12:
             _label_position(ax, position / HASH_SPACE, node, color[node])
@@ -108,9 +103,8 @@ def moves(
         moved = [before.owner(key) != after.owner(key) for key in ordered]
         colors = [MOVED_COLOR if one else UNMOVED_COLOR for one in moved]
         tall = [0.74 if one else 0.4 for one in moved]
-        ax.bar(
-            range(len(ordered)), tall, 1.0, [row - t / 2 for t in tall], color=colors
-        )
+        bottoms = [row - height / 2 for height in tall]
+        ax.bar(range(len(ordered)), tall, 1.0, bottoms, color=colors)
         label = f" {sum(moved) / len(moved):.0%} move"
         ax.annotate(label, (len(ordered), row), va="center", fontsize=9)
     ax.set_yticks(range(len(changes)), list(map(escape_mathtext, changes)))
@@ -121,10 +115,6 @@ def moves(
     ax.spines[:].set_visible(False)
     ax.tick_params(left=False)
     return ax
-
-
-def _cycle_colors(count: int) -> list[str]:
-    return [ARC_COLORS[number % len(ARC_COLORS)] for number in range(count)]
 
 
 def _split_xy(points: Sequence[Point]) -> tuple[list[float], list[float]]:
@@ -156,8 +146,7 @@ def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     own, whole = details["positions"][0], float(1 << details["id_bits"])
     ax = blank(ax)
     _circle(ax, [one / whole for one in others], own["id"] / whole, node.name)
-    known = dict.fromkeys(own["fingers"])
-    for to in known:
+    for to in dict.fromkeys(own["fingers"]):
         if to is not None and to != own["id"]:
             _arrow(ax, own["id"] / whole, to / whole, DARK_BLUE)
             ax.plot(*_split_xy([place(to / whole)]), "o", color=DARK_BLUE, markersize=6)
@@ -208,35 +197,20 @@ def story(moments: Sequence[TraceStep], last: int = 4) -> list[Axes]:
     last : int
         Maximum number of moments.
     """
-    shown = _changed_steps(moments)[-last:]
+    # The first step, and each that changed routing state or failed a node
+    changes = [next(run) for _, run in groupby(moments, lambda x: (x.ring, x.gone))]
+    shown = changes[-last:]
     pyplot = load("matplotlib.pyplot", "view")
     size = (2.7 * len(shown), 3.1)
     _, drawn = pyplot.subplots(1, len(shown), figsize=size, dpi=110, squeeze=False)
-    names = sorted(
-        {name for one in moments for name in _node_names(one)}, key=_node_number
-    )
+    seen = {name for one in moments for name in one.gone}
+    for member in (member for one in moments for member in one.ring):
+        seen |= {member.name, *member.successors}
+    names = sorted(seen, key=lambda name: int(name[1:]))
     positions = {name: at / len(names) for at, name in enumerate(names)}
     for ax, moment in zip(drawn[0], shown, strict=True):
         _draw_step(blank(ax), moment, positions)
     return list(drawn[0])
-
-
-def _changed_steps(story: Sequence[TraceStep]) -> list[TraceStep]:
-    """Return the first step, and each that changed routing state or failed a node."""
-    found = [story[0]]
-    for one in story[1:]:
-        if (one.ring, one.gone) != (found[-1].ring, found[-1].gone):
-            found.append(one)
-    return found
-
-
-def _node_names(moment: TraceStep) -> list[str]:
-    names = [name for one in moment.ring for name in (one.name, *one.successors)]
-    return [*names, *moment.gone]
-
-
-def _node_number(name: str) -> int:
-    return int(name[1:])
 
 
 def _draw_step(ax: Axes, moment: TraceStep, positions: Mapping[str, float]) -> None:
@@ -247,18 +221,12 @@ def _draw_step(ax: Axes, moment: TraceStep, positions: Mapping[str, float]) -> N
         elif name in members:
             ax.plot(*_split_xy([place(at)]), "o", color=DARK_BLUE, markersize=9)
         if name in members or name in moment.gone:
-            x, y = place(at, 1.36)  # beyond the cross
-            ax.annotate(
-                escape_mathtext(name), (x, y), ha="center", va="center", fontsize=9
-            )
+            label, point = escape_mathtext(name), place(at, 1.36)  # beyond the cross
+            ax.annotate(label, point, ha="center", va="center", fontsize=9)
     for one in moment.ring:
         after, before = one.successors[0], one.predecessor
-        _arrow(
-            ax,
-            positions[one.name],
-            positions[after],
-            RED if after in moment.gone else DARK_BLUE,
-        )
+        color = RED if after in moment.gone else DARK_BLUE
+        _arrow(ax, positions[one.name], positions[after], color)
         if before is not None:
             _arrow(ax, positions[one.name], positions[before], LIGHT_GRAY, dashed=True)
     ax.set_ylim(-1.0, 1.5)  # leave space for the top label
@@ -268,9 +236,7 @@ def _draw_step(ax: Axes, moment: TraceStep, positions: Mapping[str, float]) -> N
 def _circle(ax: Axes, places: Iterable[float], own: float, name: str) -> None:
     around = [place(step / 200) for step in range(201)]
     ax.plot(*_split_xy(around), color=UNMOVED_COLOR, linewidth=1, zorder=0)
-    ax.plot(
-        *_split_xy([place(at) for at in places]), "o", color=LIGHT_GRAY, markersize=4
-    )
+    ax.plot(*_split_xy([*map(place, places)]), "o", color=LIGHT_GRAY, markersize=4)
     ax.plot(*_split_xy([place(own)]), "o", color="#000000", markersize=8)
     _label_position(ax, own, name)
 
@@ -279,9 +245,8 @@ def _arrow(
     ax: Axes, start: float, end: float, color: str, dashed: bool = False
 ) -> None:
     style = {"arrowstyle": "-|>", "color": color, "shrinkA": 5, "shrinkB": 6}
+    style["linewidth"] = 1.4
     # Two nodes may be each other's successor and predecessor: keep the 4 arrows apart.
     rad = 0.5 if dashed else 0.18
     bend = {"connectionstyle": f"arc3,rad={rad}", "linestyle": "--" if dashed else "-"}
-    ax.annotate(
-        "", place(end), place(start), arrowprops={**style, **bend, "linewidth": 1.4}
-    )
+    ax.annotate("", place(end), place(start), arrowprops={**style, **bend})
