@@ -22,7 +22,7 @@ _SHARED = WeakKeyDictionary[type, str]()
 """An attribute that a run changed, by protocol; a replay would leave it as it is."""
 
 
-def class_state(protocol: type[Any]) -> dict[str, str]:
+def class_state(protocol: type) -> dict[str, str]:
     """Return the data in the attributes of the user's classes, as text by name."""
     data = {
         f"{one.__name__}:{name}": value

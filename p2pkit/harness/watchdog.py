@@ -43,7 +43,7 @@ class Watchdog(threading.Thread):
         """Sample the current run, and interrupt a node that keeps its clock still."""
         before, stuck_node, stuck_s = None, "", 0.0
         while not self.is_over.wait(TICK_S):
-            current, now, node = self.current, None, ""
+            current, now, node, place = self.current, None, "", ""
             with suppress(AttributeError):  # the cluster is starting
                 now = current and current[1]._run.carrier.now()  # `run` would start it
             if current and (current, now) == before:
@@ -132,7 +132,7 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
         if frame.f_globals.get("__name__", "").lstrip("_").startswith(DEBUGGERS):
             return "", "a breakpoint"
         if not node and frame.f_code.co_varnames[:1] == ("self",):
-            owner = frame.f_locals.get("self")
+            owner: Any = frame.f_locals.get("self")
             if issubclass(type(owner), Protocol | Node):
                 node, frames = "a node", []
                 with suppress(AttributeError, KeyError):  # it is starting

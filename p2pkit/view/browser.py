@@ -147,8 +147,8 @@ def vis_model(picture: Picture) -> dict[str, Any]:
         network.add_edge(line.source, line.target, **_step_options(line))
     nodes, edges, *_ = network.get_network_data()
     if picture.target is not None:
-        color = {"background": "#cc3311", "border": "#cc3311"}
-        look = {"shape": "star", "size": 10, "color": color, "title": "the key"}
+        red = {"background": "#cc3311", "border": "#cc3311"}
+        look = {"shape": "star", "size": 10, "color": red, "title": "the key"}
         key = {"id": "the key", "label": "key", **_scaled(picture.target), **look}
         nodes = [*nodes, key]
     return {

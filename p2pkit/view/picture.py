@@ -460,7 +460,7 @@ def measure_nodes(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
         )
         raise LocalProtocolError(reason)
     label, measure = MEASURES[by]
-    members = [name for name, state in graph.nodes.data("state") if state != "foreign"]
+    members = [name for name in graph if graph.nodes[name].get("state") != "foreign"]
     return {name: float(measure(graph, name)) for name in members}, label
 
 

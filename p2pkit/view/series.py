@@ -154,7 +154,7 @@ def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
 def degrees(overlay: Any) -> dict[int, int]:
     """Return the degree distribution, treating links as undirected."""
     links = overlay_of(overlay).to_undirected(as_view=True)
-    members = [name for name, state in links.nodes.data("state") if state != "foreign"]
+    members = [name for name in links if links.nodes[name].get("state") != "foreign"]
     return dict(sorted(Counter(links.degree(name) for name in members).items()))
 
 

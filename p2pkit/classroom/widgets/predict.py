@@ -79,7 +79,7 @@ class Predict:
         self.result = _result(answer, unit)
         self._answer: Any = self.result if isinstance(answer, Mapping) else answer
         if tolerance is None:
-            tolerance = 0 if self.choices else abs(self._answer) / 10
+            tolerance = 0 if self.choices else abs(float(self._answer)) / 10
         self._limits = _limits(self._answer, tolerance)
         evidence = "" if show is None else output.as_html(show)
         self._explanation = evidence + output.markdown(inspect.cleandoc(explanation))
@@ -123,7 +123,7 @@ class Predict:
                 mark = _mark(guess, self._answer, self._limits)
                 typed = field.value.strip().removesuffix(self.unit).strip()
                 shown = guess if self.choices else f"{typed} {self.unit}".strip()
-                below.value = self._answer_html(escape(shown), mark)
+                below.value = self._answer_html(escape(str(shown)), mark)
                 still = self._question_html() + below.value
                 state = {"guess": field.value, "mark": mark}
                 keep(state, output.with_border("predict", still))

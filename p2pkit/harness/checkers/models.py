@@ -321,7 +321,8 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
     by_value: dict[Hashable, list[_Access]] = {}
     for one in accesses:
         by_value.setdefault(one.value, []).append(one)
-    forward, backward = list[Any](), list[Any]()
+    forward: list[tuple[Any, Any, list[Call]]] = []
+    backward = forward.copy()
     for part in by_value.values():
         writes = [one for one in part if one.kind == "write"]
         first, last = min(part, key=_end_of), max(part, key=_begin_of)

@@ -200,7 +200,7 @@ class Reading:
         if wire.mark:
             is_sure = _matches(some.payload, wire.mark)
         if is_sure.all():
-            return is_sure
+            return np.asarray(is_sure)
         may_be, headers = _matches(some.payload, wire.may_be), self.headers
         is_service = np.isin(headers.source_port[some.packet], SERVICE_PORTS)
         is_service |= np.isin(headers.destination_port[some.packet], SERVICE_PORTS)
