@@ -60,11 +60,10 @@ def mining(seed: int, attacked: bool, share: float, selfish: bool) -> Outcome:
     net = runs.Regtest(seed)
     honest = net.add(mine_s=runs.INTERVAL_S / (1 - share))
     kind = SelfishMiner if attacked and selfish else Bitcoin
-    is_secret = attacked and not selfish
-    peers = [] if is_secret else [honest]
+    peers = [honest] if selfish or not attacked else []
     pool = net.add(*peers, kind=kind, mine_s=runs.INTERVAL_S / share)
     net.advance(BLOCKS * runs.INTERVAL_S)
-    if is_secret:
+    if not peers:
         runs.reveal_chain(net, pool, honest)
     honest_lost, pool_lost = (
         _count_mined(net.trace, name)

@@ -45,14 +45,12 @@ class SelfishRelay(Relay):
         chain, shown, own = self.chain, self.strategy.public, self.chain.tip.height
         joined = super().accept(block, sender)
         height = chain.entries[block.header.hash].height
-        due = (
-            self.strategy.on_honest_block(own, height)
-            if sender
-            else self.strategy.on_own_block(height)
-        )
-        super().announce(
-            [chain.blocks[x.hash] for x in chain.best[shown + 1 : due + 1]]
-        )
+        if sender:
+            due = self.strategy.on_honest_block(own, height)
+        else:
+            due = self.strategy.on_own_block(height)
+        released = chain.best[shown + 1 : due + 1]
+        super().announce([chain.blocks[one.hash] for one in released])
         return joined
 
     def announce(self, blocks: list[Block], but: Peer | None = None) -> None:

@@ -59,16 +59,14 @@ def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     for one in records:
         match one.event:
             case BlockAccepted(block=name, is_tip=True) if name in tree.blocks:
-                moves[one.node].append(
-                    (one.at_s, block_color(tree.blocks[name].number))
-                )
+                color = block_color(tree.blocks[name].number)
+                moves[one.node].append((one.at_s, color))
     first_s = min(row[0][0] for row in moves.values() if row)
     end_s = records[-1].at_s + 0.08 * (records[-1].at_s - first_s or 1)
     for place, row in enumerate(moves.values()):
         spans = [(a, b - a) for a, b in pairwise([*(at_s for at_s, _ in row), end_s])]
-        ax.broken_barh(
-            spans, (place - 0.4, 0.8), facecolors=[color for _, color in row]
-        )
+        colors = [color for _, color in row]
+        ax.broken_barh(spans, (place - 0.4, 0.8), facecolors=colors)
     forks = [one.at_s for one in tree.notes.values() if one.text.startswith("fork")]
     ax.vlines(forks, -0.5, len(moves) - 0.5, "black", "dotted", label="fork")
     turns = [one for one in records if isinstance(one.event, Reorganized)]

@@ -140,9 +140,8 @@ def _write_results(db: Database, batch: str, path: Path) -> None:
 
 
 def _result_row(unit: Unit) -> dict[str, Any]:
-    result = service.result_of(unit)
     line = {"index": unit.index, "input": _as_json(unit.input)}
-    if isinstance(result, service.JobFailed):
+    if isinstance(result := service.result_of(unit), service.JobFailed):
         return line | {"error": str(result)}
     return line | {"result": _as_json(unit.output)}
 

@@ -80,9 +80,8 @@ def program_of(function: object) -> bytes:
     except Exception as error:
         reason = f"the function cannot travel ({error}): make such objects inside it"
         raise LocalProtocolError(reason) from error
-    return _program(
-        PICKLE_TEMPLATE.format(version=sys.version_info[:2], pickled=pickled)
-    )
+    job = PICKLE_TEMPLATE.format(version=sys.version_info[:2], pickled=pickled)
+    return _program(job)
 
 
 def program_of_source(source: str, name: str) -> bytes:

@@ -10,7 +10,7 @@ from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.boinc.protocol import Boinc
 
-_REVERSE_PROGRAM = b"compute = lambda data: data[::-1]"
+_REVERSE = b"compute = lambda data: data[::-1]"
 
 
 def _check_results(run: Any) -> Verdict:
@@ -19,7 +19,7 @@ def _check_results(run: Any) -> Verdict:
     run[1].become("lying")
     run[2].become("greedy")
     run[3].become("vanishing")
-    last = project.submit(_REVERSE_PROGRAM, [b"last %d" % i for i in range(12)])
+    last = project.submit(_REVERSE, [b"last %d" % i for i in range(12)])
     with suppress(RequestTimeout):
         run.wait_until(lambda _: not project.inspect()["left"], timeout_s=120)
     calls = [one for one in run.history if one.verb == "submit" and one.outcome == "ok"]
@@ -36,12 +36,7 @@ def _check_results(run: Any) -> Verdict:
 WHOLE = {
     "boinc": Trial(
         Boinc,
-        {
-            "submit": lambda rng: (
-                _REVERSE_PROGRAM,
-                [random_value(rng), random_value(rng)],
-            )
-        },
+        {"submit": lambda rng: (_REVERSE, [random_value(rng), random_value(rng)])},
         [_check_results],
         nodes=6,
         rate_hz=3.0,

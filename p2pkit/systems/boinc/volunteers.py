@@ -15,16 +15,11 @@ from p2pkit.cluster.options import ProgressMode, require_int, require_seconds
 from p2pkit.cluster.options import progress as progress_bar
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.libraries import load
+from p2pkit.systems.boinc import service
 from p2pkit.systems.boinc.protocol import Boinc, values
 from p2pkit.systems.boinc.protocol.database import Host, Unit
 from p2pkit.systems.boinc.protocol.machine import assign_kinds
-from p2pkit.systems.boinc.service import (
-    BoincWithWorkers,
-    JobFailed,
-    encode_inputs,
-    program_of,
-    result_of,
-)
+from p2pkit.systems.boinc.service import JobFailed
 
 __all__ = ["JobFailed", "Project", "Report", "grid"]  # `map` would shadow the built-in
 
@@ -104,7 +99,7 @@ class Project:
         self._is_real, self._progress = carrier != "virtual", progress
         if self._is_real and options.get("vanishing") and "config" not in options:
             options.setdefault("deadline_s", 5.0)  # the default is ten real minutes
-        kind = BoincWithWorkers if self._is_real else Boinc
+        kind = service.BoincWithWorkers if self._is_real else Boinc
         self.cluster = Cluster(
             kind, volunteers + 1, carrier=carrier, progress=progress, **options
         )
@@ -144,14 +139,15 @@ class Project:
         """
         limit_s = inf if timeout_s is None else require_seconds("timeout_s", timeout_s)
         server, began_s = self.cluster[0], self.cluster.now()
-        batch = server.submit(program_of(function), files := encode_inputs(inputs))
+        program, files = service.program_of(function), service.encode_inputs(inputs)
+        batch = server.submit(program, files)
         self._latest, why = (batch, began_s), "it was interrupted"
         try:
             why = self._wait(batch, len(files), self.cluster.now() + limit_s)
         finally:
             with suppress(P2PError):  # do not mask the error that ended the wait
                 server.cancel(batch, why)
-        results = [result_of(unit) for unit in server.units(batch)]
+        results = [service.result_of(unit) for unit in server.units(batch)]
         return results if return_errors else _raise_if_failed(results)
 
     def report(self) -> Report:

@@ -60,9 +60,8 @@ def prepare(
     line = {"event": "sharing"}
     with ExitStack() as opening:
         folder = state or Path(tempfile.gettempdir())
-        blocks = opening.enter_context(
-            open_blocks(folder, "blocks.car" if state else "")
-        )
+        name = "blocks.car" if state else ""
+        blocks = opening.enter_context(open_blocks(folder, name))
         if share:
             line["cid"] = str(add_path(share[0].resolve(), blocks, plan.config.profile))
         opened = opening.pop_all()
@@ -91,7 +90,10 @@ def run_get(
 ) -> None:
     """Download a CID into a folder, resuming an earlier attempt, or unpack a CAR."""
     if what.lower().endswith(".car") and not (peers or bootstrap):
-        _unpack(Path(what), folder)
+        with Path(what).open("rb") as file, open_blocks(folder) as stored:
+            for root in import_car(file, stored):
+                write_path(root, stored, folder / str(root))
+                _report(root, folder / str(root), 0)
         return
     root, names = parse_path(what)
     contacts = [Multiaddress.parse(one) for one in (*peers, *bootstrap)]
@@ -127,13 +129,6 @@ def _resumable_store(part: Path) -> Iterator[Blocks]:
     part.unlink(missing_ok=True)
 
 
-def _unpack(archive: Path, folder: Path) -> None:
-    with archive.open("rb") as file, open_blocks(folder) as blocks:
-        for root in import_car(file, blocks):
-            write_path(root, blocks, folder / str(root))
-            _report(root, folder / str(root), 0)
-
-
 async def _fetch(
     what: str, blocks: Blocks, contacts: Sequence[Multiaddress], *, outside: bool
 ) -> Cid:
@@ -166,8 +161,6 @@ async def _fetch(
 
 def _report(cid: Cid, path: Path, fetched_bytes: int) -> None:
     inside = [] if path.is_symlink() else [path, *path.rglob("*")]
-    size = sum(
-        one.stat().st_size for one in inside if one.is_file() and not one.is_symlink()
-    )
+    size = sum(x.stat().st_size for x in inside if x.is_file() and not x.is_symlink())
     fields = {"cid": str(cid), "path": str(path), "bytes": size}
     say(json.dumps({"event": "complete", **fields, "fetched": fetched_bytes}))

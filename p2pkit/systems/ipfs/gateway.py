@@ -58,9 +58,8 @@ class ResponseBuilder:
         """Resolve the path, and respond in the requested format."""
         form = self._option("format", "", "raw", "car")
         root, names = parse_path(self.request.path)
-        self.path = [
-            c async for c in self._fetch_and_walk(resolve(self.blocks, root, names))
-        ]
+        steps = self._fetch_and_walk(resolve(self.blocks, root, names))
+        self.path = [one async for one in steps]
         cid = self.path[-1]
         if form == "raw":
             headers = self._headers(f"{IPLD}raw", f"{cid}.raw", f"{cid}.bin")

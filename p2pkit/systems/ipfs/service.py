@@ -64,11 +64,8 @@ class DiskBlocks(Blocks):
 def open_blocks(folder: Path, name: str = "") -> Iterator[DiskBlocks]:
     """Open a store limited by free disk space; without a `name` it is temporary."""
     folder.mkdir(parents=True, exist_ok=True)
-    with (
-        (folder / name).open("a+b")
-        if name
-        else tempfile.TemporaryFile(dir=folder) as file
-    ):
+    path = folder / name
+    with path.open("a+b") if name else tempfile.TemporaryFile(dir=folder) as file:
         yield DiskBlocks(file, shutil.disk_usage(folder).free + file.tell())
 
 

@@ -141,17 +141,15 @@ def first_spy(
     working = world.plan.link
 
     def is_seen() -> bool:
-        return any(
-            isinstance(x.event, Heard) and x.event.what == rumor for x in world.log
-        )
+        events = (one.event for one in world.log)
+        return any(isinstance(one, Heard) and one.what == rumor for one in events)
 
     for node in world.honest if world.spies else ():
         rumor = rumor_id(_rumor(node))
         node.protocol.publish(_rumor(node))
         world.sim.run_until(is_seen, LIMIT_S)
-        if sender := _observed_ends(world.log)[0] or blame(world.log, world.spies).get(
-            rumor
-        ):
+        entry, _ = _observed_ends(world.log)
+        if sender := entry or blame(world.log, world.spies).get(rumor):
             blamed[rumor] = sender
         # The guess is made, so drop the rest of the broadcast, which is most of it.
         world.plan.link = Link(loss=1.0)
@@ -287,24 +285,22 @@ def hop_views(
     """
     nodes = {one.address: one for one in cluster.alive}
     messages, rows = packets.messages(), []
+    ends = messages[["source", "destination"]]
     for node in (nodes[address] for address in path):
-        own = messages[
-            messages[["source", "destination"]].isin([node.name]).any(axis=1)
-        ]
+        own = messages[ends.isin([node.name]).any(axis=1)]
         cells = own.index[(own["destination"] == node.name) & (own["type"] == "Cell")]
         if len(cells) != 1:
             reason = f"{node.name} received {len(cells)} onions: capture a single send"
             raise LabError(reason)
         onion = cast("Cell", Onion.codec.decode(packets.said.data(cells[0]))).onion
         readable = [node.peel(onion).content, *map(packets.said.data, own.index)]
-        rows.append(
-            {
-                "node": node.name,
-                "peers": sorted({*own["source"], *own["destination"]} - {node.name}),
-                "onion_bytes": len(onion),
-                "reads_message": any(message in one for one in readable),
-            }
-        )
+        row = {
+            "node": node.name,
+            "peers": sorted({*own["source"], *own["destination"]} - {node.name}),
+            "onion_bytes": len(onion),
+            "reads_message": any(message in one for one in readable),
+        }
+        rows.append(row)
     return rows
 
 
@@ -356,9 +352,8 @@ def lookups(
             queried = {step.peer for step in steps} | {dht[asker].id}
             exposed += knows_user and bool(queried & spy_ids)
         sent_bytes = _bytes_of(dht) + (relays.sent_bytes() if relays else 0)
-    return LookupStats(
-        exposed / count, took_s / count, (sent_bytes - setup_bytes) / count
-    )
+    mean_bytes = (sent_bytes - setup_bytes) / count
+    return LookupStats(exposed / count, took_s / count, mean_bytes)
 
 
 def _bytes_of(cluster: Cluster) -> int:

@@ -77,10 +77,8 @@ def _measure_line(options: ExperimentOptions) -> Iterator[Row]:
         found = [experiments.line(seed, p) for seed in options.seeds(ceil(6 / p))]
         setting, law = f"Dandelion on a line of 500, {p:.0%} spies", p * p / (1 - p)
         precision, recall = zip(*found, strict=True)
-        source = "p^2 ln(1/p) / (1 - p)"
-        yield _row(
-            setting, "precision", precision, law * log(1 / p), source, GATE_10PCT
-        )
+        expected = law * log(1 / p), "p^2 ln(1/p) / (1 - p)"
+        yield _row(setting, "precision", precision, *expected, GATE_10PCT)
         yield _row(setting, "recall", recall, p, "p", GATE_10PCT)
 
 
@@ -133,10 +131,8 @@ def _measure_circuits(options: ExperimentOptions) -> Iterator[Row]:
             ]
             how = "with" if guards else "without"
             setting = f"onion routing {how} guards, c = {c} of n = {n}, r = {ROUNDS}"
-            shares, source = [x.compromised for x in found], "q = c/n (c-1)/(n-1)"
-            yield _row(
-                setting, "circuits compromised", shares, both, source, GATE_10PCT
-            )
+            shares, q = [x.compromised for x in found], (both, "q = c/n (c-1)/(n-1)")
+            yield _row(setting, "circuits compromised", shares, *q, GATE_10PCT)
             exposed = [one.exposed[-1] for one in found]
             yield _row(setting, "users exposed", exposed, *law, GATE_10PCT)
 

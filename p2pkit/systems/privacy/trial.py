@@ -10,8 +10,6 @@ from p2pkit.harness.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.privacy.protocol import Dandelion, Onion
 
-LINK = Link(latency=Uniform(0.005, 0.05))
-
 
 def _survives_a_black_hole(run: Any) -> Verdict:
     run.pause(0)
@@ -38,15 +36,15 @@ _trial = partial(
     nodes=6,
     rate_hz=2.0,
     chaos=Chaos(kill=2, cut=1, loss=1),
-    link=LINK,
+    link=Link(latency=Uniform(0.005, 0.05)),
     delay_s=0.1,
 )
 _WORKLOAD = {"publish": lambda rng: rng.randbytes(4)}
 
-DANDELION = _trial(Dandelion, _WORKLOAD, [_survives_a_black_hole], embargo_s=1.0)
-ONION = _trial(Onion, _WORKLOAD, [_keeps_its_guard], receipt_s=1.0)
-
-WHOLE = {"dandelion": DANDELION, "onion": ONION}
+WHOLE = {
+    "dandelion": _trial(Dandelion, _WORKLOAD, [_survives_a_black_hole], embargo_s=1.0),
+    "onion": _trial(Onion, _WORKLOAD, [_keeps_its_guard], receipt_s=1.0),
+}
 
 BUGS: dict[str, dict[str, Removal]] = {
     "dandelion": {"sets an embargo": {"embargo_s": 3600.0}},

@@ -8,12 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from p2pkit.classroom.experiments import require_no_crash
-from p2pkit.core import (
-    LabError,
-    Record,
-    Targets,
-    topologies,
-)
+from p2pkit.core import LabError, Record, Targets, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Bandwidth, Constant, Link, Plan
 from p2pkit.sim import Simulation
@@ -35,9 +30,8 @@ class Regtest:
         self, seed: int = 7, link: Link | None = None, **settings: Any
     ) -> None:
         self.trace: list[Record] = []
-        self.sim = Simulation(
-            seed=seed, faults=Plan((), link), on_record=self.trace.append
-        )
+        faults = Plan((), link)
+        self.sim = Simulation(seed=seed, faults=faults, on_record=self.trace.append)
         self.settings: dict[str, Any] = {"wallet": "", "maturity": 1} | settings
         self._targets, self._cursor = Targets(), 0
         self.sim.confine(self._targets)
@@ -49,9 +43,8 @@ class Regtest:
         number, config = len(self.sim.nodes), kind.Config.of(**self.settings | own)
         listen = (f"127.1.{number // 250}.{number % 250 + 1}", 18444)
         self._targets.add(listen)
-        node: Bitcoin = self.sim.add(
-            f"n{number:02}", kind, listen, config=config
-        ).protocol
+        name = f"n{number:02}"
+        node: Bitcoin = self.sim.add(name, kind, listen, config=config).protocol
         self.link(node, *peers)
         return node
 

@@ -92,12 +92,10 @@ def genesis(time: int, bits: int, nonce: int) -> Block:
         "4104678afdb0fe5548271967f1a67130b7105cd6a828e03909a67962e0ea1f61deb649f6bc3f4c"
         "ef38c4f35504e51ec112de5c384df7ba0b8d578a4c702b6bf11d5fac"
     )
-    coinbase_input = transaction.Input(
-        transaction.NULL_OUTPOINT, bytes.fromhex("04ffff001d0104") + var_bytes(headline)
-    )
-    coinbase = transaction.Transaction(
-        (coinbase_input,), (transaction.Output(50 * transaction.COIN, lock),)
-    )
+    unlock = bytes.fromhex("04ffff001d0104") + var_bytes(headline)
+    source = transaction.Input(transaction.NULL_OUTPOINT, unlock)
+    reward = transaction.Output(50 * transaction.COIN, lock)
+    coinbase = transaction.Transaction((source,), (reward,))
     return Block(Header(1, NO_HASH, coinbase.txid, time, bits, nonce), (coinbase,))
 
 

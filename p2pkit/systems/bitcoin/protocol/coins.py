@@ -71,10 +71,9 @@ class Coins:
         """Check that a payment may spend its coins, and return its fee."""
         fee = sum(coin.output.value for coin in coins) - tx.value
         require(fee >= 0, "bad-txns-in-belowout")
+        fork_id = self.config.fork_id
         for index, coin in enumerate(coins):
-            is_unlocked = can_unlock(
-                tx, index, coin.output, fork_id=self.config.fork_id
-            )
+            is_unlocked = can_unlock(tx, index, coin.output, fork_id=fork_id)
             require(is_unlocked, "mandatory-script-verify-flag-failed")
             is_mature = self.is_mature(coin, height)
             require(is_mature, "bad-txns-premature-spend-of-coinbase")

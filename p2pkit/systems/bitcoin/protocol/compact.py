@@ -58,9 +58,8 @@ class CompactRelay:
         if self.node.config.compact:
             if is_eager := len(self._eager) < MAX_EAGER_PEERS:
                 self._eager.add(peer)
-            self.ctx.send(
-                peer.stream, m.SendCompact(is_eager, 2 if peer.witness else 1)
-            )
+            version = 2 if peer.witness else 1
+            self.ctx.send(peer.stream, m.SendCompact(is_eager, version))
 
     def on_send_compact(self, peer: Peer, message: m.SendCompact) -> None:
         if self.node.config.compact and message.version == (2 if peer.witness else 1):

@@ -6,12 +6,7 @@ import msgspec
 from msgspec import Meta
 
 from p2pkit.core import Address, Event, Heard, Settings
-from p2pkit.systems.bitcoin.protocol.work import (
-    EASIEST_BITS,
-    HARDEST_BITS,
-    target_of,
-    target_to_bits,
-)
+from p2pkit.systems.bitcoin.protocol import work
 
 CORE_MAGIC, SV_MAGIC = "fabfb5da", "dab5bffa"
 SHARED_WALLET = "student"
@@ -53,9 +48,8 @@ class BitcoinConfig(Settings, frozen=True, kw_only=True, cache_hash=True):
 
     @property
     def bits(self) -> int:
-        return max(
-            HARDEST_BITS, target_to_bits(target_of(EASIEST_BITS) // self.difficulty)
-        )
+        target = work.target_of(work.EASIEST_BITS) // self.difficulty
+        return max(work.HARDEST_BITS, work.target_to_bits(target))
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
         wallet = "" if self.wallet == SHARED_WALLET else self.wallet

@@ -52,9 +52,8 @@ class DeliveryTracker:
     def _ping_until_idle(self, peer: Peer, name: bytes, requests: int) -> None:
         """Ping until a peer stops requesting; it may lack a block's ancestors."""
         if name in self.pending and (peer.requests > requests or peer.send_queue):
-            self.peers.ping(
-                peer, partial(self._ping_until_idle, peer, name, peer.requests)
-            )
+            again = partial(self._ping_until_idle, peer, name, peer.requests)
+            self.peers.ping(peer, again)
             return
         peer.fetched.remove(name)
         if name in self.pending:

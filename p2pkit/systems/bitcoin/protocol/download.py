@@ -30,9 +30,7 @@ MAX_BLOCKS_IN_FLIGHT = 16
 class Download:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
-        self.chain = node.chain
-        self.entries = node.chain.entries
-        self.peers = node.peers
+        self.chain, self.entries = node.chain, node.chain.entries
         self.requested: dict[bytes, Peer] = {}
         self._unannounced: list[Block] = []  # newly connected, not yet announced
         self._timer: Timer | None = None
@@ -94,9 +92,8 @@ class Download:
             peer.due_s = self.ctx.now() + self.config.timeout_s
         self.requested[block] = peer
         peer.in_flight += 1
-        self._timer = self._timer or self.ctx.after(
-            self.config.timeout_s, self._on_timeout
-        )
+        if self._timer is None:
+            self._timer = self.ctx.after(self.config.timeout_s, self._on_timeout)
 
     def on_block(self, peer: Peer, block: Block) -> None:
         header = block.header
@@ -133,13 +130,11 @@ class Download:
 
     def forget(self, peer: Peer) -> None:
         """Request a departed peer's outstanding blocks from other peers."""
-        self.requested = {
-            block: x for block, x in self.requested.items() if x is not peer
-        }
+        self.requested = {k: x for k, x in self.requested.items() if x is not peer}
         self._resume_all()
 
     def _resume_all(self) -> None:
-        for peer in self.peers.ready.values():
+        for peer in self.node.peers.ready.values():
             if peer.wanted or peer.resume is not None:
                 self.fetch(peer)
 
@@ -147,8 +142,7 @@ class Download:
         """Disconnect peers that withhold a requested block and stall the rest."""
         for peer in dict.fromkeys(self.requested.values()):
             if peer.due_s <= self.ctx.now():
-                self.peers.drop(peer, "block-download-timeout")
-        wait_s = self.config.timeout_s / 4
-        self._timer = (
-            self.ctx.after(wait_s, self._on_timeout) if self.requested else None
-        )
+                self.node.peers.drop(peer, "block-download-timeout")
+        self._timer = None
+        if self.requested:
+            self._timer = self.ctx.after(self.config.timeout_s / 4, self._on_timeout)

@@ -98,11 +98,8 @@ class Joiner:
     def _finish_if_done(self) -> None:
         """Complete the join once every contact is synchronized or has failed."""
         joined, contacts, ready = self._joined, self.node.contacts, self.peers.ready
-        if (
-            not joined
-            or self.dialing
-            or any(x.address in contacts for x in self.syncing)
-        ):
+        is_syncing = any(one.address in contacts for one in self.syncing)
+        if not joined or self.dialing or is_syncing:
             return
         if ready or not contacts:
             self._joined = None

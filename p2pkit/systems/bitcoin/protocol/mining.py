@@ -120,7 +120,6 @@ class Miner:
             if chain.tip.median_time + 1 > now + MAX_AHEAD_S:
                 break
             tag = uint(self.ctx.rng.getrandbits(64) ^ node.peers.nonce, 8)
-            found += node.relay.accept(
-                next_block(node.mempool, node.wallet.lock, now, tag)
-            )
+            block = next_block(node.mempool, node.wallet.lock, now, tag)
+            found += node.relay.accept(block)
         return found

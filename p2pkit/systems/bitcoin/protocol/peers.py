@@ -62,7 +62,7 @@ class Peers:
         self.nonce = (self.ctx.rng.getrandbits(64) ^ self.ctx.me.id) % (1 << 64)
         self.magic = bytes.fromhex(self.config.magic)
         self.handlers: Handlers = {
-            m.Ping: self.on_ping,
+            m.Ping: lambda peer, ping: self.ctx.send(peer.stream, m.Pong(ping.nonce)),
             m.Pong: self.on_pong,
             m.SendHeaders: self.on_send_headers,
             m.Malformed: lambda _, message: require(False, message.rule),
@@ -117,9 +117,6 @@ class Peers:
         nonce = self.ctx.rng.getrandbits(64)
         peer.pings[nonce] = then
         self.ctx.send(peer.stream, m.Ping(nonce))
-
-    def on_ping(self, peer: Peer, message: m.Ping) -> None:
-        self.ctx.send(peer.stream, m.Pong(message.nonce))
 
     def on_pong(self, peer: Peer, message: m.Pong) -> None:
         if then := peer.pings.pop(message.nonce, None):

@@ -78,9 +78,8 @@ class Relay:
             elif kind & ~m.WITH_WITNESS == m.TX and name not in self.mempool.entries:
                 source, due_s = self.requested.get(name, (None, now))
                 if source not in self.peers or due_s <= now:
-                    self.requested.put(
-                        name, (peer.stream, now + self.node.config.timeout_s)
-                    )
+                    due_s = now + self.node.config.timeout_s
+                    self.requested.put(name, (peer.stream, due_s))
                     wanted.append((m.TX | peer.witness, name))
         if blocks:
             peer.newest = blocks[-1]
@@ -127,9 +126,8 @@ class Relay:
 
     def _adopt_orphans(self) -> None:
         def has_parents(txid: bytes) -> bool:
-            return all(
-                self.mempool.coin(x.spends) for x in self.orphans[txid][1].inputs
-            )
+            _, tx = self.orphans[txid]
+            return all(self.mempool.coin(one.spends) for one in tx.inputs)
 
         while txid := next(filter(has_parents, self.orphans), None):
             peer, tx = self.orphans.pop(txid)

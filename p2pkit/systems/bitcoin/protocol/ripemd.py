@@ -50,9 +50,8 @@ def python_digest(data: bytes) -> bytes:
         ends = []
         for first, functions, constants in LINES:
             (a, b, c, d, e), order = state, [one % 16 for one in first]
-            for shifts, which, constant in zip(
-                SHIFTS, functions, constants, strict=True
-            ):
+            rounds = zip(SHIFTS, functions, constants, strict=True)
+            for shifts, which, constant in rounds:
                 for word in order:
                     mixed = (
                         b ^ c ^ d,

@@ -106,8 +106,7 @@ def bip143_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> byt
         [one.pack() for one in fewer.get(kind & 31, tx.outputs)],
     )
     points, sequences, outputs = (sha256d(b"".join(x)) if x else NO_HASH for x in lists)
-    this = (
-        own.outpoint + var_bytes(spent.lock) + uint(spent.value, 8) + uint(own.sequence)
-    )
+    coin = var_bytes(spent.lock) + uint(spent.value, 8)
+    this = own.outpoint + coin + uint(own.sequence)
     end = outputs + uint(tx.locktime) + uint(kind)
     return sha256d(uint(tx.version) + points + sequences + this + end)

@@ -62,9 +62,8 @@ class Output(NamedTuple):
 
     @classmethod
     def read(cls, data: Reader) -> Output:
-        return cls(
-            int.from_bytes(data.take(8), "little", signed=True), data.var_bytes()
-        )
+        value = int.from_bytes(data.take(8), "little", signed=True)
+        return cls(value, data.var_bytes())
 
 
 class Transaction(Message, frozen=True, dict=True, cache_hash=True):
@@ -105,9 +104,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
         body = counted([one.pack() for one in self.inputs])
         body += counted([one.pack() for one in self.outputs])
         if self.has_witness:
-            stacks = (
-                counted([var_bytes(x) for x in one.witness]) for one in self.inputs
-            )
+            stacks = (counted([*map(var_bytes, one.witness)]) for one in self.inputs)
             body = b"\0\1" + body + b"".join(stacks)
         return uint(self.version) + body + uint(self.locktime)
 

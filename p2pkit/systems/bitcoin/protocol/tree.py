@@ -13,15 +13,10 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import islice
 
+from p2pkit.systems.bitcoin.protocol import work
 from p2pkit.systems.bitcoin.protocol.block import GENESIS, Header
 from p2pkit.systems.bitcoin.protocol.config import BitcoinConfig
 from p2pkit.systems.bitcoin.protocol.encoding import require
-from p2pkit.systems.bitcoin.protocol.work import (
-    HARDEST_BITS,
-    is_proven,
-    retarget,
-    work_of,
-)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -43,8 +38,8 @@ class Entry:
             entry = entry.parent
 
 
-_genesis = GENESIS.header
-ROOT = Entry(_genesis, _genesis.hash, None, 0, work_of(_genesis.bits), _genesis.time)
+_first = GENESIS.header
+ROOT = Entry(_first, _first.hash, None, 0, work.work_of(_first.bits), _first.time)
 
 
 @lru_cache(1 << 12)  # a pure function: the nodes of one process share its entries
@@ -52,11 +47,12 @@ def extend(parent: Entry, header: Header, config: BitcoinConfig) -> Entry:
     """Check a header against its ancestors, and return its entry."""
     require(header.parent == parent.hash, "non-continuous-headers")
     require(header.bits == next_bits(parent, config), "bad-diffbits")
-    require(is_proven(header), "high-hash")
+    require(work.is_proven(header), "high-hash")
     require(header.time > parent.median_time, "time-too-old")
     times = [header.time, *(one.header.time for one in islice(parent.ancestors(), 10))]
-    work, median = parent.work + work_of(header.bits), sorted(times)[len(times) // 2]
-    return Entry(header, header.hash, parent, parent.height + 1, work, median)
+    total = parent.work + work.work_of(header.bits)
+    median = sorted(times)[len(times) // 2]
+    return Entry(header, header.hash, parent, parent.height + 1, total, median)
 
 
 def next_bits(parent: Entry, config: BitcoinConfig) -> int:
@@ -67,5 +63,6 @@ def next_bits(parent: Entry, config: BitcoinConfig) -> int:
     if (parent.height + 1) % period:
         return last.bits
     *_, first = islice(parent.ancestors(), period)  # one interval short, as in Bitcoin
-    bits = retarget(last.bits, last.time - first.header.time, period * config.spacing_s)
-    return min(max(bits, HARDEST_BITS), config.bits)
+    took_s = last.time - first.header.time
+    bits = work.retarget(last.bits, took_s, period * config.spacing_s)
+    return min(max(bits, work.HARDEST_BITS), config.bits)

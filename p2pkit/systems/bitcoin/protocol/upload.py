@@ -93,9 +93,8 @@ class Upload:
         if kind == m.COMPACT_BLOCK and isinstance(found, Block):
             self.node.compact.send(peer, found)
         else:
-            self.ctx.send(
-                peer.stream, found if kind & m.WITH_WITNESS else found.stripped()
-            )
+            sent = found if kind & m.WITH_WITNESS else found.stripped()
+            self.ctx.send(peer.stream, sent)
         if name == peer.batch_end:  # announce our tip, so that it asks for more
             peer.batch_end = b""
             self.ctx.send(peer.stream, m.Inv(((m.BLOCK, self.chain.tip.hash),)))

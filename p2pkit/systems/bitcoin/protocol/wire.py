@@ -32,10 +32,9 @@ HEADER, TX = Field(Header.pack, Header.read), Field(Transaction.pack, Transactio
 EMPTY_BLOCK = Field(lambda x: x.pack() + b"\0", lambda r: Block.read(r).header)
 SHORT_IDS = list_of(Field(bytes, lambda r: r.take(6)))
 ITEMS = list_of(pair_of(Field(uint, Reader.uint), HASH), m.MAX_ITEMS)
-VERSIONED_FIELD = pair_of(Field(uint, Reader.uint), list_of(HASH, m.MAX_LOCATOR))
-LOCATOR = Field(
-    lambda x: VERSIONED_FIELD.pack((70015, x)), lambda r: VERSIONED_FIELD.read(r)[1]
-)
+VERSIONED = pair_of(Field(uint, Reader.uint), list_of(HASH, m.MAX_LOCATOR))
+LOCATOR = Field(lambda x: VERSIONED.pack((70015, x)), lambda r: VERSIONED.read(r)[1])
+PREFILLED = list_of(pair_of(COUNT, TX))
 
 LAYOUTS: dict[type[Any], tuple[bytes, list[Field]]] = {
     m.Verack: (b"verack", []),
@@ -52,10 +51,7 @@ LAYOUTS: dict[type[Any], tuple[bytes, list[Field]]] = {
     m.SendHeaders: (b"sendheaders", []),
     m.GetMempool: (b"mempool", []),
     m.SendCompact: (b"sendcmpct", [FLAG, U64]),
-    m.CompactBlock: (
-        b"cmpctblock",
-        [HEADER, U64, SHORT_IDS, list_of(pair_of(COUNT, TX))],
-    ),
+    m.CompactBlock: (b"cmpctblock", [HEADER, U64, SHORT_IDS, PREFILLED]),
     m.GetBlockTxn: (b"getblocktxn", [HASH, list_of(COUNT)]),
     m.BlockTxn: (b"blocktxn", [HASH, list_of(TX)]),
 }

@@ -41,9 +41,8 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
     homogeneous: bool = False
     spot_probability: Probability = 0.0  # of the project recomputing a result
     credit: Literal["fixed", "least", "claimed"] = "fixed"
-    gflop: PositiveFloat = (
-        0.1  # estimated work of a unit; credit is counted in GFLOP too
-    )
+    # Estimated work of a unit; credit is counted in GFLOP too
+    gflop: PositiveFloat = 0.1
     per_host: Annotated[int, Meta(ge=1, le=100)] = 4  # maximum tasks at a time
     max_output_bytes: Annotated[int, Meta(ge=1, le=MAX_FILE_BYTES)] = 1 << 20
     max_hosts: Count = 100_000  # also the maximum number of accounts
@@ -65,9 +64,8 @@ class BoincConfig(OddsAliases, frozen=True, kw_only=True):
 
     def __post_init__(self) -> None:
         if round(sum(getattr(self, flaw) for flaw in FAULTY_KINDS), 9) > 1:
-            reason = (
-                f"the shares {', '.join(FAULTY_KINDS)} add up to more than 1: lower one"
-            )
+            shares = ", ".join(FAULTY_KINDS)
+            reason = f"the shares {shares} add up to more than 1: lower one"
             raise LocalProtocolError(reason)
         if self.homogeneous and self.spot_probability:
             raise LocalProtocolError(

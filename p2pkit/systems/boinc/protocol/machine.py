@@ -34,9 +34,8 @@ class Machine:
     def __init__(self, config: BoincConfig, rng: Rng) -> None:
         self.config, self.rng = config, rng
         shares = [getattr(config, flaw) for flaw in FAULTY_KINDS]
-        self.kind = rng.choices([*FAULTY_KINDS, "honest"], [*shares, 1 - sum(shares)])[
-            0
-        ]
+        kinds = [*FAULTY_KINDS, "honest"]
+        (self.kind,) = rng.choices(kinds, [*shares, 1 - sum(shares)])
         drawn = min(max(rng.expovariate(1 / MEAN_GFLOPS), MIN_GFLOPS), MAX_GFLOPS)
         self._gflops = config.gflops or drawn
         self.platform = rng.randrange(config.platforms)
@@ -50,10 +49,8 @@ class Machine:
         return self._gflops / (SLOW_FACTOR if self.kind == "slow" else 1)
 
     def become(self, kind: str) -> None:
-        if kind not in ("honest", *FAULTY_KINDS):
-            reason = (
-                f"no volunteer is {brief(kind)}: say honest, {', '.join(FAULTY_KINDS)}"
-            )
+        if kind not in (known := ("honest", *FAULTY_KINDS)):
+            reason = f"no volunteer is {brief(kind)}: say {', '.join(known)}"
             raise LocalProtocolError(reason)
         self.kind = kind
 

@@ -59,10 +59,8 @@ class Boinc(Protocol):
 
     def invitation(self) -> dict[str, str]:
         """Return the URL and the key with which a BOINC client attaches."""
-        return {
-            "url": self._require_project().url,
-            "key": self._require_project().accounts.guest_key,
-        }
+        project = self._require_project()
+        return {"url": project.url, "key": project.accounts.guest_key}
 
     def submit(self, program: bytes, inputs: Sequence[bytes]) -> str:
         """Submit a program to run on each input; return the name of the batch."""
@@ -84,10 +82,8 @@ class Boinc(Protocol):
 
     def hosts(self) -> list[Host]:
         """Return the record of every host."""
-        return [
-            msgspec.structs.replace(one)
-            for one in self._require_project().db.hosts.values()
-        ]
+        hosts = self._require_project().db.hosts.values()
+        return [msgspec.structs.replace(one) for one in hosts]
 
     def cancel(self, batch: str, why: str = "it was canceled") -> None:
         """Cancel the unfinished units of a batch."""
@@ -117,7 +113,7 @@ class Boinc(Protocol):
             self._server.await_request(peer)
 
     def on_closed(self, peer: Address) -> None:
-        self._server.on_closed(peer)
+        self._server.cancel_timeout(peer)
         self._client.on_closed(peer)
 
     def neighbors(self) -> Iterator[Edge]:
@@ -130,10 +126,9 @@ class Boinc(Protocol):
         return (self.project or self._client).inspect()
 
     def save(self) -> bytes:
-        volunteer = self._client.volunteer
-        saved = SavedState(
-            self.machine.kind, volunteer.attachment if volunteer else None
-        )
+        saved = SavedState(self.machine.kind)
+        if volunteer := self._client.volunteer:
+            saved.attachment = volunteer.attachment
         if self.project:
             saved.secret, saved.rows = self.project.secret, self.project.db.rows()
         return msgspec.msgpack.encode(saved)

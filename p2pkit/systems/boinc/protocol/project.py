@@ -7,8 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from p2pkit.core import LocalProtocolError, Operation, format_address
-from p2pkit.systems.boinc.protocol import values
+from p2pkit.core import LocalProtocolError, format_address
 from p2pkit.systems.boinc.protocol.accounts import Accounts, token
 from p2pkit.systems.boinc.protocol.config import MAX_FILE_BYTES, BoincConfig
 from p2pkit.systems.boinc.protocol.database import Batch, Database, Unit
@@ -26,16 +25,15 @@ class Project:
     def __init__(
         self, db: Database, config: BoincConfig, secret: bytes, machine: Machine
     ) -> None:
-        self.db, self.config, self.secret, self.machine = db, config, secret, machine
+        self.db, self.config, self.secret = db, config, secret
         self.name = f"p2pkit {token(secret, 'name')[:6]}"
         self.url = f"http://{format_address(db.ctx.me.address)}/"
         self.signing_key = SigningKey(secret)
         self.accounts = Accounts(db, secret, config.max_hosts)
         self.files = Files(db, config, secret)
-        self.validator = Validator(db, config, self._compute)
-        self.validator.on_end = self._on_end
-        self.scheduler = self.validator.scheduler
         self.counts = Counter[str]()  # errors, by reason
+        self.validator = Validator(db, config, machine, self.counts)
+        self.scheduler = self.validator.scheduler
         self.refusals: list[Refusal] = []  # of the latest request
         self._was_starved = False
         for unit in db.units.values():
@@ -83,10 +81,3 @@ class Project:
             "role": "project", "hosts": len(self.db.hosts), "units": len(self.db.units),
             "left": self.db.open_units.total(), "counts": dict(self.counts),
         }  # fmt: skip
-
-    def _compute(self, unit: Unit) -> Operation[bytes]:
-        return self.machine.run(self.db.batches[unit.batch].program, unit.input)
-
-    def _on_end(self, unit: Unit) -> None:
-        if unit.output.startswith(values.ERROR_PREFIX):
-            self.counts["job raised"] += 1

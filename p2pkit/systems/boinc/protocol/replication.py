@@ -34,9 +34,8 @@ def may_vote(
     host: Host, unit: Unit, hosts: dict[int, Host], config: BoincConfig
 ) -> bool:
     """Return whether a host is new to a work unit and on a compatible platform."""
-    if unit.platform not in ("", host.platform) and unit.tasks_in(
-        "running", "returned"
-    ):
+    is_foreign = unit.platform not in ("", host.platform)
+    if is_foreign and unit.tasks_in("running", "returned"):
         # A unit moves to another platform only when its own has no voter left.
         alike = (one for one in hosts.values() if one.platform == unit.platform)
         active = (one for one in alike if not (one.is_banned or one.is_overdue))
@@ -54,9 +53,7 @@ def would_speed_up(unit: Unit, now_s: float, ends_s: float) -> bool:
 
     A copy that is past its expected end is not counted on: its host is probably off.
     """
-    sooner = sum(
-        now_s <= task.expected_s <= ends_s for task in unit.tasks_in("running")
-    )
+    sooner = sum(now_s <= one.expected_s <= ends_s for one in unit.tasks_in("running"))
     return len(largest_agreement(unit)) + sooner < unit.quorum
 
 

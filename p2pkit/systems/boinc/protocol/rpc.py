@@ -96,10 +96,9 @@ def _serve(
     db, platform = project.db, text(xml, "platform_name")[:MAX_TEXT_CHARS]
     for batch in dict.fromkeys(db.units[task.unit].batch for task in tasks):
         yield project.files.describe_program(db.batches[batch], url, platform)
+    now_s = number(xml, "now") or FAR_FUTURE_S
     for task in tasks:  # the deadline uses the host's clock, even if it is wrong
-        due_s = (number(xml, "now") or FAR_FUTURE_S) + project.scheduler.remaining_s(
-            task
-        )
+        due_s = now_s + project.scheduler.remaining_s(task)
         yield project.files.describe_task(task, url, platform, due_s)
 
 

@@ -13,15 +13,10 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice
 
+from p2pkit.systems.boinc.protocol import replication
 from p2pkit.systems.boinc.protocol.config import BoincConfig
 from p2pkit.systems.boinc.protocol.database import Database, Host, Task, TaskState, Unit
 from p2pkit.systems.boinc.protocol.events import Issued, TaskFailed
-from p2pkit.systems.boinc.protocol.replication import (
-    copies_needed,
-    may_vote,
-    quorum_for,
-    would_speed_up,
-)
 
 MAX_TASKS = 64
 """Maximum copies ever issued for one unit."""
@@ -58,12 +53,13 @@ class Scheduler:
         """Assign a host one more task, if it is eligible for any."""
         host.is_overdue = False
         units = () if host.is_banned else self._by_urgency(host)
-        fit = (one for one in units if may_vote(host, one, self.db.hosts, self.config))
+        hosts, config = self.db.hosts, self.config
+        fit = (one for one in units if replication.may_vote(host, one, hosts, config))
         if (unit := next(fit, None)) is None:
             self.idle.add(host.name)
             return None
         # Trust applies only to the first copy; with a second, the full quorum applies.
-        first = quorum_for(host, self.config, self.db.ctx.rng)
+        first = replication.quorum_for(host, self.config, self.db.ctx.rng)
         unit.quorum = self.config.quorum if unit.tasks else first
         unit.platform = host.platform if self.config.homogeneous else ""
         name = f"{unit.name}_{len(unit.tasks)}"
@@ -90,7 +86,7 @@ class Scheduler:
             return
         if not unit.tasks:
             self.unsent[unit.name] = unit
-        elif (needed := copies_needed(unit)) > 0:
+        elif (needed := replication.copies_needed(unit)) > 0:
             self.needs_copy[unit.name] = unit
         elif needed + self.config.spare_copies > 0:
             self.backup_queue[unit.name] = unit
@@ -127,7 +123,7 @@ class Scheduler:
             now_s, ends_s = self.db.now(), self._expected_s(host)
             for unit in list(islice(self.backup_queue.values(), MAX_SCANNED_UNITS)):
                 self.backup_queue.move_to_end(unit.name)
-                if would_speed_up(unit, now_s, ends_s):
+                if replication.would_speed_up(unit, now_s, ends_s):
                     yield unit
 
     def _expected_s(self, host: Host) -> float:

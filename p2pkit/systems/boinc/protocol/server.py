@@ -56,11 +56,10 @@ class Server:
                 self.ctx.close(peer)
 
     def await_request(self, peer: Address) -> None:
-        if peer in self._idle:
-            self._idle[peer].cancel()
+        self.cancel_timeout(peer)
         self._idle[peer] = self.ctx.after(IDLE_S, lambda: self.ctx.close(peer))
 
-    def on_closed(self, peer: Address) -> None:
+    def cancel_timeout(self, peer: Address) -> None:
         if peer in self._idle:
             self._idle.pop(peer).cancel()
 

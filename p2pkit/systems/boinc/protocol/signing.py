@@ -75,7 +75,5 @@ def _to_text(*numbers: int) -> str:
 
 def _from_text(text: str) -> list[int]:
     data = bytes.fromhex(text.partition(".")[0])
-    return [
-        int.from_bytes(data[at : at + KEY_BYTES])
-        for at in range(0, len(data), KEY_BYTES)
-    ]
+    starts = range(0, len(data), KEY_BYTES)
+    return [int.from_bytes(data[at : at + KEY_BYTES]) for at in starts]

@@ -7,14 +7,13 @@ Source: Sarmenta 2002, spot-checking with blacklisting and backtracking.
 Read next: ``volunteer.py``, the client side.
 """
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections import Counter
 
 from p2pkit.core import Operation
-from p2pkit.systems.boinc.protocol import events
+from p2pkit.systems.boinc.protocol import events, values
 from p2pkit.systems.boinc.protocol.config import BoincConfig
 from p2pkit.systems.boinc.protocol.database import Database, Host, Task, Unit
+from p2pkit.systems.boinc.protocol.machine import Machine
 from p2pkit.systems.boinc.protocol.replication import (
     credit_for,
     largest_agreement,
@@ -25,24 +24,20 @@ from p2pkit.systems.boinc.protocol.scheduler import MAX_TASKS, Scheduler
 MAX_FAILURES = 3
 """Number of hosts on which a work unit must crash before it is abandoned."""
 
-Compute = Callable[[Unit], Operation[bytes]]
-
 
 class Validator:
-    """The result validator; `compute` recomputes a work unit for a spot check."""
+    """The result validator; `machine` recomputes a work unit for a spot check."""
 
-    def __init__(self, db: Database, config: BoincConfig, compute: Compute) -> None:
-        self.db, self.config, self.compute = db, config, compute
+    def __init__(
+        self, db: Database, config: BoincConfig, machine: Machine, counts: Counter[str]
+    ) -> None:
+        self.db, self.config, self.machine, self.counts = db, config, machine, counts
         self.scheduler = Scheduler(db, config, self.review)
-        self.on_end: Callable[[Unit], None] = lambda unit: None
 
     def on_result(self, task: Task, claim: float) -> None:
         task.claim = claim
-        unit = self.scheduler.end(task, "returned")
-        if (
-            unit.state == "open"
-            and self.db.ctx.rng.random() < self.config.spot_probability
-        ):
+        unit, rng = self.scheduler.end(task, "returned"), self.db.ctx.rng
+        if unit.state == "open" and rng.random() < self.config.spot_probability:
             self.spot_check(unit)
         self.review(unit)
 
@@ -79,7 +74,8 @@ class Validator:
                 self.db.commit()
 
         unit.state = "checking"
-        self.db.ctx.after(0, lambda: self.compute(unit).then(on_truth))
+        job = self.db.batches[unit.batch].program, unit.input
+        self.db.ctx.after(0, lambda: self.machine.run(*job).then(on_truth))
 
     def _accept(self, unit: Unit, output: bytes) -> None:
         unit.state, unit.output, unit.error = "accepted", output, ""
@@ -91,7 +87,8 @@ class Validator:
         self.db.open_units[unit.batch] -= 1
         self.db.put(unit, event)
         self.scheduler.queue(unit)
-        self.on_end(unit)
+        if unit.output.startswith(values.ERROR_PREFIX):
+            self.counts["job raised"] += 1
 
     def _score_results(self, unit: Unit) -> None:
         """Compare each new result with the accepted one; score and credit hosts."""

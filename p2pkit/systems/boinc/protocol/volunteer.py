@@ -85,9 +85,8 @@ class Volunteer:
         app = _find(reply, "file_info", text(unit, "app_name"))
         if not self._program or checksum(self._program) != text(app, "md5_cksum"):
             program = yield from _download(app)
-            if not verify(
-                self.attachment.signing_key, text(app, "file_signature"), program
-            ):
+            signature = text(app, "file_signature")
+            if not verify(self.attachment.signing_key, signature, program):
                 return (yield from self._refuse("program not signed"))
             self._program = program
         source = _find(reply, "file_info", text(unit, "file_name"))
@@ -139,6 +138,5 @@ def _upload(info: str, data: bytes) -> Steps[str]:
     if len(data) > (limit := number(info, "max_nbytes")):
         return f"its output has {len(data)} bytes, and max_output_bytes is {limit:.0f}"
     path = wire.path_of(text(info, "upload_url"))
-    return text(
-        (yield from _request("POST", path, wire.upload_body(info, data))), "message"
-    )
+    reply = yield from _request("POST", path, wire.upload_body(info, data))
+    return text(reply, "message")

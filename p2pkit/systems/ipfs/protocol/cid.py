@@ -9,27 +9,15 @@ Read next: ``chunkers.py``.
 """
 
 import hashlib
-from base64 import b32decode, b32encode
+from base64 import b32encode
 from collections.abc import Callable
 from contextlib import suppress
-from string import ascii_lowercase, digits
 from typing import Self
 
 import msgspec
 
-from p2pkit.core.errors import (
-    LocalProtocolError,
-    ProtocolError,
-    RemoteProtocolError,
-    brief,
-)
-from p2pkit.systems.ipfs.protocol.libp2p.encoding import (
-    from_digits,
-    prefix_length,
-    read_varint,
-    to_base58,
-    varint,
-)
+from p2pkit.core import LocalProtocolError, ProtocolError, RemoteProtocolError, brief
+from p2pkit.systems.ipfs.protocol.libp2p import encoding
 
 RAW, DAG_PB = 0x55, 0x70
 IDENTITY, SHA2_256 = 0x00, 0x12
@@ -47,13 +35,6 @@ HASHES: dict[int, Callable[[bytes], bytes]] = {
 """Hash functions by multihash code; truncated digests are forgeable, so refused."""
 
 EMPTY_DIGESTS = {code: function(b"") for code, function in HASHES.items()}
-
-BASES: dict[str, Callable[[str], bytes]] = {
-    "b": lambda text: b32decode(text + "=" * (-len(text) % 8), casefold=True),
-    "f": bytes.fromhex,
-    "k": lambda text: from_digits(text.lower(), digits + ascii_lowercase),
-    "z": from_digits,
-}
 
 
 class ContentError(ProtocolError):
@@ -96,15 +77,15 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
     @property
     def multihash(self) -> bytes:
         """The multihash, which a block's CIDs share across versions and codecs."""
-        return varint(self.hash) + prefix_length(self.digest)
+        return encoding.varint(self.hash) + encoding.prefix_length(self.digest)
 
     def __bytes__(self) -> bytes:
-        head = varint(self.version) + varint(self.codec) if self.version else b""
-        return head + self.multihash
+        head = (self.version, self.codec) if self.version else ()
+        return b"".join(map(encoding.varint, head)) + self.multihash
 
     def __str__(self) -> str:
         if self.version == 0:
-            return to_base58(bytes(self))
+            return encoding.to_base58(bytes(self))
         return "b" + b32encode(bytes(self)).decode().rstrip("=").lower()
 
     def __repr__(self) -> str:
@@ -115,9 +96,9 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
         """Return the CID that `data` starts with, and where it ends."""
         version, codec, at = 0, DAG_PB, 0
         if not data.startswith(b"\x12\x20"):
-            version, (codec, at) = 1, read_varint(data, 1)
-        function, at = read_varint(data, at)
-        length, at = read_varint(data, at)
+            version, (codec, at) = 1, encoding.read_varint(data, 1)
+        function, at = encoding.read_varint(data, at)
+        length, at = encoding.read_varint(data, at)
         cid = cls(version, codec, function, data[at : at + length])
         if length > MAX_DIGEST_BYTES or bytes(cid) != data[: at + length]:
             raise RemoteProtocolError("not a CID")
@@ -137,7 +118,7 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
         based = f"z{text}" if text.startswith("Qm") else text
         with suppress(LookupError, ValueError, RemoteProtocolError):
             if len(text) < 4 * MAX_DIGEST_BYTES:
-                return cls.decode(BASES[based[0].lower()](based[1:]))
+                return cls.decode(encoding.BASES[based[0].lower()](based[1:]))
         reason = f"{brief(text)} is not a CID: copy all of it, from Qm or baf on"
         raise LocalProtocolError(reason)
 

@@ -67,9 +67,8 @@ def _combine(overview: Overview) -> dict[str, Look]:
     trails: dict[str, dict[Any, Trail]] = {}
     for record in got[-FILES - 1 :]:
         block = cast("BlockReceived", record.event)
-        trail = Trail(
-            (block.sender, record.node), f"{block.what[:16].decode()}…", TRANSFER
-        )
+        label = f"{block.what[:16].decode()}…"
+        trail = Trail((block.sender, record.node), label, TRANSFER)
         trails.setdefault(record.node, {})[block.sender] = trail
     return {
         name: look._replace(trails=list(trails.get(name, {}).values()))
@@ -78,9 +77,8 @@ def _combine(overview: Overview) -> dict[str, Look]:
 
 
 def _tables(node: Ipfs) -> Iterator[PanelTable]:
-    yield PanelTable(
-        "Block store", ("blocks", "bytes"), [(len(node.blocks), node.blocks.size_bytes)]
-    )
+    sizes = [(len(node.blocks), node.blocks.size_bytes)]
+    yield PanelTable("Block store", ("blocks", "bytes"), sizes)
     peers = {name: Peer(one.listens_at) for name, one in node.host.peers.items()}
     wants = (
         (str(cid), [peers[one] for one in search.holders if one in peers])

@@ -105,9 +105,8 @@ class Importer:
             weight = len(node.encode())
         else:
             weight = sum(len(link.name) + len(bytes(link.cid)) for link in links)
-        return (
-            shard(links, self.node) if weight > SHARD_ABOVE_BYTES else self.node(node)
-        )
+        is_large = weight > SHARD_ABOVE_BYTES
+        return shard(links, self.node) if is_large else self.node(node)
 
     def node(self, node: DagNode) -> Link:
         block = node.encode()

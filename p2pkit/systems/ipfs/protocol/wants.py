@@ -107,7 +107,10 @@ class Wants:
         """Withdraw overdue requests, and broadcast want-have for them again."""
         sending = self.host.sending_peers()
         for cid, search in self.searches.items():
-            if not self._is_overdue(search, search.asked in sending):
+            is_coming = search.asked in sending
+            limit_s = self.config.stall_s / 4 if is_coming else self.config.retry_s
+            last_s = max([search.since_s, *self._arrivals_s.get(search.asked, ())])
+            if self.ctx.now() - last_s < limit_s:
                 continue
             if peer := search.asked:
                 self.on_presence(peer, cid, False)
@@ -120,9 +123,7 @@ class Wants:
     def flush(self) -> None:
         """Assign each block to its least loaded holder; send one message per peer."""
         free = Counter({peer: self._request_limit(peer) for peer in self._arrivals_s})
-        free.subtract(
-            p for one in self.searches.values() for p in (one.asked, *one.slow)
-        )
+        free.subtract(p for x in self.searches.values() for p in (x.asked, *x.slow))
         # Blocks that a slow peer may still send are reassigned last.
         for cid, search in sorted(self.searches.items(), key=lambda x: len(x[1].slow)):
             if search.holders and not search.asked:
@@ -141,11 +142,6 @@ class Wants:
         times_s = self._arrivals_s[peer]
         lately = len(times_s) - bisect(times_s, self.ctx.now() - 1)
         return min(2 * max(1, lately), self.config.pipeline)
-
-    def _is_overdue(self, search: WantState, is_coming: bool) -> bool:
-        limit_s = self.config.stall_s / 4 if is_coming else self.config.retry_s
-        last_s: float = max([search.since_s, *self._arrivals_s.get(search.asked, ())])
-        return self.ctx.now() - last_s >= limit_s
 
     def _end(self, cid: Cid) -> WantState:
         self._ended.put(cid, None)

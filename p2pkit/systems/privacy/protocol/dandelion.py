@@ -94,8 +94,7 @@ class Dandelion(Diffusion):
         elif rumor in self.embargoes:  # the stem has looped back
             self._diffuse(body, None)
         elif len(self.embargoes) >= MAX_EMBARGOES:
-            reason = "too many rumors in their stem phase"
-            raise RemoteProtocolError(reason)
+            raise RemoteProtocolError("too many rumors in their stem phase")
         elif rumor not in self.memory:
             self.ctx.emit(Stemmed(rumor, sender))
             if self.ctx.rng.random() < self.config.fluff_probability:

@@ -170,10 +170,7 @@ DESCRIPTIONS = {
         drawing=Drawing(
             colors={
                 SENDER: "blue",
-                LAYERS[0]: "red",
-                LAYERS[1]: "orange",
-                LAYERS[2]: "green",
-                LAYERS[3]: "purple",
+                **dict(zip(LAYERS, ("red", "orange", "green", "purple"), strict=True)),
                 IDLE: "gray",
             },
             edges={"guard": "selected", "view": "selected"},

@@ -82,8 +82,7 @@ class Directory:
         for address, key in self.keys.items():
             if key == public:
                 return address
-        reason = "next hop is not in the directory"
-        raise RemoteProtocolError(reason)
+        raise RemoteProtocolError("next hop is not in the directory")
 
     def _request_keys(self) -> None:
         if self._timer is not None:

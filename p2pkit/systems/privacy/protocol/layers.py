@@ -53,8 +53,7 @@ class KeyPair:
         try:
             shared = self._secret.exchange(X25519PublicKey.from_public_bytes(other))
         except ValueError as error:
-            reason = "a peer's public key is invalid"
-            raise RemoteProtocolError(reason) from error
+            raise RemoteProtocolError("a peer's public key is invalid") from error
         both = b"".join(sorted([self.public, other]))
         return HKDF(SHA256(), KEY_BYTES, salt=None, info=both).derive(shared)
 
@@ -98,8 +97,7 @@ def peel(own: KeyPair, onion: bytes) -> Layer:
     if command == FORWARD:
         return Layer(command, rest[:KEY_BYTES], rest[KEY_BYTES:], key)
     if command not in (DELIVER, PUBLISH) or len(rest) != 2 + MAX_MESSAGE_BYTES:
-        reason = "malformed onion layer"
-        raise RemoteProtocolError(reason)
+        raise RemoteProtocolError("malformed onion layer")
     return Layer(command, b"", rest[2 : 2 + int.from_bytes(rest[:2])], key)
 
 
@@ -113,5 +111,4 @@ def decrypt(key: bytes, nonce: bytes, data: bytes) -> bytes:
     try:
         return ChaCha20Poly1305(key).decrypt(nonce, data, None)
     except InvalidTag as error:
-        reason = "layer does not decrypt"
-        raise RemoteProtocolError(reason) from error
+        raise RemoteProtocolError("layer does not decrypt") from error

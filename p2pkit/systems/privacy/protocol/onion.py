@@ -151,9 +151,8 @@ class Onion(Diffusion):
             f"{', '.join(map(format_address, path))}: check that these relays and "
             f"{format_address(to)} are running and know each other, then send again"
         )
-        self.ctx.after(
-            self.config.receipt_s, lambda: operation.fail(RequestTimeout(reason))
-        )
+        late = RequestTimeout(reason)
+        self.ctx.after(self.config.receipt_s, lambda: operation.fail(late))
         self._receipts.put((path[0], onion[:KEY_BYTES]), on_receipt)
         self.ctx.send(path[0], Cell(onion))
         return operation
@@ -174,8 +173,7 @@ class Onion(Diffusion):
     def _on_cell(self, previous: Address, onion: bytes) -> None:
         layer, circuit = self.peel(onion), onion[:KEY_BYTES]
         if circuit in self._seen:  # a copy would take the same path and reveal it
-            reason = "replayed onion"
-            raise RemoteProtocolError(reason)
+            raise RemoteProtocolError("replayed onion")
         self._seen.put(circuit, None)
 
         def pass_back(proof: bytes) -> None:

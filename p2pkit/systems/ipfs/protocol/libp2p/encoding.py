@@ -7,7 +7,9 @@ Source: the unsigned-varint specification of multiformats; Protocol Buffers, "En
 Read next: ``identity.py``.
 """
 
-from collections.abc import Iterator
+from base64 import b32decode
+from collections.abc import Callable, Iterator
+from string import ascii_lowercase, digits
 
 from p2pkit.core import RemoteProtocolError
 
@@ -132,3 +134,11 @@ def from_digits(text: str, alphabet: str = BASE58) -> bytes:
         number = number * len(alphabet) + alphabet.index(digit)
     zeros = len(text) - len(text.lstrip(alphabet[0]))
     return bytes(zeros) + number.to_bytes((number.bit_length() + 7) // 8)
+
+
+BASES: dict[str, Callable[[str], bytes]] = {
+    "b": lambda text: b32decode(text + "=" * (-len(text) % 8), casefold=True),
+    "f": bytes.fromhex,
+    "k": lambda text: from_digits(text.lower(), digits + ascii_lowercase),
+    "z": from_digits,
+}

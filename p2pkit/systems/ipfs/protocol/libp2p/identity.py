@@ -7,11 +7,9 @@ Read next: ``multistream.py``.
 """
 
 import re
-from base64 import b32decode
 from contextlib import suppress
 from hashlib import sha256
 from ipaddress import ip_address
-from string import ascii_lowercase, digits
 from typing import NamedTuple, Self
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -37,9 +35,8 @@ class Identity:
     def __init__(self, secret: bytes) -> None:
         key = ed25519.Ed25519PrivateKey.from_private_bytes(secret)
         self.sign = key.sign
-        self.public = encoding.protobuf(
-            (1, ED25519), (2, key.public_key().public_bytes_raw())
-        )
+        raw = key.public_key().public_bytes_raw()
+        self.public = encoding.protobuf((1, ED25519), (2, raw))
         self.peer_id = peer_id(self.public)
 
 
@@ -56,12 +53,8 @@ def read_peer_id(text: str) -> str:
         return text
     base, rest, data = text[0].lower(), text[1:], b""
     with suppress(ValueError):  # rejected below
-        if base == "b":
-            data = b32decode(rest + "=" * (-len(rest) % 8), casefold=True)
-        elif base == "k":
-            data = encoding.from_digits(rest[:200].lower(), digits + ascii_lowercase)
-        elif base == "z":
-            data = encoding.from_digits(rest[:200])
+        if base in ("b", "k", "z"):
+            data = encoding.BASES[base](rest if base == "b" else rest[:200])
     if not data.startswith(KEY_CID):
         reason = (
             f"{brief(text)} is not a peer id: one begins with 12D3, Qm, bafz or k51"
