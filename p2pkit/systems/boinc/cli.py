@@ -20,7 +20,7 @@ from p2pkit.core import Crashed, LocalProtocolError, Record
 from p2pkit.net.node import NetNode
 from p2pkit.systems.boinc import service
 from p2pkit.systems.boinc.protocol import Accepted, GivenUp, Starved, values
-from p2pkit.systems.boinc.protocol.database import Database, Unit
+from p2pkit.systems.boinc.protocol.database import Unit
 
 
 class Jobs(NamedTuple):
@@ -108,10 +108,17 @@ def _report_results(node: NetNode, folder: Path, current: str) -> None:
     written: set[str] = set()
 
     def finish(batch: str) -> None:
-        if batch in db.batches and not db.open_units[batch] and batch not in written:
-            written.add(batch)
-            name = "results" if batch == current else f"results-{batch}"
-            _write_results(db, batch, folder / f"{name}.jsonl")
+        if batch not in db.batches or db.open_units[batch] or batch in written:
+            return
+        written.add(batch)
+        name = "results" if batch == current else f"results-{batch}"
+        path, new = folder / f"{name}.jsonl", folder / f"{name}.new"
+        lines = [_result_row(unit) for unit in db.units_of(batch)]
+        new.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
+        new.replace(path)
+        failed = sum("error" in line for line in lines)
+        done = {"event": "done", "batch": batch, "units": len(lines), "failed": failed}
+        say(json.dumps(done | {"results": str(path)}))
 
     def on_record(record: Record) -> None:
         pass_on(record)
@@ -127,16 +134,6 @@ def _report_results(node: NetNode, folder: Path, current: str) -> None:
 
     node.network.on_record = on_record
     node.protocol.ctx.after(0, partial(finish, current))
-
-
-def _write_results(db: Database, batch: str, path: Path) -> None:
-    lines = [_result_row(unit) for unit in db.units_of(batch)]
-    new = path.with_suffix(".new")
-    new.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
-    new.replace(path)
-    failed = sum("error" in line for line in lines)
-    done = {"event": "done", "batch": batch, "units": len(lines), "failed": failed}
-    say(json.dumps(done | {"results": str(path)}))
 
 
 def _result_row(unit: Unit) -> dict[str, Any]:

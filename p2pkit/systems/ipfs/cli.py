@@ -12,6 +12,7 @@ from typing import Any
 
 from tqdm import tqdm
 
+from p2pkit import core
 from p2pkit.cli.guard import say, warn
 from p2pkit.cli.node import (
     NAME,
@@ -21,14 +22,7 @@ from p2pkit.cli.node import (
     require_loopback,
     run_loop,
 )
-from p2pkit.core import (
-    Address,
-    Crashed,
-    LocalProtocolError,
-    Operation,
-    P2PError,
-    Record,
-)
+from p2pkit.core import Address, Operation, Record
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
 from p2pkit.systems.ipfs.gateway import answer
@@ -53,10 +47,10 @@ def prepare(
     """
     if len(share) > 1:
         reason = "a node shares one root: put the files into one folder"
-        raise LocalProtocolError(reason)
+        raise core.LocalProtocolError(reason)
     if state and share and state.resolve().is_relative_to(share[0].resolve()):
         reason = f"{state} lies in what is shared: choose another --state"
-        raise LocalProtocolError(reason)
+        raise core.LocalProtocolError(reason)
     line = {"event": "sharing"}
     with ExitStack() as opening:
         folder = state or Path(tempfile.gettempdir())
@@ -99,7 +93,7 @@ def run_get(
     contacts = [Multiaddress.parse(one) for one in (*peers, *bootstrap)]
     if not contacts:
         reason = f"no peer was given to fetch {root} from: add --peer MULTIADDRESS"
-        raise LocalProtocolError(reason)
+        raise core.LocalProtocolError(reason)
     for one in contacts:
         if not outside:
             require_loopback(one.address)
@@ -135,8 +129,8 @@ async def _fetch(
     def on_record(record: Record) -> None:
         if isinstance(record.event, BlockReceived):
             bar.update(record.event.size_bytes)
-        elif isinstance(record.event, Crashed):
-            fetched.fail(P2PError(record.event.sentence("the node")))
+        elif isinstance(record.event, core.Crashed):
+            fetched.fail(core.P2PError(record.event.sentence("the node")))
 
     def on_dialed(dial: Operation[str]) -> None:
         if dial.error and all(one.error for one in dials):

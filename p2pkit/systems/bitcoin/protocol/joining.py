@@ -12,14 +12,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from p2pkit.core import (
-    Address,
-    Joined,
-    Operation,
-    PeerUnreachable,
-    Timer,
-    format_address,
-)
+from p2pkit import core
+from p2pkit.core import Address, Operation, Timer, format_address
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.config import CORE_MAGIC, SV_MAGIC
 from p2pkit.systems.bitcoin.protocol.peers import Peer
@@ -103,7 +97,7 @@ class Joiner:
             return
         if ready or not contacts:
             self._joined = None
-            self.ctx.emit(Joined(len(ready)))
+            self.ctx.emit(core.Joined(len(ready)))
             joined.finish(None)
         elif not self.peers.handshaking:
             self._joined = None
@@ -112,4 +106,4 @@ class Joiner:
                 f": check that one listens there, and the setting magic ({CORE_MAGIC} "
                 f"for Bitcoin Core, {SV_MAGIC} for Bitcoin SV)"
             )
-            joined.fail(PeerUnreachable(reason))
+            joined.fail(core.PeerUnreachable(reason))

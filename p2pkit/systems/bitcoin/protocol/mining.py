@@ -115,7 +115,7 @@ class Miner:
 
     def _mine_blocks(self, most: int) -> list[Block]:
         node, chain, found = self.node, self.chain, list[Block]()
-        now, enough = (self.ctx.epoch_s + self.ctx.now(), chain.tip.work + SLICE_HASHES)
+        now, enough = self.ctx.epoch_s + self.ctx.now(), chain.tip.work + SLICE_HASHES
         while len(found) < most and chain.tip.work < enough:
             if chain.tip.median_time + 1 > now + MAX_AHEAD_S:
                 break

@@ -114,10 +114,8 @@ def _from_base58(text: str) -> bytes | None:
         return None
     data = _parse_digits(text, BASE58).to_bytes(25)
     hashed = data[1:21]
-    locks = {
-        P2PKH_PREFIX: script.p2pkh_script(hashed),
-        P2SH_PREFIX: b"\xa9" + var_bytes(hashed) + b"\x87",
-    }
+    p2sh = b"\xa9" + var_bytes(hashed) + b"\x87"
+    locks = {P2PKH_PREFIX: script.p2pkh_script(hashed), P2SH_PREFIX: p2sh}
     return locks.get(data[0]) if sha256d(data[:21])[:4] == data[21:] else None
 
 

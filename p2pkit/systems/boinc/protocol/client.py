@@ -10,17 +10,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from p2pkit.core import (
-    Address,
-    Joined,
-    LocalProtocolError,
-    Operation,
-    PeerUnreachable,
-    RemoteProtocolError,
-    StreamContext,
-    format_address,
-    parse_address,
-)
+from p2pkit import core
+from p2pkit.core import Address, Operation, StreamContext
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.boinc.protocol.machine import Machine
 from p2pkit.systems.boinc.protocol.session import Session, Steps
@@ -43,10 +34,10 @@ class Client:
     def join(self, contacts: Sequence[Address]) -> Operation[None]:
         self.contacts = contacts
         if self._session is None:
-            self._joined.then(lambda _: self.ctx.emit(Joined(1)))
+            self._joined.then(lambda _: self.ctx.emit(core.Joined(1)))
             self._try_contact(0)
-        asked = ", ".join(map(format_address, contacts))
-        error = PeerUnreachable(f"no BOINC project answered at {asked}")
+        asked = ", ".join(map(core.format_address, contacts))
+        error = core.PeerUnreachable(f"no BOINC project answered at {asked}")
         operation: Operation[None] = Operation("bootstrap")
         self._joined.then(lambda _: operation.finish(None))
         self.ctx.after(JOIN_TIMEOUT_S, partial(operation.fail, error))
@@ -58,12 +49,12 @@ class Client:
     def redirect(self) -> Response:
         if self.volunteer is None:
             return Response(503, b"This volunteer has no project yet.\n")
-        url = f"http://{format_address(self.volunteer.attachment.project)}/"
+        url = f"http://{core.format_address(self.volunteer.attachment.project)}/"
         return Response(302, b"", (("Location", url),))
 
     def on_response(self, sender: Address, response: Response) -> None:
         if self._session is None or sender != self._session.address:
-            raise RemoteProtocolError("reply out of order")
+            raise core.RemoteProtocolError("reply out of order")
         self._session.on_response(response)
 
     def on_connected(self, peer: Address) -> bool:
@@ -102,9 +93,9 @@ class Client:
             yield from self._run_volunteer(Attachment(contact))
         elif found := re.fullmatch(r"http://(.+)/", page.header("location")):
             try:
-                there = parse_address(found[1])
-            except LocalProtocolError as error:
-                raise RemoteProtocolError("redirect to nowhere") from error
+                there = core.parse_address(found[1])
+            except core.LocalProtocolError as error:
+                raise core.RemoteProtocolError("redirect to nowhere") from error
             self.attach(Attachment(there))
 
     def _run_volunteer(self, at: Attachment) -> Steps[None]:

@@ -71,9 +71,8 @@ def _look(node: Boinc) -> Look:
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
-    looks = line_up(
-        overview, lambda x: (-1.6, 0.6, 1.6, 0.6) if x.group else (0, -0.7) * 2
-    )
+    crowd, project = (-1.6, 0.6, 1.6, 0.6), (0, -0.7, 0, -0.7)
+    looks = line_up(overview, lambda x: crowd if x.group else project)
     hosts: dict[int, tuple[float, list[str]]] = next(
         (x.data for x in looks.values() if x.color == PROJECT), {}
     )

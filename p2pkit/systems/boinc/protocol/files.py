@@ -18,11 +18,7 @@ from p2pkit.systems.boinc.protocol.wire import Refusal, checksum, element, numbe
 VERSION = 100
 """The version number of every program; each batch is a separate application."""
 
-RESOURCE_BOUNDS = {
-    "rsc_fpops_bound": 1e19,
-    "rsc_memory_bound": 1e8,
-    "rsc_disk_bound": 1e8,
-}
+BOUNDS = {"rsc_fpops_bound": 1e19, "rsc_memory_bound": 1e8, "rsc_disk_bound": 1e8}
 """Limits at which a client aborts a task; generous, as the estimate may be wrong."""
 
 TRANSIENT_ERROR, PERMANENT_ERROR = 1, -1
@@ -55,8 +51,7 @@ class Files:
             _file_info(url, unit.name, unit.input),
             element(
                 "workunit", _file_ref(unit.name, "in"), name=unit.name,
-                app_name=unit.batch, rsc_fpops_est=self.config.gflop * 1e9,
-                **RESOURCE_BOUNDS,
+                app_name=unit.batch, rsc_fpops_est=self.config.gflop * 1e9, **BOUNDS,
             ),
             element(
                 "file_info", element("xml_signature", self._certificate(task) + "\n"),

@@ -10,14 +10,8 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from p2pkit.core import (
-    Address,
-    Operation,
-    RemoteProtocolError,
-    StreamContext,
-    Timer,
-    format_address,
-)
+from p2pkit import core
+from p2pkit.core import Address, Operation, StreamContext, Timer
 from p2pkit.protocols.http import Request, Response
 
 T = TypeVar("T")
@@ -35,7 +29,7 @@ class Session:
 
     def __init__(self, ctx: StreamContext, address: Address, steps: Steps[Any]) -> None:
         self.ctx, self.address, self.steps = ctx, address, steps
-        self._headers = (("Host", format_address(address)),)
+        self._headers = (("Host", core.format_address(address)),)
         self._request: Request | None = None
         self._timer: Timer = ctx.after(0, self._step)
         self._is_open = False
@@ -56,7 +50,7 @@ class Session:
 
     def on_response(self, response: Response) -> None:
         if self._request is None:
-            raise RemoteProtocolError("reply out of order")
+            raise core.RemoteProtocolError("reply out of order")
         self._timer.cancel()
         self._request, self._backoff_s = None, FIRST_BACKOFF_S
         self._step(response)

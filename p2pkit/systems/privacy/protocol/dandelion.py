@@ -14,18 +14,8 @@ from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta
 
-from p2pkit.core import (
-    Address,
-    Context,
-    Edge,
-    Heard,
-    LocalProtocolError,
-    Message,
-    MsgpackCodec,
-    Recent,
-    RemoteProtocolError,
-    Timer,
-)
+from p2pkit import core
+from p2pkit.core import Address, Context, Edge, RemoteProtocolError, Timer
 from p2pkit.protocols.rumor.messages import Body, Tell, require_body, rumor_id
 from p2pkit.systems.privacy.protocol.diffusion import Diffusion, DiffusionConfig
 
@@ -36,13 +26,13 @@ MAX_ROUTES = 1024
 """Maximum senders whose route is remembered."""
 
 
-class Stem(Message, frozen=True, gc=False):
+class Stem(core.Message, frozen=True, gc=False):
     """A rumor in its stem phase: pass it to one peer, or start its diffusion."""
 
     body: Body
 
 
-class Stemmed(Heard, frozen=True):
+class Stemmed(core.Heard, frozen=True):
     """A node started or received a rumor in its stem phase."""
 
 
@@ -63,14 +53,14 @@ class DandelionConfig(DiffusionConfig, frozen=True, kw_only=True):
 class Dandelion(Diffusion):
     """A node that sends rumors along a random path before they are diffused."""
 
-    codec: ClassVar[MsgpackCodec] = MsgpackCodec(Tell, Stem)
+    codec: ClassVar[core.MsgpackCodec] = core.MsgpackCodec(Tell, Stem)
     Config: ClassVar[type[DandelionConfig]] = DandelionConfig
     config: DandelionConfig
 
     def __init__(self, ctx: Context, config: DandelionConfig) -> None:
         super().__init__(ctx, config)
         self.stem_peers: list[Address] = []
-        self.routes: Recent[Address | None, Address] = Recent(MAX_ROUTES)
+        self.routes: core.Recent[Address | None, Address] = core.Recent(MAX_ROUTES)
         self.embargoes: dict[bytes, Timer] = {}
         self._epoch_ends_s = 0.0
 
@@ -79,7 +69,7 @@ class Dandelion(Diffusion):
         require_body(body)
         if len(self.embargoes) >= MAX_EMBARGOES:
             reason = f"{MAX_EMBARGOES} rumors are in their stem phase: publish later"
-            raise LocalProtocolError(reason)
+            raise core.LocalProtocolError(reason)
         rumor = rumor_id(body)
         if rumor not in self.memory and rumor not in self.embargoes:
             self.ctx.emit(Stemmed(rumor, None))
@@ -94,7 +84,8 @@ class Dandelion(Diffusion):
         elif rumor in self.embargoes:  # the stem has looped back
             self._diffuse(body, None)
         elif len(self.embargoes) >= MAX_EMBARGOES:
-            raise RemoteProtocolError("too many rumors in their stem phase")
+            reason = "too many rumors in their stem phase"
+            raise RemoteProtocolError(reason)
         elif rumor not in self.memory:
             self.ctx.emit(Stemmed(rumor, sender))
             if self.ctx.rng.random() < self.config.fluff_probability:

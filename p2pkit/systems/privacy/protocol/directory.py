@@ -10,16 +10,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from p2pkit.core import (
-    Address,
-    Context,
-    LocalProtocolError,
-    Message,
-    Operation,
-    RemoteProtocolError,
-    Timer,
-    brief,
-)
+from p2pkit import core
+from p2pkit.core import Address, Context, Message, Operation, Timer, brief
 from p2pkit.systems.privacy.protocol.layers import KEY_BYTES
 
 RESEND_S = 1.0
@@ -55,7 +47,7 @@ class Directory:
                 f"cannot add the relays {brief(relays)}: pass a list of (host, port) "
                 "tuples, such as cluster.addresses"
             )
-            raise LocalProtocolError(reason)
+            raise core.LocalProtocolError(reason)
         for one in relays:
             if one != self.ctx.me.address and one not in self.keys:
                 self._missing[one] = None
@@ -82,7 +74,7 @@ class Directory:
         for address, key in self.keys.items():
             if key == public:
                 return address
-        raise RemoteProtocolError("next hop is not in the directory")
+        raise core.RemoteProtocolError("next hop is not in the directory")
 
     def _request_keys(self) -> None:
         if self._timer is not None:

@@ -14,21 +14,8 @@ from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta, msgpack
 
-from p2pkit.core import (
-    Address,
-    Context,
-    Edge,
-    Event,
-    LocalProtocolError,
-    Message,
-    MsgpackCodec,
-    Operation,
-    Recent,
-    RemoteProtocolError,
-    RequestTimeout,
-    Step,
-    format_address,
-)
+from p2pkit import core
+from p2pkit.core import Address, Context, Edge, Operation, Step, format_address
 from p2pkit.protocols.rumor.messages import Tell, require_bytes, rumor_id
 from p2pkit.systems.privacy.protocol import layers
 from p2pkit.systems.privacy.protocol.diffusion import Diffusion, DiffusionConfig
@@ -44,20 +31,20 @@ MAX_INBOX = 64
 """Maximum delivered messages kept; beyond it the oldest is dropped."""
 
 
-class Cell(Message, frozen=True, gc=False):
+class Cell(core.Message, frozen=True, gc=False):
     """An onion. Its first bytes, a one-time key, identify the circuit on this link."""
 
     onion: bytes
 
 
-class Receipt(Message, frozen=True, gc=False):
+class Receipt(core.Message, frozen=True, gc=False):
     """The destination's acknowledgment; each relay on the way back adds a layer."""
 
     circuit: PublicKey
     proof: Annotated[bytes, Meta(max_length=16 * (HOPS + 1))]
 
 
-class Relayed(Event, frozen=True):
+class Relayed(core.Event, frozen=True):
     """A relay forwarded an onion; the fields are all that the relay learned."""
 
     previous: Address
@@ -65,7 +52,7 @@ class Relayed(Event, frozen=True):
     size_bytes: int
 
 
-class Opened(Event, frozen=True):
+class Opened(core.Event, frozen=True):
     """The destination removed the last layer of an onion."""
 
     previous: Address
@@ -84,7 +71,7 @@ class OnionConfig(DiffusionConfig, frozen=True, kw_only=True):
 class Onion(Diffusion):
     """A node that sends messages through three relays, and relays those of others."""
 
-    codec: ClassVar[MsgpackCodec] = MsgpackCodec(Tell, Key, Cell, Receipt)
+    codec: ClassVar[core.MsgpackCodec] = core.MsgpackCodec(Tell, Key, Cell, Receipt)
     Config: ClassVar[type[OnionConfig]] = OnionConfig
     config: OnionConfig
     min_contacts: ClassVar[int] = HOPS + 1  # the relays and a destination
@@ -96,9 +83,11 @@ class Onion(Diffusion):
         self.guards: list[Address] = []
         self.inbox: list[bytes] = []
         self._op_ids = count(1)
-        self._seen: Recent[bytes, None] = Recent(MAX_CIRCUITS)
+        self._seen: core.Recent[bytes, None] = core.Recent(MAX_CIRCUITS)
         # Receipt handlers, by outgoing link and circuit.
-        self._receipts: Recent[tuple[Address, bytes], Any] = Recent(MAX_CIRCUITS)
+        self._receipts: core.Recent[tuple[Address, bytes], Any] = core.Recent(
+            MAX_CIRCUITS
+        )
 
     def send(self, to: Address, message: bytes) -> Operation[list[Address]]:
         """Send a message that only `to` can read; resolves to the three relays."""
@@ -124,7 +113,7 @@ class Onion(Diffusion):
                 f"the guard {format_address(guard)} has not sent its key since this "
                 "node restarted: check that it is running and among this node's relays"
             )
-            raise LocalProtocolError(reason)
+            raise core.LocalProtocolError(reason)
         relays.remove(guard)
         return [guard, *rng.sample(relays, HOPS - 1)]
 
@@ -133,7 +122,7 @@ class Onion(Diffusion):
     ) -> Operation[Any]:
         if to not in self._relays():
             reason = f"cannot send to {to!r}: give the address of another known relay"
-            raise LocalProtocolError(reason)
+            raise core.LocalProtocolError(reason)
         path = self._choose_path(to)
         publics = [self.directory.keys[one] for one in (*path, to)]
         onion, keys = layers.wrap(publics, command, body, self.ctx.rng)
@@ -151,7 +140,7 @@ class Onion(Diffusion):
             f"{', '.join(map(format_address, path))}: check that these relays and "
             f"{format_address(to)} are running and know each other, then send again"
         )
-        late = RequestTimeout(reason)
+        late = core.RequestTimeout(reason)
         self.ctx.after(self.config.receipt_s, lambda: operation.fail(late))
         self._receipts.put((path[0], onion[:KEY_BYTES]), on_receipt)
         self.ctx.send(path[0], Cell(onion))
@@ -173,7 +162,7 @@ class Onion(Diffusion):
     def _on_cell(self, previous: Address, onion: bytes) -> None:
         layer, circuit = self.peel(onion), onion[:KEY_BYTES]
         if circuit in self._seen:  # a copy would take the same path and reveal it
-            raise RemoteProtocolError("replayed onion")
+            raise core.RemoteProtocolError("replayed onion")
         self._seen.put(circuit, None)
 
         def pass_back(proof: bytes) -> None:
@@ -221,7 +210,7 @@ class Onion(Diffusion):
                 f"a circuit needs {HOPS} relays and a destination, but this node knows "
                 f"{known}: start {HOPS + 2} nodes or more, or call add_relays"
             )
-            raise LocalProtocolError(reason)
+            raise core.LocalProtocolError(reason)
         return sorted(self.directory.keys)
 
     def neighbors(self) -> Iterator[Edge]:
