@@ -459,8 +459,9 @@ class Chooser:
             yield "exports of one date have different submissions; the latest counts"
         if 0 < exported < self._exported[counts.lab]:
             yield "it counts although Gradescope's newest export does not have it"
-        marks = {(it.label.attempt, it.label.is_late) for it in counts.sightings}
-        if len(marks) > len(dict(marks)):
+        seen = counts.sightings
+        marks = {(int(it.label.attempt or 0), it.label.is_late) for it in seen}
+        if any(n <= m for n, late in marks for m, also in marks if late and not also):
             yield "only some downloads mark it LATE, so it is on time without late_days"
 
     def _history(self, student: str, group: list[Attempt]) -> History | None:

@@ -310,8 +310,8 @@ def feedback_zip(
     elif left_out:
         notes.append(
             f"import/{slug}-feedback.zip has nothing for {', '.join(left_out)}, who "
-            f"have no submission of their own on {platform.title()}: return their "
-            "pages from feedback/ by hand"
+            f"have no graded submission of their own on {platform.title()}: return "
+            "their pages from feedback/ by hand"
         )
     if platform == "gradescope":
         files |= {"run_autograder": AUTOGRADER, "setup.sh": SETUP}

@@ -6,7 +6,7 @@ bound the time of a Moodle file; `Timeline._bounded` applies them:
 
 - It was uploaded no later than its date in the download.
 - A worksheet's time between the previous file's interval and that date is its time if
-  the worksheet was saved with the download or later. Otherwise it is a lower bound.
+  the worksheet was saved after the download. Otherwise it is a lower bound.
 
 Nothing is guessed: whoever needs more than the interval withholds the grade.
 """
@@ -45,8 +45,8 @@ NO_DATE_S = 347_155_200
 SAME_TIME_S = 120
 """How far a file's date may precede the submission that Moodle then records."""
 
-TOGETHER_S = 600
-"""How long before a download its worksheet may have been saved."""
+TRANSFER_S = 600
+"""How long a download may take; a file with an older date has that of its upload."""
 
 
 class Interval(NamedTuple):
@@ -139,8 +139,9 @@ class Timeline:
         copies, added = self._copies(attempts), defaultdict(set)
         for date, first, attempt, seen in copies:
             if first == inf or (date, first) == copies[-1][:2]:
-                dates = filter(None, [date, *(it.download_s for it in seen)])
-                is_stale = saved_s + TOGETHER_S < min(dates, default=0.0)
+                ends = [it.download_s for it in seen if it.download_s]
+                recorded_s = date + SAME_TIME_S if date else inf
+                is_stale = saved_s < (min(recorded_s, *ends) if ends else date)
                 new = structs.replace(seen[-1], when=when, is_stale=is_stale)
                 added[attempt.id].add(new)
         return [
@@ -173,7 +174,8 @@ class Timeline:
             earliest = (one.time or UNKNOWN).earliest
             copied = max(map(self._date, one.attempt.sightings))
             may_be_its = earliest == -inf or copied > one.date
-            if at <= earliest or (may_be_its and at <= copied + SAME_TIME_S):
+            sure, _ = self._limits(copied, one.attempt.sightings)
+            if at <= earliest or (may_be_its and at <= sure < inf):
                 return ""
         return OUTDATED if at else ""
 
@@ -194,24 +196,38 @@ class Timeline:
         floor = -inf  # the previous file's latest upload may be as late as this
         for run in runs:
             attempt, date = run[0].attempt, run[0].date
-            bound, last_bound = date or inf, run[-1].date or inf
+            sure, possible = self._limits(date, run[0].seen)
             times = [
                 (at, one.is_stale) for copy in run for one in copy.seen
                 if (at := unix_time(one.when, self.settings))
             ]  # fmt: skip
-            own = [it for it in times if floor < it[0] <= bound + SAME_TIME_S]
+            own = [it for it in times if floor < it[0] <= sure]
             if any(it[:2] == run[0][:2] for it in copies if it is not run[0]):
                 own = []  # two files have no order, so a time may be the other's
             earliest, _ = max(own, default=(-inf, True))
+            near = [at for at, _ in times if at <= possible]
             if certain := [at for at, is_stale in own if not is_stale]:
-                time = Interval(min(certain), earliest)
-                floor = max(at for at, _ in times if at <= last_bound + SAME_TIME_S)
+                time = Interval(min(certain), max(near))
+                _, last = self._limits(run[-1].date, run[-1].seen)
+                floor = max(near + [at for at, _ in times if at <= last])
             else:
                 # A wrong time zone makes a file look older than its own upload.
-                later = [at for at, _ in times] if run is runs[-1] else []
-                time = Interval(earliest, max([bound, earliest, *later]))
-                floor = max(floor, last_bound, earliest)
+                gap_s = min(abs(it.download_s - date) for it in run[0].seen)
+                if run is runs[-1] and gap_s > TRANSFER_S:
+                    near = [at for at, _ in times]
+                time = Interval(earliest, max([date or inf, *near]))
+                floor = max(floor, run[-1].date or inf, earliest)
             yield Upload(attempt, time, date=date)
+
+    def _limits(self, date: float, seen: Sequence[Sighting]) -> tuple[float, float]:
+        """Return the last worksheet times that surely and possibly precede a copy."""
+        end = max(it.download_s for it in seen)
+        date = date or end or inf
+        if end > date + TRANSFER_S:
+            return date + SAME_TIME_S, date + SAME_TIME_S
+        if end:  # a worksheet has no seconds, so the download's own minute is unsure
+            return min(date, end) - 60, min(date + SAME_TIME_S, end)
+        return date, date + SAME_TIME_S
 
     def _copies(self, attempts: list[Attempt]) -> list[_Copy]:
         """Return the copies of some files, in the order of their dates and times."""

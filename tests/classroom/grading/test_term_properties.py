@@ -156,25 +156,29 @@ def test_order_and_batching_of_downloads_do_not_matter(
 class Course:
     """A lab on Moodle: Ada and Ben are partners, and Cem and Dia may be a group."""
 
-    def __init__(self, term: Term, rng: random.Random) -> None:
+    def __init__(self, term: Term, rng: random.Random, *, is_close: bool) -> None:
         self.term, self.rng = term, rng
         self.teams = [("ada",), ("ben",), ("eli",), ("fay",)]
         self.teams += rng.choice([[("cem", "dia")], [("cem",), ("dia",)]])
-        hours = rng.sample([it for it in range(30, 8 * 24) if it % 24], 24)
+        minutes = [60 * it for it in range(30, 8 * 24) if it % 24]
+        if is_close:  # to midnight, the time of downloads, worksheets and the deadline
+            near = -11, -5, -2, -1, 1, 2, 5, 11
+            minutes = [1440 * day + it for day in range(2, 9) for it in near]
         self.uploads = [
             Upload(
                 rng.choice(self.teams),
-                datetime(2026, 11, 30) + timedelta(hours=it),
+                datetime(2026, 11, 30) + timedelta(minutes=it),
                 rng.choice([70, 80, 90]),  # so that files are uploaded again
             )
-            for it in sorted(hours)
+            for it in sorted(rng.sample(minutes, 24))
         ]
+        self.due = datetime(2026, 12, 4) if is_close else DUE + timedelta(days=1)
         self.graded: set[Upload] = set()
         self.marks: dict[tuple[str, ...], int] = {}  # the file that counts, by team
         term.write("course.toml", (
             'roster = "sheet.csv"\ncolumn = "ID number"\npairs = [["ada", "ben"]]\n'
             f'late.percent_per_day = 10\nlabs.{LABS[0]}.gradebook = "sheet.csv"\n'
-            f"labs.{LABS[0]}.due = {DUE + timedelta(days=1)}\n"
+            f"labs.{LABS[0]}.due = {self.due}\n"
         ))  # fmt: skip
 
     def current(self, at: datetime) -> list[Upload]:
@@ -221,7 +225,7 @@ class Course:
             before = [it for it in reversed(uploads) if it.when <= when]
             same = takewhile(lambda it: it.points == points, before)
             when = min([when, *(it.when for it in same)])
-        days = math.ceil((when - DUE) / timedelta(days=1)) - 1
+        days = math.ceil((when - self.due) / timedelta(days=1))
         return points - 10 * max(0, days)
 
     def check(self) -> int:
@@ -239,20 +243,22 @@ class Course:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_close", [True, False])
 @pytest.mark.parametrize("is_careful", [True, False])
 @pytest.mark.parametrize("seed", [*range(4), *map(large, range(4, 60))])
 def test_a_grade_is_true_or_withheld_whatever_the_worksheet(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, is_careful: bool
+    tmp_path: Path, monkeypatch, seed: int, is_careful: bool, is_close: bool
 ) -> None:
     term, rng = Term(tmp_path, monkeypatch), random.Random(seed)
-    course, downloads = Course(term, rng), []
+    course, downloads = Course(term, rng, is_close=is_close), []
     course.save_worksheet(datetime(2026, 11, 30))
 
     for day in sorted(rng.sample(range(3, 10), 4)):
-        # Together with the download, forgotten, or some hours earlier or later
-        hours = 0 if is_careful else rng.choice([0, None, None, -40, -9, 9, 40])
-        if hours is not None:
-            course.save_worksheet(datetime(2026, 12, day) + timedelta(hours=hours))
+        # Together with the download, forgotten, or some time earlier or later
+        gaps = [-8, -3, 3, 8] if is_close else [-2400, -540, 540, 2400]
+        gap = 0 if is_careful else rng.choice([0, None, None, *gaps])
+        if gap is not None:
+            course.save_worksheet(datetime(2026, 12, day) + timedelta(minutes=gap))
         downloads.append(course.save_download(day))
         term.grade(downloads[-1], *rng.sample(downloads, 1), status=None)
         withheld = course.check()

@@ -98,7 +98,7 @@ def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> Non
     assert term.points() == {"ada": 60}
 
 
-@pytest.mark.parametrize(("minutes", "points"), [(5, 100), (600, None)])
+@pytest.mark.parametrize(("minutes", "points"), [(-5, 100), (5, None), (600, None)])
 def test_a_worksheet_from_before_the_download_is_a_bound(term, minutes, points) -> None:
     worksheet(term, ada=4)
     saved_s = datetime(2026, 12, 9).timestamp() - 60 * minutes
@@ -110,6 +110,19 @@ def test_a_worksheet_from_before_the_download_is_a_bound(term, minutes, points) 
     worksheet(term, ada=4)
     term.grade()
     assert term.points() == {"ada": 100}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("minute", "points"), [(0, None), (1, 100), (4, 100)])
+def test_an_upload_after_the_download_is_not_its_file(term, minute, points) -> None:
+    term.write("course.toml", SETTINGS.replace("12-07", "12-07T23:59:00"))
+    term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 8, 0, minute))})
+    name = download(term, "ada", 100, 8)
+    os.utime(name, (datetime(2026, 12, 8).timestamp(),) * 2)
+    if points:  # the download is on time
+        term.write("course.toml", SETTINGS.replace("12-07", "12-08T00:00:00"))
+    assert "grade a new download" in " ".join(term.grade(name).split())
+    assert term.points() == {"ada": points}
 
 
 @pytest.mark.slow
