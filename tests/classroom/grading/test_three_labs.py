@@ -91,6 +91,7 @@ def test_three_labs_with_a_written_answer(
                 solved(tmp_path, one.login, slug)
             for one in group
         }))  # fmt: skip
+        (tmp_path / f"{slug}.csv").touch()  # the worksheet is saved after the download
         said = run(tmp_path, "grade", f"{slug}.zip", "--jobs", "2")
 
     assert "written answers are pending" in said
