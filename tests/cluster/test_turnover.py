@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Any
 
 import pytest
@@ -14,8 +15,15 @@ from tests.support.pinger import Pinger
 pytestmark = pytest.mark.sockets
 
 
+class OneTurnover(Turnover, frozen=True):
+    """Ends after one arrival: on sockets, a block could end inside the next one."""
+
+    def changes(self, *arguments):
+        return islice(super().changes(*arguments), 2)
+
+
 def replace(cluster: Cluster, index: int) -> None:
-    with cluster.churn(Turnover(session=Always(mean_s=0.2)), [index]) as churn:
+    with cluster.churn(OneTurnover(session=Always(mean_s=0.2)), [index]) as churn:
         cluster.wait_until(lambda _: churn.arrived > 0)
 
 
