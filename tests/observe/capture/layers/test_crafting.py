@@ -129,7 +129,7 @@ def test_reply_to_a_spoofed_packet_goes_to_the_spoofed_source(private: Any) -> N
     (forged, its_port), (host, port) = private[0].address, private[1].address
     packet = IP(src=forged, dst=host) / UDP(sport=its_port, dport=port) / ping("zz")
 
-    with private.sniffer(count=2, lfilter=lambda one: b"zz" in bytes(one)) as sniffer:
+    with private.sniffer(count=2, lfilter=lambda x: b"t2:zz" in bytes(x)) as sniffer:
         assert private.send_packet(packet) == 1
         sniffer.join(10)
 
