@@ -48,6 +48,9 @@ SAME_TIME_S = 120
 TRANSFER_S = 600
 """How long a download may take; a file with an older date has that of its upload."""
 
+MAX_ZONE_OFFSET_S = 14 * 3600 + TRANSFER_S
+"""How much older than its zip file an entry may look, since its date has no zone."""
+
 
 class Interval(NamedTuple):
     """The possible times of an upload, in Unix time; an unknown end is infinite."""
@@ -139,9 +142,10 @@ class Timeline:
         copies, added = self._copies(attempts), defaultdict(set)
         for date, first, attempt, seen in copies:
             if first == inf or (date, first) == copies[-1][:2]:
-                ends = [it.download_s for it in seen if it.download_s]
-                recorded_s = date + SAME_TIME_S if date else inf
-                is_stale = saved_s < (min(recorded_s, *ends) if ends else date)
+                end = _download_s(seen)
+                if date and end > date + MAX_ZONE_OFFSET_S:
+                    end = date + SAME_TIME_S  # no zone explains it: the upload's date
+                is_stale = saved_s < (end or date)
                 new = structs.replace(seen[-1], when=when, is_stale=is_stale)
                 added[attempt.id].add(new)
         return [
@@ -212,16 +216,17 @@ class Timeline:
                 floor = max(near + [at for at, _ in times if at <= last])
             else:
                 # A wrong time zone makes a file look older than its own upload.
-                gap_s = min(abs(it.download_s - date) for it in run[0].seen)
-                if run is runs[-1] and gap_s > TRANSFER_S:
+                end = _download_s(run[0].seen)
+                if run is runs[-1] and abs(end - date) > TRANSFER_S:
                     near = [at for at, _ in times]
+                    near += [end] if end <= date + MAX_ZONE_OFFSET_S else []
                 time = Interval(earliest, max([date or inf, *near]))
                 floor = max(floor, run[-1].date or inf, earliest)
             yield Upload(attempt, time, date=date)
 
     def _limits(self, date: float, seen: Sequence[Sighting]) -> tuple[float, float]:
         """Return the last worksheet times that surely and possibly precede a copy."""
-        end = max(it.download_s for it in seen)
+        end = _download_s(seen)
         date = date or end or inf
         if end > date + TRANSFER_S:
             return date + SAME_TIME_S, date + SAME_TIME_S
@@ -250,6 +255,11 @@ class Timeline:
         if not attempt.is_own and attempt.lab not in self.register.sheets:
             return None  # the roster may be another assignment's worksheet
         return self.register.time_of(attempt.label, attempt.students, attempt.lab)
+
+
+def _download_s(seen: Sequence[Sighting]) -> float:
+    """Return when a file's zip was saved, or 0; a later date is that of a copy."""
+    return min((it.download_s for it in seen if it.download_s), default=0.0)
 
 
 def date_text(file_time: float, *, is_zipped: bool) -> str:

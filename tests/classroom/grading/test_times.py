@@ -126,6 +126,28 @@ def test_an_upload_after_the_download_is_not_its_file(term, minute, points) -> N
 
 
 @pytest.mark.slow
+def test_a_copy_of_a_graded_zip_changes_no_grade(term: Term) -> None:
+    term.write("course.toml", SETTINGS.replace("12-07", "12-08T00:00:00"))
+    term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 8, 0, 1))})
+    name = download(term, "ada", 100, 8)
+    os.utime(name, (datetime(2026, 12, 8).timestamp(),) * 2)
+    term.grade(name)
+    said = term.grade(shutil.copy(name, "copy.zip"))
+    assert "grade a new download" in " ".join(said.split())
+    assert term.points() == {"ada": 100}
+
+
+@pytest.mark.slow
+def test_entries_dated_in_an_earlier_zone_hide_no_late_upload(term: Term) -> None:
+    term.write("course.toml", SETTINGS.replace("12-07", "12-08T00:30:00"))
+    worksheet(term, ada=4)
+    for path, hour in ("sheet.csv", 1), (name := download(term, "ada", 100, 8), 2):
+        os.utime(path, (datetime(2026, 12, 8, hour).timestamp(),) * 2)
+    term.grade(name)
+    assert term.points() == {"ada": None}
+
+
+@pytest.mark.slow
 def test_a_zip_from_another_time_zone_makes_no_worksheet_stale(term: Term) -> None:
     worksheet(term, ada=4)
     saved_s = datetime(2026, 12, 8, 16).timestamp()
