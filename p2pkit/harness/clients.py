@@ -83,6 +83,7 @@ class ClosedLoopClient:
         self.pace, self.run, self.node = pace, cluster.run, node
         self.script, self.rng, self.steps = script, rng, list[Step]()
         self.error: Exception | None = None
+        self.has_ended = False
         self._began_s, self._turn = cluster.now(), 0  # a call's end begins a new turn
         self._schedule(partial(next, script))
 
@@ -102,6 +103,7 @@ class ClosedLoopClient:
             step = Step(at_s, "call", (self.node, *parts))
             step.require(self.run)
         except StopIteration:
+            self.has_ended = True
             return
         except Exception as error:  # noqa: BLE001  # on sockets this is another thread
             self.error = error

@@ -4,9 +4,9 @@ If the history does not show that, more calls are made. They follow the check of
 properties, so they cannot overwrite the evidence of a violation.
 """
 
-from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from math import inf
+from typing import NamedTuple
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import Step
@@ -24,18 +24,65 @@ FIRST_PAUSE_S, BACKOFF = 0.1, 1.05
 MIN_ATTEMPTS = 5
 """Fewest calls from which anything is concluded about a method."""
 
-RELIABLE_SHARE = 0.9
-"""Share of successful calls above which a method counts as served by every node."""
-
 Need = tuple[str, int | None]
 """A method that must succeed again, and on which node; None for any."""
 
+Probe = Callable[[list[Need], float], None]
+"""Starts calls for some needs, and lets that many seconds pass."""
 
-def served_everywhere(calls: Sequence[Call]) -> set[str]:
-    """Return the methods that all nodes serve, not just a leader, without faults."""
-    made = Counter(one.verb for one in calls)
-    done = Counter(one.verb for one in calls if one.outcome == "ok")
-    return {x for x, n in done.items() if n >= RELIABLE_SHARE * made[x] >= MIN_ATTEMPTS}
+
+class Service(NamedTuple):
+    """Which nodes serve a method without faults; of the others nothing is known."""
+
+    servers: frozenset[int] = frozenset()
+    refusers: frozenset[int] = frozenset()
+
+
+def services(calls: Sequence[Call]) -> dict[str, Service]:
+    """Return who serves each method that succeeded in calls without faults."""
+    found = {}
+    for verb in {one.verb for one in calls if one.outcome == "ok"}:
+        own = [one for one in calls if one.verb == verb]
+        first_s = {x.node: x.began_s for x in reversed(own) if x.outcome == "ok"}
+        # A former leader is no server: it refuses once its successor has begun.
+        since_s = max(first_s.values())
+        later = [one for one in own if one.began_s > since_s]
+        refusers = {x.node for x in later} - {
+            x.node for x in later if x.outcome == "ok"
+        }
+        found[verb] = Service(frozenset(first_s.keys() - refusers), frozenset(refusers))
+    return found
+
+
+def learn(cluster: Cluster, verbs: Collection[str], probe: Probe) -> dict[str, Service]:
+    """Probe a run without faults as `check` would, and return who serves what."""
+    verbs = sorted(verbs or {one.verb for one in cluster.history})
+    skip, began_s = len(cluster.history), cluster.now()
+    nodes, todo = range(len(cluster.run.records)), list(verbs)
+
+    def is_known(verb: str) -> bool:
+        calls = [x for x in list(cluster.history)[skip:] if x.verb == verb]
+        done = [one for one in calls if one.outcome == "ok"]
+        later = [x.node for x in calls if done and x.began_s >= done[0].began_s]
+        others = set(nodes) - {one.node for one in done}
+        return all(later.count(node) >= MIN_ATTEMPTS for node in others)
+
+    for pause_s in _pauses(cluster):
+        probe([(verb, None) for verb in todo], pause_s)
+        if not (todo := [verb for verb in todo if not is_known(verb)]):
+            break
+    end = len(cluster.history)
+    probe([], min(cluster.now() - began_s, REAL_WAIT_S))  # for the pending calls
+    return services(list(cluster.history)[skip:end])
+
+
+def _pauses(cluster: Cluster) -> Iterator[float]:
+    """Yield the pause after each round of calls, until the time to recover is up."""
+    now_s, pause_s = cluster.now(), FIRST_PAUSE_S
+    wait_s = max(WAIT_S, 8 * now_s) if cluster.run.is_virtual else REAL_WAIT_S
+    while cluster.now() < now_s + wait_s:
+        yield pause_s
+        pause_s *= BACKOFF
 
 
 def check(
@@ -43,13 +90,13 @@ def check(
     began_s: float,
     faults: Sequence[Step],
     verbs: Collection[str],
-    everywhere: Collection[str],
-    call: Callable[[list[Need], float], None],
+    served: dict[str, Service],
+    probe: Probe,
+    notes: list[str],
 ) -> Verdict:
-    """Check that each method works again; those of `everywhere` on each faulted node.
+    """Check that each method works again, also on the faulted nodes that served it.
 
-    `verbs` is empty if clients choose the methods. `call` takes the unmet needs and the
-    time until its next turn, and starts calls.
+    `verbs` is empty if clients choose the methods. Adds to `notes` what stays open.
     """
     healed_s: dict[int | None, float] = {}
     for one in faults:
@@ -60,30 +107,33 @@ def check(
     first_s = min(healed_s.values())
 
     def unmet() -> dict[Need, list[Call]]:
-        calls = list(cluster.history)
+        calls, tried = list(cluster.history), dict[Need, list[Call]]()
         worked = {one.verb for one in calls if one.outcome == "ok"}
-        tried: dict[Need, list[Call]] = {
-            (verb, node): []
-            for verb in sorted(worked.intersection(verbs or worked))
-            for node in (healed_s if verb in everywhere else [None])
-        }
-        for one in (x for x in calls if x.began_s >= first_s):
-            for node in None, one.node:
-                need = one.verb, node
-                if need in tried and one.began_s >= healed_s[node]:
-                    tried[need].append(one)
-                    if one.outcome == "ok":
-                        del tried[need]
+        for verb in sorted(worked.intersection(verbs or worked)):
+            servers, refusers = served.get(verb, Service())
+            has_leader = len(servers) == 1 and refusers
+            own = [x for x in calls if x.verb == verb and x.began_s >= first_s]
+            for node in [None] if has_leader else healed_s:
+                later = [one for one in own if one.began_s >= healed_s[node]]
+                done = {one.node for one in later if one.outcome == "ok"}
+                # If a node serves that did not before, the roles have moved.
+                is_met = done if node is None else done & {node, *refusers}
+                if not is_met and node not in refusers:
+                    tried[verb, node] = [x for x in later if node in (None, x.node)]
         return tried
 
-    now_s, pause_s = cluster.now(), FIRST_PAUSE_S
-    wait_s = max(WAIT_S, 8 * now_s) if cluster.run.is_virtual else REAL_WAIT_S
-    while (needs := unmet()) and cluster.now() < now_s + wait_s:
-        call(list(needs), pause_s)
-        cluster.advance(pause_s)
-        pause_s *= BACKOFF
+    now_s, pauses = cluster.now(), _pauses(cluster)
+    while (needs := unmet()) and (pause_s := next(pauses, 0.0)):
+        others = [(x, n) for x, _ in needs for n in served.get(x, Service()).refusers]
+        probe([*needs, *sorted(set(others))], pause_s)
     for (verb, node), calls in needs.items():
-        if len(calls) >= MIN_ATTEMPTS:  # a client may call a method only at its start
+        servers = served.get(verb, Service()).servers
+        if node is None:  # a client may call a method that works only once
+            is_due = bool(verbs or servers or not cluster.run.is_virtual)
+        else:
+            is_due = node in servers and len(servers) > 1
+        is_late = calls and calls[-1].began_s >= (now_s + cluster.now()) / 2
+        if is_due and is_late and len(calls) >= MIN_ATTEMPTS:
             where = "" if node is None else f" on {cluster[node].name}"
             detail = (
                 f"None of {len(calls):,} calls of {verb}{where} succeeded in the "
@@ -92,4 +142,6 @@ def check(
                 "intended, pass recovers=False to the Trial."
             )
             return Verdict(CLAIM, 0, 1, detail)
+        why = "clients stopped calling it" if is_due else "it may fail without faults"
+        notes.append(f"recovery was not checked for {verb}, as {why}")
     return Verdict(CLAIM, 1, 1)

@@ -255,7 +255,9 @@ class Trial:
         claims = self.claims if isinstance(self.chaos, Nemesis) else ()
         self._writes = {x.verbs[1] for x in claims if hasattr(x, "verbs")}
         self._survey: ProtocolProfile | None = None
-        self._served_everywhere: set[str] | None = None
+        self._served: dict[str, recovery.Service] | None = None
+        self._calm_undecided: tuple[Verdict, ...] = ()
+        self._is_baseline = False  # whether its run only finds `_served`
         self._was_stuck = list[str]()  # shared with the copies that survey it
 
     def of(self, protocol: type[Any], **settings: Any) -> Self:
@@ -429,12 +431,17 @@ class Trial:
         probe: Callable[[Run], object] | None = None,
     ) -> Played:
         """Run a case; with a `mix`, add client calls and targeted faults to it."""
-        is_unknown = self.is_repeatable and self._served_everywhere is None
+        is_unknown = self.is_repeatable and self._served is None
         has_faults = any(x.do != "call" for x in case.steps) or (mix and mix.aims)
-        if self.recovers and is_unknown and (has_faults or self.aims):
-            calm = self._calm()  # shows which methods every node serves
+        is_needed = self.recovers or (
+            not probe and unmodified.is_asyncio(self.protocol)
+        )
+        if is_needed and is_unknown and (has_faults or self.aims):
+            calm = self._calm()
             calm.claims, calm.always, calm.recovers = (), (), False
-            self._served_everywhere = recovery.served_everywhere(calm.play(0).history)
+            calm._is_baseline = True
+            self._calm_undecided = tuple(calm.play(0).undecided)
+            self._served = calm._served or {}
         link, usual_s = self.link, case.usual_s
         if case.ends_s and usual_s is not None and not case.odd:
             # Unlike fixed per-message delays, a link lets faults such as `slow` act.
@@ -531,15 +538,22 @@ class Trial:
             verdicts += judging.unanswered(history, steps)
         hit = compress(self.aims, aiming.hits if aiming else ())
         reached, counters = coverage.reached(cluster, steps, hit), cluster.counters
-        ends_s, notes = cluster.now() - began_s, []
+        ends_s, notes = cluster.now() - began_s, list[str]()
         faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
         is_whole = all(one.state == "alive" for one in cluster.run.records)
-        if faults and not (self.recovers and is_whole and cluster.run.rules == rules):
+        probe = self._prober(cluster, case, invariants, notes)
+        if self._is_baseline and not any(x.outcome == "fails" for x in verdicts):
+            self._served = recovery.learn(cluster, self.calls, probe)
+        elif faults and not (self.recovers and is_whole and cluster.run.rules == rules):
             why = "a node or link was still down" if self.recovers else "it is off"
             notes.append(f"recovery was not checked, as {why}")
         elif faults and all(verdicts):
             try:
-                recovered = self._check_recovery(cluster, case, began_s, faults)
+                served = self._served_before(cluster, began_s + faults[0].at_s)
+                recovered = recovery.check(
+                    cluster, began_s, faults, self.calls, served, probe, notes
+                )
+                verdicts += (x for x in invariants.verdicts() if x.outcome == "fails")
             except (Storm, watchdog.Stuck) as error:
                 recovered = self._runaway_verdict(error)
             verdicts[0] = judging.no_crash(cluster)
@@ -547,7 +561,10 @@ class Trial:
         if unmodified.is_asyncio(self.protocol):
             errors = unsound.task_errors(cluster.trace)
             calm_s = began_s + (faults[0].at_s if faults else inf)
-            verdicts += unsound.dead_tasks(self.protocol, errors, case.nodes, calm_s)
+            dead = [*unsound.dead_tasks(self.protocol, errors, case.nodes, calm_s)]
+            # A fault does not excuse a task that also dies without one.
+            calm = (x for x in self._calm_undecided for y in errors if y in x.detail)
+            verdicts += dead or calm
             notes += (f"a task died of {name}" for name in errors)
         return Played(
             structs.replace(case, steps=steps),
@@ -563,34 +580,54 @@ class Trial:
             reached,
             tuple(recording.states) if recording else (),
             recording.failure if recording else None,
-            coverage.exposure(faults, ends_s, notes),
+            coverage.exposure(faults, ends_s, dict.fromkeys(notes)),
         )
 
-    def _check_recovery(
-        self, cluster: Cluster, case: Case, began_s: float, faults: list[Step]
-    ) -> Verdict:
-        """Continue the workload until each method has succeeded after the faults."""
-        rng, clients = _rng(case, "probes"), list[ClosedLoopClient]()
-        everywhere = self._served_everywhere
-        if everywhere is None:  # a run of servers is too slow to make another
-            calm = [x for x in cluster.history if x.began_s < began_s + faults[0].at_s]
-            everywhere = recovery.served_everywhere(calm)
-        rate_hz = case.nodes / recovery.FIRST_PAUSE_S
+    def _served_before(
+        self, cluster: Cluster, fault_s: float
+    ) -> dict[str, recovery.Service]:
+        """Return who serves each method without faults; the first is at `fault_s`."""
+        if self._served is not None:
+            return self._served
+        # A run of servers is too slow to make another.
+        ends = (
+            (min(x.ended_s, x.began_s + self.patience_s), x) for x in cluster.history
+        )
+        return recovery.services([one for end_s, one in ends if end_s < fault_s])
 
-        def call(needs: list[recovery.Need], pause_s: float) -> None:
+    def _prober(
+        self,
+        cluster: Cluster,
+        case: Case,
+        invariants: judging.Invariants,
+        notes: list[str],
+    ) -> recovery.Probe:
+        """Return a function that continues the workload after the end of a run."""
+        rng, clients = _rng(case, "probes"), dict[int, ClosedLoopClient]()
+        rate_hz, nodes = 0.0, range(case.nodes)
+        pace = ClientPacing(lambda _: rate_hz, self.patience_s, lambda _: True)
+
+        def probe(needs: list[recovery.Need], pause_s: float) -> None:
             nonlocal rate_hz
-            rate_hz, nodes = case.nodes / pause_s, range(case.nodes)
-            if self.client is None:
-                for verb, node in needs:
-                    for one in nodes if node is None else [node]:
-                        args = one, verb, *_draw_args(self.calls[verb], rng)
-                        Step(0.0, "call", args).begin(cluster.run)
-            elif not clients:
-                pace = ClientPacing(lambda _: rate_hz, self.patience_s, lambda _: True)
-                start = partial(ClosedLoopClient, pace, cluster)
-                clients.extend(start(one, self.client, rng) for one in nodes)
+            rate_hz = case.nodes / pause_s
+            for verb, node in () if self.client else needs:
+                for one in (x for x in nodes if node in (None, x)):
+                    args = one, verb, *_draw_args(self.calls[verb], rng)
+                    Step(0.0, "call", args).begin(cluster.run)
+            for one in nodes:
+                # Only the run without faults shows whether a client can be repeated.
+                is_over = one in clients and clients[one].has_ended
+                is_repeated = is_over and self.is_repeatable and cluster.run.is_virtual
+                if self.client and (one not in clients or is_repeated):
+                    clients[one] = ClosedLoopClient(
+                        pace, cluster, one, self.client, rng
+                    )
+            invariants.advance(pause_s)
+            # No verdict, as a client may assume that it starts on an unused system.
+            errors = filter(None, [one.error for one in clients.values()])
+            notes.extend(f"a client raised {x!r} in the recovery check" for x in errors)
 
-        return recovery.check(cluster, began_s, faults, self.calls, everywhere, call)
+        return probe
 
     def _start_clients(
         self, cluster: Cluster, case: Case, mix: FaultMix, added: list[Step]

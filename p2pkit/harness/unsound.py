@@ -2,6 +2,7 @@
 
 import inspect
 import re
+import sys
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from types import SimpleNamespace
@@ -9,6 +10,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from p2pkit.core import Record
+from p2pkit.core.events import LIBRARY_DIRS
 from p2pkit.harness.states import SKIP_PACKAGES, _data_attrs
 from p2pkit.observe.verdict import Verdict
 
@@ -43,9 +45,16 @@ def _user_classes(protocol: type[Any]) -> list[type[Any]]:
         found.append(one)
         functions = filter(inspect.isfunction, vars(one).values())
         for method in map(inspect.unwrap, functions):
-            for name in method.__code__.co_names if inspect.isfunction(method) else ():
-                if isinstance(used := method.__globals__.get(name), type):
-                    todo += used.__mro__ if used.__module__ == one.__module__ else ()
+            names = method.__code__.co_names if inspect.isfunction(method) else ()
+            used = [method.__globals__.get(name) for name in names]
+            for module in filter(inspect.ismodule, used.copy()):
+                used += map(vars(module).get, names)
+            for helper in filter(inspect.isclass, used):
+                # An installed library may keep caches in its classes.
+                file = getattr(sys.modules.get(helper.__module__), "__file__", None)
+                is_library = (file or "").startswith(LIBRARY_DIRS)
+                if helper.__module__ == one.__module__ or not is_library:
+                    todo += helper.__mro__
     return found
 
 

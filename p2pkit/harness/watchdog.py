@@ -131,8 +131,8 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
     for frame, line in stack:
         if frame.f_globals.get("__name__", "").lstrip("_").startswith(DEBUGGERS):
             return "", "a breakpoint"
-        if not node and frame.f_code.co_varnames[:1] == ("self",):
-            owner: Any = frame.f_locals.get("self")
+        if not node and frame.f_code.co_argcount:
+            owner: Any = frame.f_locals.get(frame.f_code.co_varnames[0])
             if issubclass(type(owner), Protocol | Node):
                 node, frames = "a node", []
                 with suppress(AttributeError, KeyError):  # it is starting

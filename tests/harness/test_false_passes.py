@@ -29,7 +29,7 @@ from p2pkit.harness import (
 from p2pkit.harness.survey import FaultMix, ProtocolProfile
 from p2pkit.harness.zoo import BUGS as SAFEGUARDS
 from p2pkit.harness.zoo import without
-from tests.harness import paxos, raft
+from tests.harness import paxos, raft, shared_log
 from tests.harness.test_search import BUGS, GrowingSet, growing
 from tests.harness.test_verdicts import CALLS, Local
 from tests.repository import tree
@@ -143,6 +143,73 @@ def test_a_pass_says_when_recovery_was_not_checked(options, said):
     assert f"recovery was not checked, as {said}" in repr(found)
 
 
+@pytest.mark.slow
+def test_recovery_of_a_rarely_called_method_is_checked_on_each_node():
+    plan = [Step(0.0, "call", (1, "write", 1)), *RESTART]
+
+    played = Trial(Locked, CALLS, [], plan=plan, rate_hz=1).play(0)
+
+    assert "calls of write on n00" in played.wrong[0].detail
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("node", "outcome"), [(0, "holds"), (1, "fails")])
+def test_only_a_node_that_serves_without_faults_must_recover(node, outcome):
+    class Witness(Locked):
+        def write(self, value):
+            if all(self.ctx.me.address < one for one in self.contacts):
+                reason = "a witness stores nothing"
+                raise LocalProtocolError(reason)
+            super().write(value)
+
+    plan = [Step(1.0, "kill", (node,), lasts_s=0.1)]
+
+    assert Trial(Witness, CALLS, [], nodes=12, plan=plan).play(0).outcome == outcome
+
+
+def test_a_former_leader_does_not_count_as_a_server():
+    outcomes = [(0, "ok"), (1, "failed"), (1, "ok"), (0, "failed")]
+    calls = [Call(n, "write", (), at, at, x) for at, (n, x) in enumerate(outcomes)]
+
+    assert recovery.services(calls) == {"write": ({1}, {0})}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("calls", [2, 10])
+def test_clients_that_end_are_restarted_to_check_recovery(calls):
+    def finite(rng):
+        for _ in range(calls):
+            yield "write", 1
+
+    trial = Trial(Locked, finite, [], plan=RESTART, rate_hz=100)
+
+    assert [one.claim for one in trial.play(0).wrong] == [recovery.CLAIM]
+    assert trial.of(Unlocks).play(0).holds
+
+
+@pytest.mark.slow
+def test_a_pass_names_the_error_of_a_client_that_probes_recovery():
+    def fragile(rng):
+        call = yield "write", 1
+        if call.outcome != "ok":
+            raise KeyError(7)
+
+    found = Trial(Locked, fragile, [], plan=RESTART, rate_hz=100).seeds(1, 1)
+
+    assert "a client raised KeyError(7)" in found.limits
+    assert "recovery was not checked for write, as clients stopped" in found.limits
+
+
+@pytest.mark.slow
+def test_invariants_apply_during_the_check_of_recovery():
+    def early(cluster):
+        return cluster.now() < 30
+
+    played = Trial(Unlocks, CALLS, [], plan=RESTART, always=[early]).play(0)
+
+    assert [one.claim for one in played.wrong] == ["early"]
+
+
 def test_a_pass_ends_with_what_it_did_not_exercise(capsys):
     plan = [Step(0.5, "kill", (1,)), Step(1.25, "restart", (1,))]
 
@@ -177,6 +244,11 @@ class SharesHelper(Local):
         Log().entries.append(value)
 
 
+class SharesImported(Local):
+    def write(self, value):
+        shared_log.Log.entries.append(value)
+
+
 class SharesDict(Local):
     data = {}  # noqa: RUF012  # the bug
 
@@ -191,7 +263,12 @@ class Rebinds(Local):
 
 @pytest.mark.parametrize(
     ("protocol", "name"),
-    [(SharesHelper, "Log.entries"), (SharesDict, ".data"), (Rebinds, ".value")],
+    [
+        (SharesHelper, "Log.entries"),
+        (SharesDict, ".data"),
+        (Rebinds, ".value"),
+        (SharesImported, "Log.entries"),
+    ],
 )
 def test_state_in_a_class_attribute_is_inconclusive_also_in_a_replay(protocol, name):
     for _ in range(2):
@@ -209,7 +286,8 @@ def test_state_in_a_class_attribute_is_inconclusive_also_in_a_replay(protocol, n
         (TimeoutError, OSError, "holds"),
     ],
 )
-def test_a_task_that_died_on_every_node_is_named(error, expected, outcome):
+@pytest.mark.parametrize("plan", [[], RESTART])
+def test_a_task_that_died_on_every_node_is_named(error, expected, outcome, plan):
     class Replica(AsyncioNode):
         expected_errors = (expected,)
 
@@ -222,7 +300,7 @@ def test_a_task_that_died_on_every_node_is_named(error, expected, outcome):
         async def read(self):
             return 0
 
-    found = Trial(Replica, {"read": None}, []).seeds(1, 1)
+    found = Trial(Replica, {"read": None}, [], plan=plan).seeds(1, 1)
 
     assert found.outcome == outcome
     assert error.__name__ in repr(found)
@@ -258,6 +336,36 @@ def test_unknown_call_may_have_committed_or_not(committed, is_committed, read, o
     assert verdict.outcome == outcome
 
 
+@pytest.mark.parametrize(
+    ("is_counter", "reads", "outcome"),
+    [
+        (True, [8, 8], "holds"),
+        (True, [99, 99], "fails"),
+        (False, [99, 99], "holds"),
+        (False, [99, -5], "inconclusive"),
+    ],
+)
+def test_a_stored_unknown_result_does_not_explain_every_read(
+    is_counter, reads, outcome
+):
+    def step(state, call):
+        if call.verb == "read":
+            return call.result == state[0], state
+        return not is_counter or call.result == state[0] + 1, [call.result]
+
+    history = [Call(0, "next", (), 0.0)]
+    history += [Call(1, "read", (), at, at, "ok", x) for at, x in enumerate(reads, 1)]
+
+    verdict = linearizable(Model([7], step))(SimpleNamespace(history=history))
+
+    assert verdict.outcome == outcome
+
+
+class SpinsWithoutSelf(Local):
+    def write(node, value):
+        while value: pass  # fmt: skip  # noqa: E701
+
+
 class Spins(Local):
     def write(self, value):
         while value: pass  # fmt: skip  # noqa: E701
@@ -283,7 +391,7 @@ def stuck(protocol):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("protocol", [Spins, Blocks, SpinsInTask])
+@pytest.mark.parametrize("protocol", [Spins, SpinsWithoutSelf, Blocks, SpinsInTask])
 def test_a_stuck_handler_fails_with_its_seed_node_and_line(protocol):
     said = r"In seed 3, n01 is stuck at test_false_passes.py, line \d+, in write: "
 

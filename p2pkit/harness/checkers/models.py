@@ -9,7 +9,8 @@ replicated data", PDIS 1994.
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import islice, pairwise
 from math import inf
@@ -51,11 +52,20 @@ class Single(Protocol):
 class _Wildcard:
     """A value that was not observed, and so equals every value."""
 
+    def __init__(self) -> None:
+        self.compared: list[object] = []
+        self.is_copied = False
+
     def __eq__(self, other: object) -> bool:
+        self.compared.append(other)
         return True
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        self.is_copied = True  # which shows that a state contains it, at any depth
+        return _Wildcard, ()
+
     def __hash__(self) -> int:
-        return 0
+        return id(_Wildcard)  # or the search would take it for a state it has seen
 
     def __getitem__(self, key: object) -> "_Wildcard":
         return self
@@ -63,7 +73,7 @@ class _Wildcard:
     __iter__ = None  # or Python would iterate by index, forever
 
 
-_ANY_RESULT, _ANY_STATE = _Wildcard(), object()
+_ANY_STATE = object()
 
 
 class Model(NamedTuple):
@@ -106,7 +116,24 @@ class Model(NamedTuple):
 
         Raises `Undecided` if there are too many orders to try.
         """
+        unobserved: list[Call] = []
+        witness = self._search(calls, unobserved)
+        if not (witness and unobserved):
+            return witness
+        # A state that equals every value explains too much, so it can only convict.
+        with suppress(*_RESULT_ERRORS):
+            if witness := self._search(calls, None):
+                return witness
+        reason = (
+            f"The Model stores the result of {unobserved[0].said()}, and no result "
+            'that was tried fits: handle call.outcome == "unknown" in `step`.'
+        )
+        raise Undecided(reason)
+
+    def _search(self, calls: list[Call], unobserved: list[Call] | None) -> list[Call]:
+        """Search for a counterexample; see `_guess` for `unobserved`."""
         actions, reads = [], self.reads
+        observed = {frozen(x.result): x.result for x in calls if x.outcome == "ok"}
         results: dict[str, dict[Hashable, Any]] = {one.verb: {} for one in calls}
         for call in calls:
             if call.outcome == "ok" and call.verb not in reads:
@@ -118,7 +145,7 @@ class Model(NamedTuple):
             if call.outcome != "ok":
                 seen = islice(results[call.verb].values(), MAX_GUESSES)
                 guesses = [replace(call, result=x) for x in (*seen, None, True, False)]
-                guess = partial(self._guess, guesses)
+                guess = partial(self._guess, guesses, observed.values(), unobserved)
                 action = action._replace(apply=lambda _: None, guess=guess)
             actions.append(action)
         return search(actions, self.first, frozen(self.first))
@@ -135,21 +162,46 @@ class Model(NamedTuple):
         fits, after = found
         return (after, frozen(after)) if fits else None
 
-    def _guess(self, calls: list[Call], state: Any) -> Iterator[tuple[Any, Hashable]]:
-        """Yield the state after each result that an unknown call may have had."""
-        errors = []
-        for call in *calls, replace(calls[0], result=_ANY_RESULT):
-            try:
-                if after := self._apply(call, state):
-                    yield after
-            except _RESULT_ERRORS as error:
-                errors.append(error)
+    def _guess(
+        self,
+        calls: list[Call],
+        observed: Iterable[Any],
+        unobserved: list[Call] | None,
+        state: Any,
+    ) -> Iterator[tuple[Any, Hashable]]:
+        """Yield the state after each result that an unknown call may have had.
+
+        A state may contain the wildcard only if `unobserved` is None. Otherwise the
+        values that `step` compared it with take its place. If none fits, the `observed`
+        results do, and the call is added to `unobserved`.
+        """
+        errors, wildcard = [], _Wildcard()
+
+        def states(results: Iterable[Any]) -> Iterator[tuple[Any, Hashable]]:
+            for result in results:
+                try:
+                    if after := self._apply(replace(calls[0], result=result), state):
+                        yield after
+                except _RESULT_ERRORS as error:
+                    errors.append(error)
+
+        yield from states(one.result for one in calls)
+        found = list(states([wildcard]))
         if len(errors) > len(calls):
             reason = (
-                f"The step function of a Model raised {errors[0]!r} for {call.said()}, "
-                'whatever its result: handle call.outcome == "unknown" there.'
+                f"The step function of a Model raised {errors[0]!r} for "
+                f"{calls[0].said()}, whatever its result: handle call.outcome == "
+                '"unknown" there.'
             )
             raise Undecided(reason)
+        wildcard.is_copied = False
+        copied([after for after, _ in found])
+        if wildcard.is_copied and unobserved is not None:
+            found = list(states([x for x in wildcard.compared if x is not wildcard]))
+            if not found:
+                unobserved[:] = calls[:1]
+                yield from states(observed)
+        yield from found
 
 
 class _Access(Interval, frozen=True):
