@@ -553,7 +553,9 @@ class Trial:
                 recovered = recovery.check(
                     cluster, began_s, faults, self.calls, served, probe, notes
                 )
-                verdicts += (x for x in invariants.verdicts() if x.outcome == "fails")
+                # No verdict, as these calls ignore the rate that the trial has set.
+                broken = [x.claim for x in invariants.verdicts() if not x]
+                notes += (f"the recovery check violated {x!r}" for x in broken)
             except (Storm, watchdog.Stuck) as error:
                 recovered = self._runaway_verdict(error)
             verdicts[0] = judging.no_crash(cluster)

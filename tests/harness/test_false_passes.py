@@ -201,13 +201,13 @@ def test_a_pass_names_the_error_of_a_client_that_probes_recovery():
 
 
 @pytest.mark.slow
-def test_invariants_apply_during_the_check_of_recovery():
+def test_a_pass_names_an_invariant_that_the_recovery_check_violated():
     def early(cluster):
         return cluster.now() < 30
 
-    played = Trial(Unlocks, CALLS, [], plan=RESTART, always=[early]).play(0)
+    found = Trial(Unlocks, CALLS, [], plan=RESTART, always=[early]).seeds(1, 1)
 
-    assert [one.claim for one in played.wrong] == ["early"]
+    assert "the recovery check violated 'early'" in found.limits
 
 
 def test_a_pass_ends_with_what_it_did_not_exercise(capsys):
