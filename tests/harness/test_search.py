@@ -191,7 +191,7 @@ def test_raft_figure_8_bug_is_found_and_shrunk(monkeypatch):
     found = raft.figure_8.seeds(300, processes=1, stops=True)
     played = raft.figure_8.play(found.failed[0])
 
-    shrunk = raft.figure_8.shrink(played)
+    shrunk = raft.figure_8.shrink(played, within_s=240)  # the budget ends it
 
     assert len(shrunk.case.steps) < len(played.case.steps) / 2
     assert raft.figure_8.play(Case.read(shrunk.case.text())).wrong

@@ -170,18 +170,21 @@ class _Search:
         """Expand states until all are visited or a violation is found."""
         self._visit(first, -1, ("begin",))
         at = 0
-        while at < len(self.states) < limit and self.result.violation is None:
+        while at < len(self.states) < limit and not self._has_violation():
             for step in self.model.steps(self.states[at]):
                 self.result.transitions += 1
                 self._visit(self.model.apply_step(self.states[at], step), at, step)
-                if self.result.violation is not None:
+                if self._has_violation():
                     break
             at += 1
         self.result.states, self.result.spared = len(self.states), self.model.spared
-        if at == len(self.states) and self.result.violation is None:
+        if at == len(self.states) and not self._has_violation():
             self.result.complete = True
             self._find_unrepairable()
         return self.result
+
+    def _has_violation(self) -> bool:
+        return self.result.violation is not None
 
     def _visit(self, world: RingState, parent: int, step: Step) -> None:
         number = self.numbers.setdefault(world, len(self.states))

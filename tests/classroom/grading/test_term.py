@@ -120,6 +120,7 @@ def test_a_lab_from_release_to_feedback(
                 [people[3:5] if it.login == "s3" else [it] for it in group]
             )
         (tmp_path / name).write_bytes(zipped(files))
+        (tmp_path / "class.csv").touch()  # the worksheet is saved after the download
         return name
 
     first = download("download.zip", [one for one in people[:-1] if one.login != "s4"])

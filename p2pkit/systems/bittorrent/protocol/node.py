@@ -397,8 +397,12 @@ class BitTorrent(Protocol):
             self.ctx.close(peer.stream)
 
     def _forget(self, peer: Neighbor) -> None:
-        for part in filter(None, (self.metadata, self.hashes, self.exchange)):
-            part.forget(peer)
+        if self.metadata is not None:
+            self.metadata.forget(peer)
+        if self.hashes is not None:
+            self.hashes.forget(peer)
+        if self.exchange is not None:
+            self.exchange.forget(peer)
 
     # --- Extension messages.
 
@@ -450,8 +454,12 @@ class BitTorrent(Protocol):
                 self.ctx.send(peer.stream, m.KeepAlive())
             if self._rounds % PEX_ROUNDS == 0:
                 self._send_pex(peer)
-        for part in filter(None, (self.metadata, self.hashes, self.exchange)):
-            part.on_round()
+        if self.metadata is not None:
+            self.metadata.on_round()
+        if self.hashes is not None:
+            self.hashes.on_round()
+        if self.exchange is not None:
+            self.exchange.on_round()
         self._dial_peers()
 
     def _begin(self, link: Magnet, info: bytes) -> None:

@@ -11,7 +11,7 @@ Read next: ``replica.py``.
 
 from functools import partial, reduce
 
-from p2pkit.core import Address, LocalProtocolError, RequestTimeout, brief
+from p2pkit.core import LocalProtocolError, RequestTimeout, brief
 from p2pkit.systems.storage.dynamo import messages as m
 from p2pkit.systems.storage.dynamo.quorum import Quorum
 from p2pkit.systems.storage.dynamo.replica import new_writer_name
@@ -30,10 +30,14 @@ class Coordinator:
     def get(self, key: bytes) -> Task[Siblings]:
         """Read from R replicas and return their merged versions."""
         read = yield from self.read(key, self.config.r)
-        found, repair = self.merged(read), self.config.read_repair
-        if repair == "background":
+        found = self.merged(read)
+        if self.config.read_repair == "background":
             read.ended.then(lambda _: self.repair(read))
-        elif repair == "blocking" and found.versions and m.fits_limit(found):
+        elif (
+            self.config.read_repair == "blocking"
+            and found.versions
+            and m.fits_limit(found)
+        ):
             current = sum(one.siblings == found for one in read.replies.values())
             if current < self.config.w:
                 yield from self.write(key, found)
@@ -53,8 +57,9 @@ class Coordinator:
             read = read or (yield from self.read(key, 1))
             state = yield from self.stamp(read, value, context or (), time_us)
         else:
-            writer = new_writer_name(self.members.ctx)
-            state = Siblings().write(writer, value, (), time_us)
+            state = Siblings().write(
+                new_writer_name(self.members.ctx), value, (), time_us
+            )
         yield from self.write(key, state)
 
     def stamp(
@@ -84,10 +89,12 @@ class Coordinator:
         return quorum
 
     def write(self, key: bytes, state: Siblings) -> Task[None]:
-        def request(home: Address, tid: bytes) -> m.Write:
-            return m.Write(tid, key, state, home)
-
-        yield self.quorum(key, request, m.Written, self.config.w).reached
+        yield self.quorum(
+            key,
+            lambda home, tid: m.Write(tid, key, state, home),
+            m.Written,
+            self.config.w,
+        ).reached
 
     def merged(self, read: Quorum) -> Siblings:
         states = (reply.siblings for reply in read.replies.values())
