@@ -143,8 +143,8 @@ class Timeline:
         for date, first, attempt, seen in copies:
             if first == inf or (date, first) == copies[-1][:2]:
                 end = _download_s(seen)
-                if date and end > date + MAX_ZONE_OFFSET_S:
-                    end = date + SAME_TIME_S  # no zone explains it: the upload's date
+                if date:  # an older entry has its upload's date, in some time zone
+                    end = min(end, date + MAX_ZONE_OFFSET_S)
                 is_stale = saved_s < (end or date)
                 new = structs.replace(seen[-1], when=when, is_stale=is_stale)
                 added[attempt.id].add(new)
@@ -178,7 +178,8 @@ class Timeline:
             earliest = (one.time or UNKNOWN).earliest
             copied = max(map(self._date, one.attempt.sightings))
             may_be_its = earliest == -inf or copied > one.date
-            sure, _ = self._limits(copied, one.attempt.sightings)
+            seen = [it for it in one.attempt.sightings if self._date(it) == copied]
+            sure, _ = self._limits(copied, seen)
             if at <= earliest or (may_be_its and at <= sure < inf):
                 return ""
         return OUTDATED if at else ""
@@ -217,8 +218,8 @@ class Timeline:
             else:
                 # A wrong time zone makes a file look older than its own upload.
                 end = _download_s(run[0].seen)
-                if run is runs[-1] and abs(end - date) > TRANSFER_S:
-                    near = [at for at, _ in times]
+                if abs(end - date) > TRANSFER_S:
+                    near = [at for at, _ in times] if run is runs[-1] else near
                     near += [end] if end <= date + MAX_ZONE_OFFSET_S else []
                 time = Interval(earliest, max([date or inf, *near]))
                 floor = max(floor, run[-1].date or inf, earliest)

@@ -103,7 +103,9 @@ def test_a_worksheet_from_before_the_download_is_a_bound(term, minutes, points) 
     worksheet(term, ada=4)
     saved_s = datetime(2026, 12, 9).timestamp() - 60 * minutes
     os.utime("sheet.csv", (saved_s, saved_s))
-    said = term.grade(download(term, "ada", 100, 9))
+    name = download(term, "ada", 100, 9)
+    os.utime(name, (datetime(2026, 12, 9).timestamp(),) * 2)
+    said = term.grade(name)
     assert term.points() == {"ada": points}
     assert ("between 2026-12-04 00:00 and 2026-12-09 00:00" in said) == (not points)
 
@@ -145,6 +147,22 @@ def test_entries_dated_in_an_earlier_zone_hide_no_late_upload(term: Term) -> Non
         os.utime(path, (datetime(2026, 12, 8, hour).timestamp(),) * 2)
     term.grade(name)
     assert term.points() == {"ada": None}
+
+    (first,) = ids(term)
+    worksheet(term, ada=10)
+    term.grade(download(term, "ada", 90, 11))
+    mark(term, {first: "counts"})
+    assert term.points() == {"ada": None}
+
+
+@pytest.mark.slow
+def test_a_file_that_is_uploaded_again_asks_for_no_download(term: Term) -> None:
+    for day in 4, 6:
+        worksheet(term, ada=day - 1)
+        name = download(term, "ada", 100, day)
+        os.utime(name, (datetime(2026, 12, day).timestamp(),) * 2)
+        assert "later submission" not in " ".join(term.grade(name).split())
+    assert term.points() == {"ada": 100}
 
 
 @pytest.mark.slow
