@@ -45,6 +45,9 @@ NO_DATE_S = 347_155_200
 SAME_TIME_S = 120
 """How far a file's date may precede the submission that Moodle then records."""
 
+TOGETHER_S = 60
+"""How long before its download a worksheet may be saved, to allow either order."""
+
 TRANSFER_S = 600
 """How long a download may take; a file with an older date has that of its upload."""
 
@@ -145,7 +148,7 @@ class Timeline:
                 end = _download_s(seen)
                 if date:  # an older entry has its upload's date, in some time zone
                     end = min(end, date + MAX_ZONE_OFFSET_S)
-                is_stale = saved_s < (end or date)
+                is_stale = saved_s + TOGETHER_S < (end or date)
                 new = structs.replace(seen[-1], when=when, is_stale=is_stale)
                 added[attempt.id].add(new)
         return [

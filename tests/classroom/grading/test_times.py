@@ -98,7 +98,9 @@ def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> Non
     assert term.points() == {"ada": 60}
 
 
-@pytest.mark.parametrize(("minutes", "points"), [(-5, 100), (5, None), (600, None)])
+@pytest.mark.parametrize(
+    ("minutes", "points"), [(-5, 100), (0.5, 100), (2, None), (600, None)]
+)
 def test_a_worksheet_from_before_the_download_is_a_bound(term, minutes, points) -> None:
     worksheet(term, ada=4)
     saved_s = datetime(2026, 12, 9).timestamp() - 60 * minutes
