@@ -145,6 +145,9 @@ class Labels extends Layer {
     const begin = isInside ? clamp(wanted, 2, 2 * this.half.x - wide - 2) : wanted;
     const box = { left: begin, right: begin + wide, y: top + down * (away + 4) };
     const isHit = (other) => box.left < other.right && other.left < box.right && Math.abs(box.y - other.y) < 11;
+    // An external peer's name is its address, too wide for a row: it takes a line below.
+    const isWide = this.view.drawing.axis?.isRow && this.view.scene.nodes.get(name)?.state === "foreign";
+    for (let line = 0; isWide && line < 3 && (!line || taken.some(isHit)); line++) box.y += 14 * (down < 0 ? -1 : 1);
     if (!always && taken.some(isHit)) return;
     taken.push(box);
     this.write(context, name, begin, box.y, always ? this.looks.inks.ink : this.looks.inks.muted);
