@@ -135,3 +135,26 @@ def test_libtorrent_finds_a_peer_that_only_the_solution_stores(
 
         with TorrentClient(node.address) as client:
             assert client.get_peers(Id.parse("cd" * 20)) == [("127.0.0.1", 7007)]
+
+
+@on_linux
+@pytest.mark.sockets
+def test_last_section_can_run_twice_and_without_libtorrent(
+    notebook: dict[str, Any],
+    argv: list[str],
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setitem(sys.modules, "libtorrent", None)
+    cells = (one.source for one in COURSE.source(SLUG).cells)
+    cell = next(one for one in cells if "TorrentClient(" in one)
+    with Cluster(Kademlia, 8, processes=1, seed=13, progress="none") as cluster:
+        notebook.update(argv=argv, cluster=cluster.wait_ready())
+        exec(cell, notebook)
+        first = notebook["my_node"]
+        exec(cell, notebook)
+
+        with notebook["members"], notebook["bound"](first.address):
+            pass  # the first program has released its port
+
+    assert capsys.readouterr().out.count("libtorrent is not installed") == 2

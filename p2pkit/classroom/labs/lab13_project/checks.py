@@ -9,7 +9,7 @@ from typing import Any
 
 from p2pkit.classroom.labs._runs import verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, together
-from p2pkit.classroom.labs.lab13_project.testbed import K, Puppet, Testbed, parse, where
+from p2pkit.classroom.labs.lab13_project.testbed import K, Testbed, key_of, parse, where
 from p2pkit.core import Contact, RequestTimeout, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bencode
@@ -20,6 +20,7 @@ from p2pkit.protocols.kademlia.messages import Error, Ping, Query, Reply
 
 NAMES = ("Node", "Hosted", "bencode", "bdecode")
 stage = partial(check, names=NAMES, kind="simulated", needs=("2.1",))
+routing = partial(stage, needs=("3.1",))
 hardening = partial(stage, kind="lossy", needs=("6.2",))
 FINDS = "`get_peers` gives the announced peer"
 
@@ -57,9 +58,10 @@ def _most(claim: str, good: int, total: int, share: float, hint: str) -> Finding
     return ask(claim, good >= share * total, f"{share:.0%} of {total}", good, hint)
 
 
-def _contacts(client: KrpcPeer, key: int) -> list[str]:
-    """Return the addresses that the node gives in response to a find_node query."""
-    reply = parse(bencode(client.ask(b"find_node", target=key.to_bytes(20))))
+def _contacts(client: KrpcPeer, key: int, method: bytes = b"find_node") -> list[str]:
+    """Return the addresses of the nodes that the node names in response to a query."""
+    argument = "target" if method == b"find_node" else "info_hash"
+    reply = parse(bencode(client.ask(method, b"", **{argument: key.to_bytes(20)})))
     return [format_address(x.address) for x in getattr(reply, "nodes", None) or ()]
 
 
@@ -80,7 +82,8 @@ def _introduce(bed: Testbed) -> list[Any]:
 @check("1.1", "Bencoding works", points=6, kind="one peer", names=NAMES[2:])
 def converts(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed)
-    a, b, number = rng.randbytes(20), rng.randbytes(130), rng.getrandbits(62)
+    # Programs get the number as JSON, which many languages read as a double.
+    a, b, number = rng.randbytes(20), rng.randbytes(130), rng.getrandbits(52)
     nested = {b"z": [a, [number, {}]], b"\xff": b"e", b"a": {b"i1e": b"3:"}, b"Z": 0}
     values: list[Any] = [0, number, -number, b"", a, b, [], {}, [b"le", -1], nested]
 
@@ -141,34 +144,47 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     return verdict_on(bed.run, essential(findings, 0))
 
 
-@stage("5.1", "An iterative lookup finds the closest nodes", points=10, size=150)
+@routing("5.1", "An iterative lookup finds the closest nodes", points=10, size=150)
 def looks_up(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
     me, keys, exact = bed.node.me, [bed.key() for _ in range(20)], 0
     near = {*map(where, bed.closest(me.id))} & {*(bed.command("table") or ())}
     results, sent = bed.commands(f"find_node {key:040x}" for key in keys), bed.sent()
     for key, result in zip(keys, results, strict=True):
-        asked = {one.peer for one in sent if getattr(one.message, "target", 0) == key}
+        asked = {one.peer for one in sent if key_of(one.message) == key}
         is_walk = {one.name for one in bed.closest(key)} <= asked and len(asked) <= 40
         exact += is_walk and not _differs(result, bed.closest(key))
-    last = bed.puppet(Puppet.respond, me.id ^ 1 << 101)
-    guide = bed.puppet(lambda it, query: it.respond(query, me, last.ctx.me), me.id ^ 1)
-    bed.command("ping", guide)
-    found = bed.command(f"find_node {me.id ^ 2:040x}") or ()
-    named = {*found} & {where(bed.node), where(last)}
+    end = where(bed.trail(key := me.id ^ 1 << 120)[-1])
+    walked = bed.command(f"find_node {key:040x}") or ()
     claim = "`find_node` queries and gives the eight closest, asking at most 40 nodes"
     findings = [
         _most(claim, exact, len(keys), 0.9, "when is a lookup over?"),
+        ask("a lookup reaches a node five hops away", end in walked, end, walked),
         _most("`join` finds the closest neighbors", len(near), K, 0.75, "of which id?"),
-        _rule("a lookup takes each contact except itself", _differs, named, [last]),
+        ask("it leaves itself out", where(bed.node) not in walked, "others", walked),
     ]
-    return verdict_on(bed.run, essential(findings, 0))
+    return verdict_on(bed.run, essential(findings, 0, 1))
 
 
-@stage("6.1", "The node stores peers with valid tokens", points=8, size=0, minute_s=1.0)
+@stage(
+    "6.1", "The node stores peers with valid tokens", points=8, size=12, minute_s=1.0
+)
 def checks_tokens(subject: Subject, case: Case) -> Verdict:
+    # A forger can run the same code with the same id, address and clock.
+    twin, forged = Testbed(subject, case, variant="twin"), b""
+    with suppress(Deviation, RequestTimeout):  # the other rules report it
+        forged = _token(twin.client(), bytes(20))
     bed = Testbed(subject, case)
     owner, step_s = bed.client(), bed.config.minute_s / 2
+
+    def forge() -> None:
+        _token(owner, key := bytes(20))
+        owner.refusal(b"announce_peer", 203, info_hash=key, port=9, token=forged)
+
+    def names_closest() -> str:
+        kept, keys = _introduce(bed), (bed.key(), bed.node.me.id ^ 1 << 159)
+        named = {x: _contacts(owner, x, b"get_peers") for x in keys}
+        return max(_differs(named[x], bed.closest(x, kept)) for x in keys)
 
     def stores(client: KrpcPeer, *ports: int) -> str:
         token = _token(owner, key := bed.key().to_bytes(20))
@@ -189,13 +205,15 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
                 expect(one, b"announce_peer", *code, info_hash=key, port=9, token=token)
 
     findings = [
+        _rule("a token from another copy of the node is refused", forge),
+        _rule("without peers, `get_peers` names the closest nodes", names_closest),
         *_conform(bed, "with a valid token", "implied", "error 203"),
         _rule("another IP address cannot use a token", stores, bed.client()),
         _rule("each host and port is stored once", stores, owner, 1, 65535),
         _rule("a token of 4.5 minutes is accepted", use, 9, KrpcPeer.reply),
         _rule("a token of 10.5 minutes is refused", use, 21, KrpcPeer.refusal, 203),
     ]
-    return verdict_on(bed.run, essential(findings, 0, 3))
+    return verdict_on(bed.run, essential(findings, 0, 1, 2, 5))
 
 
 @stage("6.2", "The node announces and finds peers", points=7, needs=("5.1",), size=100)
@@ -207,12 +225,18 @@ def announces(subject: Subject, case: Case) -> Verdict:
     bed.wait(1.0)
     stores = [(key, x.protocol.storage) for key in keys for x in bed.closest(key)]
     stored = sum(peer in one.peers_of(key, bed.sim.now()) for key, one in stores)
+    swarm = [(f"127.14.{number}.1", peer[1]) for number in range(20)]
+    bed.trail(key := bed.node.me.id ^ 1 << 120, *swarm)
+    result = bed.command(f"get_peers {key:040x}") or ()
+    got = sum(format_address(one) in result for one in swarm)
     findings = [
+        ask("`get_peers` reaches a node five hops away", got > 0, "its peers", got),
+        _most("it gives every peer of a response", got, 20, 1.0, "values is a list"),
         _most(FINDS, found, 10, 0.9, "a response can have values, nodes, or both"),
         _most("`announce` reaches the closest", stored, 10 * K, 0.9, "whose token?"),
         _most("`announce` prints its number in time", ended, 10, 1.0, "and no more?"),
     ]
-    return verdict_on(bed.run, findings)
+    return verdict_on(bed.run, essential(findings, 0))
 
 
 @hardening("7.1", "Lookups survive loss and crashes", points=7, size=100, crashes=25)
@@ -312,17 +336,17 @@ def _malformed_responses(bed: Testbed) -> str:
     return f"it queries {min(strays)}, a contact that was cut off" if strays else ""
 
 
-def _endless_lookup(size: int, bed: Testbed) -> str:
+def _endless(verb: str, size: int, bed: Testbed) -> str:
     key, steps, start = bed.node.me.id ^ 1 << 120, count(), 1 << 100
 
     def lead_on(liar: Any, query: Any) -> None:
-        step = next(steps) if getattr(query, "target", 0) == key else 0
+        step = next(steps) if key_of(query) == key else 0
         closer = Contact(key ^ start - step - 1, liars[(step + 1) % size].getsockname())
-        liar.send(krpc.write(Reply(query.tid, key ^ start - step, (closer,))))
+        liar.send(krpc.write(Reply(query.tid, key ^ start - step, (closer,), b"tk")))
 
     liars = [bed.puppet(lead_on, key ^ start) for _ in range(size)]
     bed.command("ping", liars[0])
-    result = bed.command(f"find_node {key:040x}")
+    result = bed.command(f"{verb} {key:040x}")
     heard = sum(len(liar.inbox) for liar in liars) - 1  # without the ping
     is_bounded = result is not None and 0 < heard <= 200
     return "" if is_bounded else f"{heard} queries, and the result {result}"
@@ -332,8 +356,9 @@ ATTACKS: dict[str, Callable[[Testbed], object]] = {
     "it refuses malformed queries and goes on responding": _malformed_queries,
     "it ignores responses from nodes that it did not query": _forged_responses,
     "lookups succeed despite malformed responses": _malformed_responses,
-    "a lookup ends if a node always names a closer id": partial(_endless_lookup, 1),
-    "a lookup ends in a chain of ever closer nodes": partial(_endless_lookup, 205),
+    "a lookup ends if a node keeps naming new ids": partial(_endless, "find_node", 1),
+    "`find_node` ends in a chain of closer nodes": partial(_endless, "find_node", 205),
+    "`get_peers` ends in a chain of closer nodes": partial(_endless, "get_peers", 205),
 }
 
 

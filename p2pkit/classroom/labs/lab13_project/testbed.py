@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from typing import Any
 
@@ -30,6 +31,11 @@ def parse(data: bytes) -> Any:
 def where(node: Any) -> str:
     """Return the address of a node or a puppet, as commands and results write it."""
     return format_address(getattr(node, "ctx", node).me.address)
+
+
+def key_of(message: Any) -> int:
+    """Return the target or the infohash that a query asks about, or else 0."""
+    return getattr(message, "target", 0) or getattr(message, "infohash", 0)
 
 
 class KrpcJournal(Journal):
@@ -63,9 +69,12 @@ class Puppet(Protocol):
         self._deadline_s = self.ctx.now() + TIMEOUT_S
         self.ctx.send(self.testbed.node.me.address, Datagram(data))
 
-    def respond(self, query: messages.Query, *contacts: Contact) -> None:
-        """Respond to a query, and name some contacts."""
-        self.send(krpc.write(messages.Reply(query.tid, self.ctx.me.id, contacts)))
+    def respond(
+        self, query: messages.Query, *contacts: Contact, peers: Any = ()
+    ) -> None:
+        """Respond to a query, and name some contacts and peers."""
+        reply = messages.Reply(query.tid, self.ctx.me.id, contacts, b"tk", peers)
+        self.send(krpc.write(reply))
 
     def recv(self, _size: int) -> bytes:
         """Return the next datagram; time out if none follows the last `send` soon."""
@@ -80,9 +89,12 @@ class Testbed:
 
     With `is_joined`, the peers have full routing tables and the node has joined; else
     nobody knows anybody. No peer refreshes its table, so the network is quiet.
+    Another `variant` has the same ids, but its nodes draw other random numbers.
     """
 
-    def __init__(self, subject: Subject, case: Case, is_joined: bool = False) -> None:
+    def __init__(
+        self, subject: Subject, case: Case, is_joined: bool = False, variant: str = ""
+    ) -> None:
         protocol, size = subject.protocol("Hosted", SPEC), case["size"]
         # The notebook's bridge to a real program chooses a port that is free.
         self._port = getattr(getattr(protocol, "inside", None), "port", 6881)
@@ -90,7 +102,8 @@ class Testbed:
         self.rng, self._numbers = seeded(case.seed, "testbed"), count(1)
         self._results: dict[str, list[str]] = {}  # by the number of the command
         # The node can see the simulation's seed, which must not reveal the case's.
-        link, seed = Link(latency=Constant(LATENCY_S)), seed_of(case.seed, "network")
+        seed = seed_of(case.seed, f"network{variant}")
+        link = Link(latency=Constant(LATENCY_S))
         self.sim = Simulation(seed=seed, faults=Plan(link=link), on_record=self._record)
         self.sim.tap = self.journal = KrpcJournal({}, self.sim.now, MAX_MESSAGES)
         self.run = Run(Scenario(1 + size, case.seed, self.config), self.journal)
@@ -116,6 +129,23 @@ class Testbed:
         puppet = self.add(Puppet, node_id).protocol
         puppet.testbed, puppet.inbox, puppet.script = self, deque(), script
         return puppet
+
+    def trail(self, key: int, *peers: Address) -> list[Any]:
+        """Start five puppets, ever closer to a key, and let the node ping the first.
+
+        Each names the next only if asked about that key, so no crawl finds them in
+        advance. The last one has the `peers`. All name the student's node too.
+        """
+
+        def guide(step: int, puppet: Puppet, query: Any) -> None:
+            is_asked = key_of(query) == key
+            ahead = [x.ctx.me for x in trail[step + 1 : step + 2] if is_asked]
+            values = peers if is_asked and not ahead else ()
+            puppet.respond(query, self.node.me, *ahead, peers=values)
+
+        trail = [self.puppet(partial(guide, x), key ^ 1 << 90 - x) for x in range(5)]
+        self.command("ping", trail[0])
+        return trail
 
     def client(self) -> KrpcPeer:
         """Return a client on a new host, which sends queries and answers none."""
