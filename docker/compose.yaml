@@ -42,6 +42,7 @@ services:
       - no-new-privileges:true
       - seccomp=./seccomp.json
       - systempaths=unconfined
+      - apparmor=unconfined
     networks: [default, cluster]
     depends_on:
       share: {condition: service_completed_successfully}

@@ -16,6 +16,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      # Also for the containers of `make docker-test`: they run without Docker's
+      # AppArmor profile, so Ubuntu's restriction applies to them.
       - name: Allow user namespaces, which private networks need
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Run make test and make test-all, and build the site

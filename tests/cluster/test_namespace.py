@@ -27,6 +27,9 @@ def settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     ("step", "number", "setting", "advice"),
     [
         (STEP_ID_MAPS, errno.EPERM, APPARMOR, f"{APPARMOR.replace('/', '.')}=0"),
+        (UNSHARE, errno.EACCES, APPARMOR, "AppArmor restricts user namespaces"),
+        (UNSHARE, errno.EPERM, APPARMOR, "--security-opt seccomp=unconfined"),
+        (STEP_ID_MAPS, errno.EPERM, "", "run as a user other than root"),
         (UNSHARE, errno.EPERM, DEBIAN, f"{DEBIAN.replace('/', '.')}=1"),
         (UNSHARE, errno.EPERM, "", "docker run --security-opt seccomp=unconfined"),
         (UNSHARE, errno.ENOSPC, "", "user.max_user_namespaces=15000"),

@@ -1,6 +1,7 @@
 """The container files are valid, without a Docker engine. tests/docker runs them."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -59,6 +60,18 @@ def test_the_dev_container_has_the_image_and_the_privileges_of_the_course():
 
     assert (folder / definition["build"]["dockerfile"]).samefile(DOCKER / "Dockerfile")
     assert options == lab["security_opt"]
+
+
+def test_the_grading_command_has_the_privileges_of_the_course():
+    page = (DOCKER / "README.md").read_text("utf-8")
+    (command,) = re.findall(r"(?s)```sh\n(docker run .*?)\n```", page)
+    services = yaml.safe_load((DOCKER / "compose.yaml").read_text("utf-8"))["services"]
+
+    options = re.findall(r"--security-opt (\S+)", command.replace("=docker/", "=./"))
+
+    course = [one.removesuffix(":true") for one in services["lab"]["security_opt"]]
+    assert options == course
+    assert "apparmor=unconfined" in options
 
 
 @pytest.mark.slow

@@ -96,5 +96,5 @@ def probe_grading() -> tuple[str, str, str]:
     if why := why_no_sandbox():
         return "missing", why, "Grade on Linux, or in a virtual machine of Linux."
     if why := why_not_visible():
-        return "limited", why, "Grades are the same; notebooks are not run with nbval."
+        return "limited", "grades are the same, but nbval cannot run notebooks", why
     return "ok", "sandbox for code and for notebooks", ""

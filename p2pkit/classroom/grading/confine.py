@@ -52,7 +52,7 @@ TRUST_FLAG = "--trust"
 def command_for(command: Sequence[str], *, trust: bool = False) -> list[str]:
     """Return a command that runs another one confined, in its current folder.
 
-    The active isolation layers are written to `WALLS_FILE` in that folder. If one is
+    The isolation layers that took effect are written to `WALLS_FILE` there. If one is
     unavailable, nothing is run unless `trust` is given.
     """
     flags = [TRUST_FLAG] if trust else []
@@ -66,11 +66,13 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
     has_memory = False
     if _can_unshare():
         _unshare()
-        layers |= {NETWORK, PROCESSES_APART}
+        layers.add(NETWORK)
     die_with_parent(grader)
     if layers:
         _fork_as_init()
-        _mount(b"proc", Path("/proc"))  # it shows only this namespace
+        # Only a new /proc hides outside processes; in it, this process is number 1.
+        if _mount(b"proc", Path("/proc")) and os.readlink("/proc/self") == "1":
+            layers.add(PROCESSES_APART)
         # The host's /dev/shm would be readable by the next submission that is graded.
         options = f"size={FILE_BYTES},mode=1777".encode()
         has_memory = _mount(b"tmpfs", SHARED_MEMORY, options)
@@ -80,19 +82,18 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
         call_libc("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
         call_libc("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
     if landlock_version():
-        layers.add(FOLDERS)
-    active = [one for one in ISOLATION_LAYERS if one in layers]
-    (place / WALLS_FILE).write_text("\n".join(active), encoding="utf-8")
-    if not trust and tuple(active) != ISOLATION_LAYERS:
-        return
-    if landlock_version():
         proc = [Path("/proc")] if PROCESSES_APART in layers else []
         system = [Path(one) for one in SYSTEM_DIRS]
         code, listed = _code_folders()
         writes = [place, *(Path(one) for one in DEVICES)]
         writes += [SHARED_MEMORY] if has_memory else []
-        restrict_paths([*system, *proc, *code], writes, listed)
-    os.execv(command[0], list(command))
+        with contextlib.suppress(OSError):  # reported as a missing layer
+            restrict_paths([*system, *proc, *code], writes, listed)
+            layers.add(FOLDERS)
+    active = [one for one in ISOLATION_LAYERS if one in layers]
+    (place / WALLS_FILE).write_text("\n".join(active), encoding="utf-8")
+    if trust or tuple(active) == ISOLATION_LAYERS:
+        os.execv(command[0], list(command))
 
 
 def _can_unshare() -> bool:

@@ -21,10 +21,12 @@ from xml.etree import ElementTree
 
 import msgspec
 
+from p2pkit.classroom.grading import confine
 from p2pkit.classroom.grading.confine import ISOLATION_LAYERS, WALLS_FILE, command_for
 from p2pkit.classroom.grading.notebooks import Unreadable, content
 from p2pkit.classroom.lab_files.release import copy_package
 from p2pkit.classroom.labs.check_report import NO_PICTURES
+from p2pkit.cluster.processes import private
 from p2pkit.core.libraries import load
 
 TIMEOUT_S = 180.0
@@ -98,7 +100,7 @@ def run_visible(
 
 
 def why_not_visible() -> str:
-    """Return why notebooks cannot be run here; an empty string if they can.
+    """Return why notebooks cannot be run here, and the remedy; empty if they can.
 
     This isolates a command that does nothing, since no system setting predicts whether
     isolation will succeed.
@@ -106,7 +108,22 @@ def why_not_visible() -> str:
     with _temp_folder() as place:
         _run(command_for([sys.executable, "-c", ""]), place, TIMEOUT_S)
         walls = _read_layers(place / WALLS_FILE)
-        return "" if walls == ISOLATION_LAYERS else _missing(walls)
+    if walls == ISOLATION_LAYERS:
+        return ""
+    return ". ".join([_missing(walls), *_remedies(walls)])
+
+
+def _remedies(walls: Sequence[str]) -> Iterator[str]:
+    """Yield what to do about each isolation layer that is not in `walls`."""
+    if confine.NETWORK not in walls:
+        refused = private.why_no_private_network()
+        yield refused.remedy if refused else "Allow PID, IPC and mount namespaces"
+    elif confine.PROCESSES_APART not in walls:
+        yield f"Mounting a new /proc is denied. {private.CONTAINER_REMEDY}"
+    if confine.FOLDERS not in walls:
+        yield "Use Linux 5.13 or newer, with Landlock enabled and allowed by seccomp"
+    if confine.LIMITS not in walls:
+        yield "Allow the grader to set resource limits: see ulimit -Ha"
 
 
 def _missing(walls: Sequence[str]) -> str:

@@ -34,17 +34,26 @@ CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000  # <linux/sched.h>
 _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2  # <linux/prctl.h>
 _CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 _SETTINGS = Path("/proc/sys")
+_APPARMOR_SETTING = "kernel/apparmor_restrict_unprivileged_userns"
+
+CONTAINER_REMEDY = (
+    "In Docker, pass --security-opt apparmor=unconfined and "
+    "--security-opt systempaths=unconfined"
+)
+"""Lifts what Docker denies even in new namespaces: mount, and writes to /proc/sys."""
 
 
 class NetworkRefused(TransportError):
     """The system denied a private network, or one of its features.
 
-    `step` is the step that failed, and `number` its errno.
+    `step` is the step that failed, and `number` its errno. `remedy` says how to allow
+    that step, and `advice` adds how to do without it.
     """
 
     def __init__(self, step: str, number: int) -> None:
         self.step, self.number = step, number
-        self.advice = _failure_hint(step, number)
+        self.remedy = _failure_hint(step, number)
+        self.advice = f'{self.remedy}. Or use network="host", the default'
         why = os.strerror(number)
         super().__init__(
             f"this machine refuses a private network, at the step {step!r} ({why}). "
@@ -123,6 +132,10 @@ def call_libc(name: str, *arguments: object) -> None:
 
 def _failure_hint(step: str, number: int) -> str:
     """Return advice for a failure; sysctls are read only for this, never to decide."""
+    apparmor = "As root: sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"
+    # A seccomp filter answers unshare with EPERM. AppArmor answers with EACCES, or
+    # allows it and denies the later steps. A container on Ubuntu can meet both.
+    is_filtered = step == UNSHARE and number == errno.EPERM
     if number == errno.ENOSYS:
         what = "It takes Linux"
     elif number == errno.ECHILD:
@@ -131,16 +144,21 @@ def _failure_hint(step: str, number: int) -> str:
         what = "As root: sysctl -w user.max_user_namespaces=15000"
     elif step == UNSHARE and number == errno.EINVAL:
         what = "This process has threads, or the kernel has no user namespaces"
-    elif _sysctl_equals("kernel/apparmor_restrict_unprivileged_userns", "1"):
-        what = "As root: sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"
+    elif not is_filtered and _sysctl_equals(_APPARMOR_SETTING, "1"):
+        what = f"AppArmor restricts user namespaces. {apparmor} (outside any container)"
     elif _sysctl_equals("kernel/unprivileged_userns_clone", "0"):
         what = "As root: sysctl -w kernel.unprivileged_userns_clone=1"
+    elif step == STEP_ID_MAPS:
+        what = (
+            "A new user namespace gets no rights. In a container, run as a user other "
+            f"than root. On Ubuntu, AppArmor restricts them. {apparmor}"
+        )
     else:
         what = (
             "In Docker: docker run --security-opt seccomp=unconfined; elsewhere ask "
             "who runs this machine to allow unprivileged user namespaces"
         )
-    return f'{what}. Or use network="host", the default'
+    return what
 
 
 def _sysctl_equals(setting: str, value: str) -> bool:

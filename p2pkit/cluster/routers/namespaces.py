@@ -219,11 +219,12 @@ def _set_sysctl(name: str, value: int) -> None:
     try:
         Path("/proc/sys/net", name).write_text(str(value))
     except OSError as error:
-        if error.errno != errno.EROFS:
+        if error.errno not in (errno.EROFS, errno.EACCES, errno.EPERM):
             raise
         reason = (
-            "a NAT needs its own network settings, but /proc/sys is read-only; "
-            "in Docker, pass --security-opt systempaths=unconfined"
+            f"a NAT needs its own network settings, but writing /proc/sys/net/{name} "
+            f"is denied ({error.strerror}), as by Docker's AppArmor profile or its "
+            f"read-only /proc/sys. {private.CONTAINER_REMEDY}"
         )
         raise ClusterError(reason) from error
 
