@@ -155,7 +155,6 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
     "browser": browser,
     "tshark": tshark,
     "JupyterLab": lambda: package("jupyterlab", "notebook", "the notebooks"),
-    "pyvis": lambda: package("pyvis", "view", "pictures of the overlay"),
     "pandas": lambda: package("pandas", "view", "tables"),
     "matplotlib": lambda: package("matplotlib", "view", "plots"),
     "scapy": lambda: package("scapy", "capture", "packets"),

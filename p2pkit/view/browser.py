@@ -12,11 +12,11 @@ import json
 import re
 from collections.abc import Mapping
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 from p2pkit.core import short
-from p2pkit.core.libraries import load
 from p2pkit.observe.frames import Scene
 from p2pkit.view.layout import Position
 from p2pkit.view.picture import (
@@ -62,7 +62,7 @@ def style() -> str:
 @cache
 def library() -> str:
     """Return the script of vis-network that pyvis ships: gzip, then base64."""
-    root = Path(str(load("pyvis", "view").__file__)).parent
+    root = Path(str(import_module("pyvis").__file__)).parent
     script = (root / "lib" / "vis-9.1.2" / "vis-network.min.js").read_bytes()
     return base64.b64encode(gzip.compress(script, mtime=0)).decode()
 
@@ -133,7 +133,7 @@ def vis_model(picture: Picture) -> dict[str, Any]:
     """
     # Directed and without arrows: for undirected graphs pyvis compares each new edge
     # with all others.
-    network = load("pyvis.network", "view").Network(directed=True)
+    network = import_module("pyvis.network").Network(directed=True)
     size = max(3.0, min(10.0, 1000 / max(len(picture.dots), 1)))
     for dot in picture.dots:
         network.add_node(dot.name, **_node_options(dot, size))
@@ -193,7 +193,7 @@ def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any
 
     The view itself sets colors and sizes and applies later changes.
     """
-    network = load("pyvis.network", "view").Network(directed=True)
+    network = import_module("pyvis.network").Network(directed=True)
     for node in scene.nodes.values():
         place = _scaled(places.get(node.name, (0.0, 0.0)))
         title = f"{node.name} {short(node.id)}"

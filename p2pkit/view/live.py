@@ -150,7 +150,6 @@ class LiveView:
             if form == "browser":
                 self._page = Page(self._session, port).__enter__()
             else:
-                load("anywidget", "notebook")
                 from p2pkit.view.widget import OverlayWidget
 
                 self._cell.widget = OverlayWidget(self._session)

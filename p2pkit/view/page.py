@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
 
 from p2pkit.core import TransportError
-from p2pkit.core.libraries import load
 from p2pkit.view.browser import csp_header, page
 from p2pkit.view.session import Session
 
@@ -148,13 +147,14 @@ class Page:
             self._thread = None
 
     def _application(self) -> Any:
-        routing = load("starlette.routing", "view")
+        from starlette import applications, routing
+
         routes = [
             routing.Route("/", self._with_auth(self._on_page), methods=["GET"]),
             routing.Route("/events", self._with_auth(self._on_events), methods=["GET"]),
             routing.Route("/say", self._with_auth(self._on_post), methods=["POST"]),
         ]
-        return load("starlette.applications", "view").Starlette(routes=routes)
+        return applications.Starlette(routes=routes)
 
     def _with_auth(self, handle: _Handler) -> _Handler:
         from starlette.responses import PlainTextResponse
@@ -260,9 +260,9 @@ def is_loopback(host: str) -> bool:
 
 
 def _make_server(application: Starlette, started: threading.Event) -> Any:
-    uvicorn = load("uvicorn", "view")
+    import uvicorn
 
-    class Server(uvicorn.Server):  # type: ignore[misc, name-defined]
+    class Server(uvicorn.Server):
         async def startup(self, sockets: list[socket.socket] | None = None) -> None:
             await super().startup(sockets=sockets)
             started.set()

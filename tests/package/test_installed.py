@@ -1,49 +1,44 @@
 """The wheel works in an empty environment, away from the checkout."""
 
 import json
-import os
 import re
 import subprocess
-import sys
 from contextlib import suppress
 from urllib.request import urlopen
 
 import pytest
 
-from tests.repository import tree
+from tests.package.environments import (
+    ENVIRONMENT,
+    check_demo,
+    pip_install,
+    run_readme_example,
+)
 from tests.support.jupyterlab import is_listening
 from tests.support.solutions import files_in, leaks
 
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
-ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("PYTHON")}
 
 
 @pytest.fixture(scope="module")
 def installed(wheel, tmp_path_factory):
     """The `bin` folder of a new environment with the wheel and its student extra."""
-    folder = tmp_path_factory.mktemp("environment")
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
-    pip = [sys.executable, "-m", "pip", "--python", folder / "bin/python", "install"]
-    pins = ["-q", "--no-compile", "-c", tree.ROOT / "constraints.txt"]
-    subprocess.run([*pip, *pins, f"{wheel}[student]"], check=True, env=ENVIRONMENT)
-    return folder / "bin"
+    return pip_install(f"{wheel}[student]", tmp_path_factory.mktemp("student"))
 
 
-def test_the_readmes_example_runs(installed, tmp_path):
-    readme = (tree.ROOT / "README.md").read_text("utf-8")
-    example = re.search(r"```python\n(.*?)```", readme, re.S)[1]
-    (tmp_path / "example.py").write_text(example, "utf-8")
+@pytest.fixture(scope="module", params=["wheel", "git URL"])
+def plain(request, wheel, repository, tmp_path_factory):
+    """The `bin` folder of a new environment with p2pkit and no extra."""
+    source = wheel if request.param == "wheel" else f"git+{repository.as_uri()}"
+    return pip_install(source, tmp_path_factory.mktemp("plain"))
 
-    run = subprocess.run(
-        [installed / "python", "example.py"],
-        cwd=tmp_path,
-        env=ENVIRONMENT | {"BROWSER": "true"},
-        capture_output=True,
-        text=True,
-    )
 
-    assert run.returncode == 0, run.stderr
-    assert "hello" in run.stdout
+def test_a_plain_install_runs_the_readmes_example(plain, tmp_path):
+    assert "hello" in run_readme_example(plain, tmp_path)
+
+
+def test_a_plain_install_serves_the_demo(plain, tmp_path):
+    check_demo(plain, tmp_path)
 
 
 def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
