@@ -64,6 +64,8 @@ def _make_run(
     virtual = options.carrier == "virtual"
     isolated = virtual or options.network == "private"
     addresses = Addresses(options.addresses, options.port, alone=isolated)
+    if not isolated and not isinstance(given, Fleet):
+        addresses.claim_first_port()
     folder = None if virtual else private_folder()
 
     def make_carrier(on_exit: Callable[[int], None]) -> HostRunner:

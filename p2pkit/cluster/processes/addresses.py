@@ -1,17 +1,16 @@
 """Address allocation: one loopback IP per node in a /16, or one port per node.
 
 On Linux all of 127.0.0.0/8 is local, and any user may bind any address in it. A cluster
-reserves a /16 for its lifetime by binding one address in it, so concurrent clusters do
-not collide.
+reserves a /16 for its lifetime, so concurrent clusters do not collide, whoever runs
+them.
 """
 
 import errno
 import os
 import socket
 import sys
-from collections.abc import Iterator
 from contextlib import ExitStack
-from itertools import islice
+from itertools import product
 from typing import Literal
 
 from p2pkit.core import Address, ClusterError, TransportError
@@ -34,6 +33,9 @@ LAST_NET = 254
 NET_HOSTS = 254
 """Addresses in a /24, without the first and the last."""
 
+MAX_CLUSTERS = 250
+"""Maximum clusters with their own addresses on one machine: 127.2/16 to 127.251/16."""
+
 MAX_PORT = 65_535
 AddressMode = Literal["own", "shared"]
 
@@ -54,7 +56,7 @@ class Addresses:
 
     def __init__(self, kind: AddressMode, port: int | None, *, alone: bool) -> None:
         self.kind, self.port = kind, port
-        self._claim: tuple[socket.socket, ...] = ()
+        self._claim = ExitStack()
         self._net = 1
         self._machines = 0
         if kind == "own" and alone:
@@ -122,14 +124,32 @@ class Addresses:
         return places
 
     def close(self) -> None:
-        for one in self._claim:
-            one.close()
-        self._claim = ()
+        self._claim.close()
+
+    def claim_first_port(self) -> None:
+        """Reserve a fixed shared port, which is unbound while its node is dead."""
+        if self.kind == "shared" and self.port:
+            try:
+                self._claim = _reserve(f"port-{self.port}")
+            except OSError as error:
+                reason = (
+                    f"cannot reserve 127.0.0.1:{self.port} ({error.strerror}): if "
+                    f"another cluster here has port={self.port}, leave out port="
+                )
+                raise TransportError(reason) from error
 
     def _claim_net(self, port: int | None) -> None:
-        for self._net, self.port in _candidates(port):
+        # A port bound on all addresses, as by a BitTorrent client, is in use in every
+        # net, so the next ports are tried too.
+        ports = [port] if port else range(PORT, PORT + 9)
+        for self.port, step in product(ports, range(MAX_CLUSTERS)):
+            self._net = 2 + (os.getpid() + step) % MAX_CLUSTERS
             try:
-                self._claim = _bind_both(f"127.{self._net}.255.254", self.port)
+                with _reserve(f"net-{self._net}") as held:
+                    for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
+                        one = held.enter_context(socket.socket(socket.AF_INET, kind))
+                        one.bind((f"127.{self._net}.255.254", self.port))
+                    self._claim = held.pop_all()
             except OSError as error:
                 if error.errno not in (errno.EADDRINUSE, errno.EACCES):
                     reason = (
@@ -141,7 +161,8 @@ class Addresses:
                 return
         reason = (
             f"port {port or PORT} is taken in all of 127.0.0.0/8: end the program that "
-            "listens on it everywhere, or give the cluster another port="
+            "listens on it everywhere, or give the cluster another port=; if "
+            f'{MAX_CLUSTERS} clusters run on this machine, pass network="private"'
         )
         raise TransportError(reason)
 
@@ -166,21 +187,12 @@ def require_size(nodes: int, *, virtual: bool = False) -> None:
         raise ClusterError(reason)
 
 
-def _candidates(port: int | None) -> Iterator[tuple[int, int]]:
-    """Yield the (/16 subnet, port) pairs to try, from a per-process start."""
-    # A port bound on all addresses, as by a BitTorrent client, is in use in every net,
-    # so move on to the next port after a few attempts.
-    for number in [port] if port else range(PORT, PORT + 9):
-        start = os.getpid() % 250
-        nets = (2 + (start + step) % 250 for step in range(250))
-        yield from ((net, number) for net in islice(nets, 250 if port else 30))
+def _reserve(name: str) -> ExitStack:
+    """Hold a name among all users of this network; raise `OSError` if it is taken.
 
-
-def _bind_both(host: str, port: int) -> tuple[socket.socket, ...]:
-    with ExitStack() as stack:
-        held = []
-        for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
-            held.append(stack.enter_context(socket.socket(socket.AF_INET, kind)))
-            held[-1].bind((host, port))
-        stack.pop_all()  # both are bound, so keep them open
-    return tuple(held)
+    Linux frees an abstract Unix socket when its process exits; others have none.
+    """
+    with ExitStack() as held:
+        if sys.platform == "linux":
+            held.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0p2pkit-{name}")
+        return held.pop_all()
