@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
+import os
 import secrets
 import socket
 import threading
@@ -132,6 +134,12 @@ class Page:
             self.close()
             reason = f"the page's server did not start within {THREAD_TIMEOUT_S:g} s"
             raise TransportError(reason)
+        if is_on_hub():
+            reason = (
+                "JupyterHub does not forward this page: call watch(cluster) in a "
+                f"notebook, or forward it with ssh -L {self.port}:{HOST}:{self.port}"
+            )
+            logging.getLogger("p2pkit").warning(reason)
         return self
 
     def __exit__(self, *exc: object) -> None:
@@ -242,6 +250,11 @@ async def _read_message(request: Request) -> dict[str, Any] | None:
     except ValueError:
         return None
     return message if isinstance(message, dict) else None
+
+
+def is_on_hub() -> bool:
+    """Return whether this process descends from a server that JupyterHub started."""
+    return "JUPYTERHUB_SERVICE_PREFIX" in os.environ
 
 
 def is_loopback(host: str) -> bool:

@@ -167,3 +167,10 @@ def test_slow_tab_has_a_bounded_queue_and_is_marked_behind():
 
     assert tab.is_behind
     assert len(tab._waiting) <= MAX_QUEUED_MESSAGES
+
+
+def test_a_page_on_jupyterhub_says_how_to_reach_it(cluster, monkeypatch, caplog):
+    monkeypatch.setenv("JUPYTERHUB_SERVICE_PREFIX", "/user/ada/")
+
+    with watch(cluster, where="browser", show=False) as view:
+        assert f"ssh -L {urlsplit(view.url).port}:" in caplog.text

@@ -22,7 +22,7 @@ def lab(
 ) -> None:
     """Open JupyterLab on the lectures and labs.
 
-    Other arguments are passed to JupyterLab.
+    Other arguments are passed to JupyterLab. On JupyterHub, only copy the course.
     """
     from p2pkit.classroom.cli.lab import run_lab
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from p2pkit.classroom.lectures.course import LECTURES, ORIGINALS, student_files, update
 from p2pkit.cli.guard import fail, say, warn
 from p2pkit.observe.graph import install_line
+from p2pkit.view.page import is_on_hub
 
 OFFLINE = (
     "--LabApp.news_url=None",
@@ -39,6 +40,9 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     if find_spec("jupyterlab") is None:
         fail(f"JupyterLab is not installed here: {install_line('notebook')}")
     root = root_of(folder)
+    if is_on_hub():  # a second server could not be reached
+        say(f"The course is in {root}; open it in JupyterHub's file browser.")
+        return
     say(f"JupyterLab on {root}; its address follows. Ctrl-C twice ends it.")
     command = [sys.executable, "-m", "jupyterlab", f"--ServerApp.root_dir={root}"]
     command += OFFLINE

@@ -5,7 +5,7 @@ import json
 import pytest
 from nbformat import v4
 
-from p2pkit.classroom.cli.lab import FIRST_LECTURE, find_first_lecture, root_of
+from p2pkit.classroom.cli.lab import FIRST_LECTURE, find_first_lecture, root_of, run_lab
 
 FIRST = "lectures/1_introduction/00_start_here.ipynb"
 CHORD = "lectures/3_distributed_hash_tables/07_chord.ipynb"
@@ -137,3 +137,17 @@ def test_an_installed_course_is_copied_once(here, checkout, tmp_path, monkeypatc
     assert text_of(copy / FIRST) == "mine"
     assert text_of(copy / "labs/lab3.ipynb") == f"[lecture](../{CHORD})"
     assert not (copy / "labs/source").exists()
+
+
+def test_on_jupyterhub_the_course_is_copied_and_no_server_starts(
+    checkout, monkeypatch, capsys
+):
+    pytest.importorskip("jupyterlab")
+    monkeypatch.chdir(checkout)
+    monkeypatch.setenv("JUPYTERHUB_SERVICE_PREFIX", "/user/ada/")
+    monkeypatch.setattr("os.execv", lambda *_: pytest.fail("a server was started"))
+
+    run_lab(None, [])
+
+    assert (checkout / FIRST).is_file()
+    assert f"The course is in {checkout}" in capsys.readouterr().out
