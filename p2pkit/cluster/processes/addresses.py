@@ -1,8 +1,7 @@
 """Address allocation: one loopback IP per node in a /16, or one port per node.
 
 On Linux all of 127.0.0.0/8 is local, and any user may bind any address in it. A cluster
-reserves a /16 for its lifetime, so concurrent clusters do not collide, whoever runs
-them.
+reserves a /16 for its lifetime, so concurrent clusters of any users do not collide.
 """
 
 import errno
