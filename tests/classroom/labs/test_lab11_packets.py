@@ -2,19 +2,34 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.parity import warning
-from p2pkit.classroom.lab_files.verify import apply_wrong_answer, read_wrong
+from p2pkit.classroom.lab_files import released
+from p2pkit.classroom.lab_files.verify import (
+    apply_wrong_answer,
+    points_of,
+    read_wrong,
+    valid_cases,
+)
 from p2pkit.classroom.labs.lab11_packets import LAB
-from p2pkit.classroom.labs.lab11_packets.codec import CODEC
+from p2pkit.classroom.labs.lab11_packets.codec import CODEC, MAX_COUNT
+from p2pkit.classroom.labs.lab11_packets.traffic import (
+    RESTARTED,
+    at_server,
+    attack,
+    capture,
+)
 from p2pkit.classroom.labs.lab11_packets.wire import Peers, Query, Retry
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.sandbox import Sandbox, SandboxSubject
 from p2pkit.core import LabError, RemoteProtocolError
+from p2pkit.harness import LocalSubject
 from tests.classroom.labs.test_solutions_graded import COURSE, failed_checks
 from tests.support.sandbox import LIMITS, needs_sandbox, sandbox_of
 
@@ -31,6 +46,30 @@ def known_networks():
 def open_socket():
     from scapy.supersocket import socket
     socket.socket().close()
+"""
+
+DEFENSE_CELL = """
+from p2pkit.classroom.labs.lab11_packets import Node, Retry
+
+class Guarded(Node):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self.cookies, self.served = {{}}, []
+
+    def cookie(self, sender, age=0):
+        key = sender, self.ctx.now() // {lifetime_s} - age
+        return self.cookies.setdefault(key, self.ctx.rng.randbytes(8))
+
+    def on_query(self, sender, query):
+        second = sender, self.ctx.now() // 1
+        retry = Retry(query.txid, self.cookie(sender))
+        if query.cookie not in (self.cookie(sender), self.cookie(sender, 1)):
+            self.ctx.send(sender, retry)
+        elif {serves}:
+            self.served.append(second)
+            self.answer(sender, query)
+            if {renews}:
+                self.ctx.send(sender, retry)
 """
 
 
@@ -90,3 +129,57 @@ def test_codec_accepts_only_whole_messages(message: object) -> None:
 def test_codec_refuses_a_cookie_of_the_wrong_size() -> None:
     with pytest.raises(ValueError, match="8 bytes, not 9"):
         CODEC.encode(Retry(1, bytes(9)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "design",
+    [
+        {"lifetime_s": 10},
+        {"lifetime_s": 300},
+        {"serves": "query.count <= 20 and self.served.count(second) < 8"},
+        {"renews": "query.cookie != retry.cookie"},
+    ],
+    ids=["short cookies", "long cookies", "caps after the cookie", "early renewal"],
+)
+def test_other_defenses_that_meet_the_goal_earn_every_point(
+    design: dict[str, Any],
+) -> None:
+    namespace: dict[str, Any] = {"__name__": "__lab__"}
+    choices = {"lifetime_s": 60, "serves": True, "renews": False} | design
+    exec(DEFENSE_CELL.format(**choices), namespace)
+    subject = LocalSubject(namespace, LAB.all_closed)
+    hidden = valid_cases(COURSE.source(LAB.slug), LAB)
+
+    for check in LAB["5.1"], LAB["5.2"]:
+        assert points_of(LAB, check, subject, "", hidden[check.id]) == check.points
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_restarted_client_wraps_its_txid_and_is_no_victim(seed: int) -> None:
+    run, _ = capture(attack(6, seed, victims=3, forged=10))
+
+    own = [x for x in at_server(run) if x[0].peer == run.names[RESTARTED]]
+    txids = [one.message.txid for one, _ in own if isinstance(one.message, Query)]
+    assert txids[:2] == [65_535, 0]
+    assert txids[-1] != len(txids) - 2
+    assert not any(is_forged for _, is_forged in own)
+
+
+def test_notebook_does_not_reveal_the_limit_on_count() -> None:
+    text = "".join(cell.source for cell in released(COURSE.source(LAB.slug)).cells)
+
+    assert not re.search(rf"\b({MAX_COUNT}\b|13\.9)", text)
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (bytes(15), "does not begin with a whole PEX header"),
+        (CODEC.encode(Query(1, MAX_COUNT + 1)), "more peers than a node gives"),
+        (CODEC.encode(Query(1, 2)) + b"a", "body does not match"),
+    ],
+)
+def test_codec_says_why_it_drops_a_query(data: bytes, reason: str) -> None:
+    with pytest.raises(RemoteProtocolError, match=reason):
+        CODEC.decode(data)

@@ -1,12 +1,12 @@
 """The checks of lab 11: the layer, the ledger, spoofing, the detector, the defense."""
 
-from collections import Counter
+from statistics import fmean
 from typing import Any
 
 from msgspec.structs import asdict, replace
 
 from p2pkit.classroom.labs.check import Case, check, essential, number_of
-from p2pkit.classroom.labs.lab11_packets.codec import CODEC, ENTRY, MAX_COUNT, SPEC
+from p2pkit.classroom.labs.lab11_packets.codec import CODEC, ENTRY, HEADER, SPEC
 from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, capture
 from p2pkit.classroom.labs.lab11_packets.wire import TXIDS, Peers, Query, Retry
 from p2pkit.core import Address, LabError, P2PError, Settings, Targets
@@ -19,6 +19,7 @@ from p2pkit.observe.capture.tap_merge import datagram
 ETHERNET, IP, UDP = 14, 20, 8  # header sizes in bytes
 NO_SUM = bytes(2)  # a UDP checksum that the receiver does not verify
 VICTIM, ATTACKER = ("127.1.0.1", 7000), ("127.1.0.2", 7000)
+HONEST = Query(0, 20, agent=b"kelp/2")  # as greedy as an honest client gets
 
 CAPTURES: dict[str, dict[str, Any]] = {
     "no attack": {"victims": 0},
@@ -70,18 +71,20 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
         validate_crafted(data, Targets(ends))
         query = CODEC.decode(payload := data[IP + UDP :])
     except (P2PError, TypeError) as error:
-        reason = f"forge must return the bytes of an IP packet with a query: {error}"
+        reason = f"the packet from forge would be dropped: {error}"
         raise LabError(reason) from error
     right = datagram(*ends, payload, 0)[ETHERNET : ETHERNET + IP + UDP]
     # The IP protocol, then addresses, ports, UDP length and checksum.
     is_sent = data[9] == right[9] and data[12:28] in (right[12:], right[12:26] + NO_SUM)
-    count = query.count if is_sent and isinstance(query, Query) else 0
-    factor = (IP + UDP + len(CODEC.encode(Peers(0, ends[:1] * count)))) / len(data)
-    hint = "is it valid UDP from the victim to the server, with no optional byte?"
-    findings = [
-        ask(f"a factor of {x} or more", factor >= x, str(x), f"{factor:.2f}", hint)
-        for x in (1.1, 13.9)  # the largest response to the shortest query has 13.95
-    ]
+    if not is_sent or not isinstance(query, Query):
+        reason = "send a UDP query from victim to server, and let scapy set checksums"
+        raise LabError(reason)
+    factor = (IP + UDP + HEADER.size + ENTRY.size * query.count) / len(data)
+    # Never shown: a student could compute the node's limit on `count` from it.
+    best = (IP + UDP + CODEC.max_bytes) / (IP + UDP + len(CODEC.encode(Query(0, 0))))
+    hint = "can the query be shorter, or the response longer?"
+    goals = {"1.1 or more": factor >= 1.1, "the largest possible": factor >= best}
+    findings = [ask(f"factor: {x}", goals[x], x, f"{factor:.2f}", hint) for x in goals]
     return Verdict(tuple(findings), case.seed)
 
 
@@ -99,56 +102,80 @@ def detects(subject: Subject, case: Case) -> Verdict:
     return _all_of(case, *findings)
 
 
-def _handshake(node: OneNode, client: Address) -> bytes:
-    """Query as an honest client; return its cookie, or raise if it is not served."""
-    query = Query(7, 5, agent=b"kelp/2")
-    said = [one.message for one in node.hear(client, query) if one.to == client]
-    if len(said) == 1 and isinstance(said[0], Retry) and said[0].txid == query.txid:
-        node.hear(client, Query(9, 1))  # spoofed, and must not lock the client out
-        query = replace(query, cookie=said[0].cookie)
-        said = [one.message for one in node.hear(client, query) if one.to == client]
-    if [(one.txid, len(getattr(one, "peers", ()))) for one in said] != [(7, 5)]:
-        reason = f"a client must get peers after at most one Retry, but got {said}"
+def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
+    """Send the query after `last` amid `flood` spoofed ones; return it if served."""
+    node.wait(1.0)
+    query = replace(last, txid=last.txid + 1)
+    for _ in range(2):
+        for txid in range(TXIDS - flood, TXIDS):
+            node.hear(client, Query(txid, 1))
+        said = [x.message for x in node.hear(client, query) if x.to == client]
+        said = [x for x in said if x.txid == query.txid]
+        if not (retries := [x for x in said if isinstance(x, Retry)]):
+            break
+        query = replace(query, cookie=retries[-1].cookie)
+    got = sum(len(x.peers) for x in said if isinstance(x, Peers))
+    if got != query.count:
+        reason = (
+            f"an honest client must get its {query.count} peers after at most one "
+            f"Retry, but got {got} amid {flood} spoofed queries in its name"
+        )
         raise LabError(reason)
-    return query.cookie
+    return query
+
+
+def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
+    """Spoof each query, and a small copy, once a second until one is amplified."""
+    for query in queries + [replace(one, count=1, agent=b"") for one in queries]:
+        said, sent = node.hear(VICTIM, query) + node.wait(1.0), len(CODEC.encode(query))
+        if (back := sum(len(CODEC.encode(one.message)) for one in said)) > sent:
+            break
+    hint = "what can only an address's owner know?"
+    return ask(claim, back <= sent, f"at most {sent} bytes", f"{back} bytes", hint)
 
 
 @check("5.1", "Guarded amplifies no spoofed query", points=18, kind="one peer",
        names=("Guarded",), cookies=("none", "the attacker's own"))  # fmt: skip
 def defends(subject: Subject, case: Case) -> Verdict:
-    guarded, findings = subject.protocol("Guarded", SPEC), []
-    elsewhere = _handshake(OneNode(guarded, Settings(), 0, case.seed + 1), VICTIM)
-    node = OneNode(guarded, Settings(), 0, case.seed)
-    first = _handshake(node, VICTIM)
+    guarded = subject.protocol("Guarded", SPEC)
+    node, other = (OneNode(guarded, Settings(), 0, case.seed + n) for n in (0, 1))
+    elsewhere = _poll(other, VICTIM, HONEST, flood=300)
+    findings = [_spoof(node, "the first queries that a node receives", [HONEST] * 3)]
     for name in case["cookies"]:
-        node.wait(601.0 if name == "ten minutes old" else 0.0)
-        own = int.from_bytes(_handshake(node, ATTACKER))
-        _handshake(node, VICTIM)
+        if not findings[-1].holds:
+            break  # so that the last events show the amplified query
+        node = OneNode(guarded, Settings(), 0, case.seed)
+        first, own = _poll(node, VICTIM, HONEST), _poll(node, ATTACKER, HONEST)
+        last = replace(HONEST, txid=TXIDS // 2)  # the victim restarts
+        for _ in range(600 if name == "ten minutes old" else 1):
+            last = _poll(node, VICTIM, last)
+        near = [(int.from_bytes(own.cookie) + n) % 2**64 for n in range(-3, 4)]
         tried = {
-            "none": [bytes(8)] * 20, "the attacker's own": [own.to_bytes(8)],
-            "close to its own": [((own + n) % 2**64).to_bytes(8) for n in range(-3, 4)],
-            "from another node": [elsewhere], "ten minutes old": [first],
+            "none": [replace(last, txid=last.txid + 1, cookie=bytes(8))] * 10,
+            "close to its own": [replace(own, cookie=x.to_bytes(8)) for x in near],
+            "the attacker's own": [own], "from another node": [elsewhere],
+            "ten minutes old": [first],
         }  # fmt: skip
-        queries = [Query(n, MAX_COUNT, one) for n, one in enumerate(tried[name])]
-        said = [x for one in queries for x in node.hear(VICTIM, one)] + node.wait(2.0)
-        sent = sum(len(CODEC.encode(one)) for one in queries)
-        back = sum(len(CODEC.encode(one.message)) for one in said)
-        claim, hint = f"cookie: {name}", "what can only an address's owner know?"
-        findings.append(ask(claim, back <= sent, f"at most {sent} bytes", back, hint))
-    _handshake(node, VICTIM)
+        findings.append(_spoof(node, f"cookie: {name}", tried[name]))
     return _all_of(case, *findings, events=node.last_events())
 
 
 @check("5.2", "Guarded costs clients few round trips", points=8, kind="cost",
-       names=("Guarded",), needs=("5.1",), victims=1, loss=0.05)  # fmt: skip
+       names=("Guarded",), needs=("5.1",), victims=1, loss=0.05,
+       cookies=())  # fmt: skip
 def is_cheap(subject: Subject, case: Case) -> Verdict:
+    # `needs` covers only the visible attackers of 5.1; a hidden case names the others.
+    if not (defense := defends(subject, case)).passed:
+        return defense
     scenario = attack(4, case.seed, case["victims"], loss=case["loss"], lasts_s=130.0)
     run = play_whole(subject.protocol("Guarded", SPEC), scenario)
-    real = Counter((x.peer, type(x.message)) for x, fake in at_server(run) if not fake)
+    seen: dict[str, dict[int, list[type]]] = {name: {} for name in run.names[1:]}
+    for one in (x for x, fake in at_server(run) if not fake):
+        seen[one.peer].setdefault(one.message.txid, []).append(type(one.message))
     # The solution reaches 96% to 99% in 100 runs with 10% loss.
-    least = min(real[x, Peers] / max(1, real[x, Query]) for x in run.names[1:])
-    claim, hint = "each client's queries get peers", "how long is a cookie valid?"
-    finding = ask(claim, least >= 0.85, "85% or more", f"{least:.0%}", hint)
+    least = min(fmean(x == [Query, Peers] for x in seen[y].values()) for y in seen)
+    claim, hint = "queries get peers and no Retry", "how long is a cookie valid?"
+    finding = ask(claim, least >= 0.85, "85% for each client", f"{least:.0%}", hint)
     return _all_of(case, finding, events=run.last_events())
 
 
@@ -157,10 +184,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     scenario = attack(case["clients"], case["seed"])
     run = play_whole(subject.protocol("Guarded", SPEC), scenario)
     server, victim = run.names[0], run.names[scenario.acts[0].node]
-    run.roles = dict.fromkeys(run.names, "client") | {
-        server: "server",
-        victim: "victim",
-    }
+    run.roles = dict.fromkeys(run.names, "client")
+    run.roles |= {server: "server", victim: "victim"}
     for one, is_forged in at_server(run):
         if isinstance(one.message, Retry) and not is_forged:
             run.label(one.peer, "asked to retry", "orange", one.at_s)

@@ -34,17 +34,20 @@ class PexCodec:
 
     def decode(self, data: bytes) -> Query | Peers | Retry:
         """Return the message in `data`, or raise `RemoteProtocolError`."""
+        reason = "it does not begin with a whole PEX header"
         if data.startswith(MAGIC) and len(data) >= HEADER.size:
             _, txid, cookie, kind, count = HEADER.unpack_from(data)
             body, size = data[HEADER.size :], len(data) - HEADER.size
-            if kind == QUERY and count <= MAX_COUNT and body and body[0] == size - 1:
+            reason = "its body does not match the type and lengths in its header"
+            if kind == QUERY and count > MAX_COUNT:
+                reason = "it asks for more peers than a node gives"
+            elif kind == QUERY and body and body[0] == size - 1:
                 return Query(txid, count, cookie, body[1:])
             if kind == PEERS and size == count * ENTRY.size:
                 entries = ENTRY.iter_unpack(body)
                 return Peers(txid, tuple((inet_ntoa(a), b) for a, b in entries))
             if kind == RETRY and not body:
                 return Retry(txid, cookie)
-        reason = "not a valid PEX message"
         raise RemoteProtocolError(reason)
 
 

@@ -13,7 +13,7 @@ from p2pkit.harness.run import Entry
 from p2pkit.harness.subject import examined
 from p2pkit.observe.capture.tap_merge import datagram
 
-CRAWLER, RESTARTED, CRAWL_COUNT, MIN_FRAME_BYTES = 1, 2, 20, 60
+CRAWLER, RESTARTED, CRAWL_COUNT, MIN_FRAME_BYTES, KILL_S = 1, 2, 20, 60, 3.0
 
 OFFSETS = range(2_000, TXIDS - 2_000)
 """Distances of a forged txid from the victim's first, so that it equals no real one."""
@@ -24,6 +24,8 @@ class Client(Node):
 
     def __init__(self, ctx: Context, config: Settings) -> None:
         super().__init__(ctx, config)
+        if ctx.me.id == RESTARTED and ctx.now() < KILL_S:
+            self._txid = TXIDS - 2  # wraps around after one query
         # Rates differ, so that a few more queries do not give a victim away.
         self._first_txid, self.period_s = self._txid, ctx.rng.uniform(0.4, 1.2)
         if ctx.me.id == CRAWLER:  # asks for as much as a flood does, and as often
@@ -57,7 +59,7 @@ def attack(
     return Scenario(
         clients + 1, seed, Settings(), joins=dict.fromkeys(nodes, (0,)),
         acts=tuple(acts), lasts_s=lasts_s, others=dict.fromkeys(nodes, client),
-        fates=(Fate(3.0, RESTARTED, "kill"), Fate(4.0, RESTARTED, "start")),
+        fates=(Fate(KILL_S, RESTARTED, "kill"), Fate(KILL_S + 1, RESTARTED, "start")),
         link=Link(latency=Constant(0.01), loss=loss), subnet=1 + seed % 250,
         places=tuple((host, 1) for host in rng.sample(range(1, 255), clients + 1)),
     )  # fmt: skip
