@@ -20,11 +20,11 @@ def install_line(extra: str) -> str:
     return f'python -m pip install "p2pkit[{extra}]"'
 
 
-def load(module: str, extra: str) -> Any:
+def load(module: str, extra: str = "") -> Any:
     """Import an optional dependency.
 
     `module` is a name such as ``pandas`` or ``pyvis.network``, and `extra` the p2pkit
-    extra that provides it, such as ``view``. If it is missing, raises
+    extra that provides it, if any, such as ``view``. If it is missing, raises
     `ModuleNotFoundError` with installation instructions.
     """
     try:
@@ -32,7 +32,7 @@ def load(module: str, extra: str) -> Any:
     except ModuleNotFoundError as error:
         if error.name != module.partition(".")[0]:
             raise
-        advice = install_line(extra)
+        advice = install_line(extra) if extra else f"python -m pip install {error.name}"
         reason = f"this needs {error.name}, which is not installed here: {advice}"
         raise ModuleNotFoundError(reason, name=error.name) from error
 

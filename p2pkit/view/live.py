@@ -110,7 +110,7 @@ def _resolve_where(where: str) -> str:
         return "browser"
     if has_front_end(shell):
         try:
-            load("anywidget", "notebook")
+            load("anywidget")
         except ModuleNotFoundError as error:
             warnings.warn(f"a still picture, since {error}", stacklevel=3)
         else:

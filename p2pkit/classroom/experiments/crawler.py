@@ -78,7 +78,7 @@ class Crawl:
 
     def graph(self) -> nx.Graph[str]:
         """Return the graph of the links that peers reported."""
-        graph: nx.Graph[str] = load("networkx", "view").Graph()
+        graph: nx.Graph[str] = load("networkx").Graph()
         graph.add_nodes_from(map(format_address, self.named))
         for peer, others in self.answers.items():
             here = format_address(peer)

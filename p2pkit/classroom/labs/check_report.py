@@ -232,7 +232,7 @@ def _overlay(one: Overlay) -> str:
     from p2pkit.view.picture import picture as compose
     from p2pkit.view.svg import write_svg
 
-    graph = load("networkx", "view").DiGraph()
+    graph = load("networkx").DiGraph()
     for number, (name, group) in enumerate(one.nodes.items()):
         graph.add_node(name, id=number, role=group, state="alive", address="")
     graph.add_edges_from(one.links, kind="link")

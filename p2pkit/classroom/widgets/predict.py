@@ -98,7 +98,7 @@ class Predict:
     def _focused(self, saved: Any, keep: output.Keep) -> Any:
         """Return the widget with a script that gives it the keyboard."""
         script = {"_esm": Path(__file__).with_name("focus.js").read_text("utf-8")}
-        focus = type("Focus", (load("anywidget", "notebook").AnyWidget,), script)
+        focus = type("Focus", (load("anywidget").AnyWidget,), script)
         box = self._widget(saved, keep)
         box.children += (focus(),)
         return box
