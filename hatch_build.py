@@ -1,6 +1,7 @@
-"""Adds stub files for old import paths to the wheel, so type checkers can see them.
+"""Adds the commit to the wheel and the sdist, and stubs for old paths to the wheel.
 
-At run time an import hook serves these paths; see ``p2pkit/_aliases.py``.
+The stubs let type checkers see old import paths. At run time an import hook serves
+these; see ``p2pkit/_aliases.py``.
 """
 
 from __future__ import annotations
@@ -51,18 +52,23 @@ def _stub_path(module: str) -> str:
     return module.removeprefix("p2pkit.").replace(".", "/") + ".pyi"
 
 
-class StubsHook(BuildHookInterface[Any]):
-    """Writes the stubs to a temporary folder, and includes that in the wheel."""
+class GeneratedFilesHook(BuildHookInterface[Any]):
+    """Writes files to a temporary folder, and includes that in the build."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Write the stubs; an editable install gets a partial stub package."""
+        """Write the files; an editable install gets only a partial stub package."""
         self._folder = TemporaryDirectory()
         is_editable, package = version == "editable", "p2pkit"
-        files = dict(stubs(Path(self.root), is_editable=is_editable))
+        root, files = Path(self.root), {}
+        if self.target_name == "wheel":
+            files = dict(stubs(root, is_editable=is_editable))
         included = build_data["force_include"]
         if is_editable:
             files["py.typed"], package = "partial\n", "p2pkit-stubs"
             included = build_data["force_include_editable"]
+        else:
+            commit = runpy.run_path(str(root / "p2pkit" / "_origin.py"))["commit"]
+            files["_commit.txt"] = f"{commit(root)}\n"
         for name, text in files.items():
             path = Path(self._folder.name, name)
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -28,7 +28,10 @@ COPY p2pkit ./p2pkit
 COPY notebooks ./notebooks
 COPY labs ./labs
 COPY docs ./docs
-RUN /opt/p2pkit/bin/pip install -q --no-deps .
+# The build sees no .git, so build.sh passes the commit that `p2pkit --version` names.
+ARG COMMIT=""
+RUN if [ -n "$COMMIT" ]; then echo "$COMMIT" > p2pkit/_commit.txt; fi \
+    && /opt/p2pkit/bin/pip install -q --no-deps .
 
 FROM ${BASE}
 # iproute2 and nftables build NATs, tshark dissects packets, acl shares the work folder.

@@ -8,6 +8,9 @@ cd "$(dirname "$0")/.."
 tag=${TAG:-p2pkit}
 base=${BASE:-$(sed -n 's/^ARG BASE=//p' docker/Dockerfile)}
 local_base=p2pkit-base:bookworm
+commit=$(python3 -c 'import runpy; print(runpy.run_path("p2pkit/_origin.py")["commit"]())' ||
+    true)
+build=(docker build -f docker/Dockerfile --build-arg COMMIT="$commit" -t "$tag")
 
 fail() { echo "cannot build the image: $*" >&2; exit 1; }
 have() { docker image inspect "$1" &>/dev/null; }
@@ -15,7 +18,7 @@ have() { docker image inspect "$1" &>/dev/null; }
 docker info &>/dev/null || fail "no Docker engine answers; start Docker and run this again"
 if [[ $base != "$local_base" ]]; then
     if have "$base" || docker pull -q "$base"; then
-        exec docker build -f docker/Dockerfile --build-arg BASE="$base" -t "$tag" .
+        exec "${build[@]}" --build-arg BASE="$base" .
     fi
     [[ -z ${BASE:-} ]] || fail "BASE=$BASE is neither here nor can it be pulled"
     echo "$base cannot be pulled; using the local base $local_base." >&2
@@ -37,5 +40,5 @@ if ! have "$local_base"; then
 fi
 python3 -m pip download -q --only-binary=:all: --python-version 3.11 \
     -c constraints.txt -d docker/wheelhouse '.[student,dask]' hatchling
-docker build -f docker/Dockerfile --network host --force-rm \
-    --build-arg BASE="$local_base" --build-arg PIP_NO_INDEX=1 -t "$tag" .
+"${build[@]}" --network host --force-rm \
+    --build-arg BASE="$local_base" --build-arg PIP_NO_INDEX=1 .

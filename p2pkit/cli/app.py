@@ -13,6 +13,7 @@ from typing import Annotated, Any
 import typer
 
 from p2pkit import __version__, _addons
+from p2pkit._origin import commit
 from p2pkit.cli import commands
 from p2pkit.cli.guard import EXIT_INTERRUPTED, loaded, say, warn
 from p2pkit.cli.links import handlers
@@ -22,7 +23,7 @@ CORE_COMMANDS = ("demo", "node", "call", "get", "capture", "rack", "doctor")
 
 def _print_version(is_asked: bool) -> None:
     if is_asked:
-        say(f"p2pkit {__version__}")
+        say(f"p2pkit {__version__} (commit {commit()})")
         raise typer.Exit
 
 
@@ -112,7 +113,7 @@ def __getattr__(name: str) -> typer.Typer:
 def main() -> None:
     """Run the command line."""
     if sys.argv[1:] == ["--version"]:  # it needs no add-on
-        say(f"p2pkit {__version__}")
+        say(f"p2pkit {__version__} (commit {commit()})")
         return
     try:
         build(next((one for one in sys.argv[1:] if one[:1] != "-"), ""))()

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
 
 import msgspec
 
+from p2pkit._origin import origin
 from p2pkit.cluster.carrier import Adjacency, HostConfig
 from p2pkit.cluster.keywords import bare_settings
 from p2pkit.cluster.machines.dask import DaskLauncher
@@ -549,8 +550,8 @@ def _build_overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> O
 
 # Run folders: settings, seed, versions and trace, so that a run can be repeated.
 
-PACKAGES = ("p2pkit", "msgspec", "pyzmq", "cloudpickle", "networkx", "uvloop")
-"""The packages whose versions are recorded, since they may affect a run."""
+PACKAGES = ("msgspec", "pyzmq", "cloudpickle", "networkx", "uvloop")
+"""The libraries whose versions are recorded, since they may affect a run."""
 
 
 def private_folder() -> Path:
@@ -630,7 +631,7 @@ def _wrap_write_errors(folder: Path) -> Iterator[None]:
 
 
 def _versions() -> dict[str, str]:
-    found = {"python": platform.python_version(), "system": sys.platform}
+    found = {"python": platform.python_version(), "system": sys.platform, **origin()}
     for name in PACKAGES:
         try:
             found[name] = version(name)

@@ -8,10 +8,14 @@ from urllib.request import urlopen
 
 import pytest
 
+from p2pkit import __version__
+from p2pkit._origin import commit
 from tests.package.environments import (
     ENVIRONMENT,
     check_demo,
+    git,
     pip_install,
+    run,
     run_readme_example,
 )
 from tests.support.jupyterlab import is_listening
@@ -27,9 +31,13 @@ def installed(wheel, tmp_path_factory):
 
 
 @pytest.fixture(scope="module", params=["wheel", "git URL"])
-def plain(request, wheel, repository, tmp_path_factory):
+def source(request, wheel, repository):
+    return str(wheel) if request.param == "wheel" else f"git+{repository.as_uri()}"
+
+
+@pytest.fixture(scope="module")
+def plain(source, tmp_path_factory):
     """The `bin` folder of a new environment with p2pkit and no extra."""
-    source = wheel if request.param == "wheel" else f"git+{repository.as_uri()}"
     return pip_install(source, tmp_path_factory.mktemp("plain"))
 
 
@@ -39,6 +47,15 @@ def test_a_plain_install_runs_the_readmes_example(plain, tmp_path):
 
 def test_a_plain_install_serves_the_demo(plain, tmp_path):
     check_demo(plain, tmp_path)
+
+
+def test_a_plain_install_names_its_commit(plain, source, repository):
+    is_url = source.startswith("git+")
+    built_from = git(repository, "rev-parse", "HEAD") if is_url else commit()
+
+    said = run(plain / "p2pkit", "--version", cwd=repository.parent)
+
+    assert said == f"p2pkit {__version__} (commit {built_from})\n"
 
 
 def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
@@ -71,7 +88,7 @@ def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
 
 
 def test_labs_list_explains_where_to_get_the_lab_sources(installed, tmp_path):
-    run = subprocess.run(
+    done = subprocess.run(
         [installed / "p2pkit", "labs", "list"],
         cwd=tmp_path,
         env=ENVIRONMENT,
@@ -79,5 +96,5 @@ def test_labs_list_explains_where_to_get_the_lab_sources(installed, tmp_path):
         text=True,
     )
 
-    assert run.returncode != 0
-    assert "clone the p2pkit repository" in " ".join(run.stderr.split())
+    assert done.returncode != 0
+    assert "clone the p2pkit repository" in " ".join(done.stderr.split())

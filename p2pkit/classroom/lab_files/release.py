@@ -19,6 +19,7 @@ from urllib.parse import unquote
 
 import msgspec
 
+from p2pkit._origin import origin
 from p2pkit.classroom.grading.syntax import python_of
 from p2pkit.classroom.lab_files.rosters import ID_RULE, STUDENT
 from p2pkit.classroom.labs.lab import (
@@ -85,7 +86,11 @@ def release(
     paths = []
     for slug in slugs or course.slugs:
         path = into / f"{slug}.ipynb"
-        write(released(course.source(slug), student, secret), path)
+        notebook = released(course.source(slug), student, secret)
+        # The course's own notebooks are committed, so they cannot name their commit.
+        if student or into.resolve() != course.root.resolve():
+            notebook.metadata["released_with"] = origin()
+        write(notebook, path)
         copy_package(course.package(slug), into)
         paths.append(path)
     return paths
@@ -132,6 +137,7 @@ class Template:
 
     def __init__(self, source: Any) -> None:
         notebook = released(source)
+        notebook.metadata["released_with"] = origin()
         self._personal = []
         for cell, mark in marked(notebook):
             if OPEN_CALL.search(cell.source):
@@ -566,8 +572,8 @@ class Course:
             reason = (
                 f"{self.root} has no labs: {self.root / SOURCE_DIR} is missing or "
                 f"empty, seen from {Path.cwd()}. The installed package holds no "
-                "solutions: clone the p2pkit repository and pass its labs folder with "
-                "--course"
+                "solutions: clone the p2pkit repository, check out the commit that "
+                "`p2pkit --version` names, and pass its labs folder with --course"
             )
             raise LabError(reason)
         return self.slugs

@@ -32,7 +32,8 @@ def text_of(notebook: object) -> str:
 
 @pytest.mark.slow
 def test_committed_notebook_is_the_released_source(slug: str, tmp_path: Path) -> None:
-    release(COURSE, tmp_path)
+    (tmp_path / "source").symlink_to(COURSE.root / "source")
+    release(Course(tmp_path), tmp_path, slugs=[slug])
 
     fresh = (tmp_path / f"{slug}.ipynb").read_bytes()
 
