@@ -65,7 +65,7 @@ def _make_run(
     isolated = virtual or options.network == "private"
     addresses = Addresses(options.addresses, options.port, alone=isolated)
     if not isolated and not isinstance(given, Fleet):
-        addresses.claim_first_port()
+        addresses.claim_ports(1)  # the others follow as nodes are added
     folder = None if virtual else private_folder()
 
     def make_carrier(on_exit: Callable[[int], None]) -> HostRunner:

@@ -36,7 +36,7 @@ class SameStart:
 
 addresses.os = SameStart
 with Cluster(Kademlia, 4, 1, seed=7, **json.loads(sys.argv[1])).wait_ready() as cluster:
-    cluster.kill(0)
+    cluster.kill([0, 3])
     print(json.dumps(cluster.addresses), flush=True)
     sys.stdin.read()
 """
@@ -44,7 +44,7 @@ with Cluster(Kademlia, 4, 1, seed=7, **json.loads(sys.argv[1])).wait_ready() as 
 
 @contextmanager
 def other_user(**options: object) -> Iterator[list[tuple[str, int]]]:
-    """Run a cluster whose first node is dead in a process; yield its addresses."""
+    """Run a cluster in a process, its first and last node dead; yield its addresses."""
     argv = [sys.executable, "-c", OTHER_USER, json.dumps(options)]
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
         assert other.stdout is not None
@@ -80,16 +80,35 @@ def test_clusters_with_one_seed_share_no_ip_address(
 
 
 @pytest.mark.slow
-def test_the_first_shared_port_stays_reserved_while_its_node_is_dead() -> None:
-    port = free_ports(4)
+@pytest.mark.parametrize(
+    ("offset", "nodes", "taken"), [(1, 1, 1), (4, 2, 4), (0, 2, 1)]
+)
+def test_shared_ports_stay_reserved_while_their_nodes_are_dead(
+    offset: int, nodes: int, taken: int
+) -> None:
+    base = free_ports(6)
+    ours = Cluster(Kademlia, nodes, 1, seed=7, addresses="shared", port=base + offset)
     with (
-        other_user(addresses="shared", port=port),
-        pytest.raises(TransportError, match=f"another cluster .* port={port}"),
+        other_user(addresses="shared", port=base + 1),
+        pytest.raises(TransportError, match=f":{base + taken} .* another cluster"),
     ):
-        Cluster(Kademlia, 1, seed=7, addresses="shared", port=port).start()
+        ours.start()
 
-    with Cluster(Kademlia, 1, seed=7, addresses="shared", port=port) as cluster:
-        assert cluster.addresses[0] == ("127.0.0.1", port)
+    with Cluster(Kademlia, 6, 1, seed=7, addresses="shared", port=base) as cluster:
+        assert cluster.addresses[0] == ("127.0.0.1", base)
+
+
+@pytest.mark.slow
+def test_a_cluster_does_not_grow_into_the_ports_of_another() -> None:
+    base = free_ports(5)
+    with (
+        other_user(addresses="shared", port=base + 1),
+        Cluster(Kademlia, 1, seed=7, addresses="shared", port=base) as cluster,
+    ):
+        with pytest.raises(TransportError, match=f":{base + 1} .* another cluster"):
+            cluster.add(1)
+
+        assert cluster.addresses == [("127.0.0.1", base)]
 
 
 def test_the_error_says_when_every_network_is_reserved(

@@ -35,6 +35,9 @@ NET_HOSTS = 254
 MAX_CLUSTERS = 250
 """Maximum clusters with their own addresses on one machine: 127.2/16 to 127.251/16."""
 
+MAX_CLAIMED_PORTS = 128
+"""Maximum fixed shared ports that a cluster reserves; each takes a file descriptor."""
+
 MAX_PORT = 65_535
 AddressMode = Literal["own", "shared"]
 
@@ -57,7 +60,7 @@ class Addresses:
         self.kind, self.port = kind, port
         self._claim = ExitStack()
         self._net = 1
-        self._machines = 0
+        self._machines = self._claimed_ports = 0
         if kind == "own" and alone:
             self.port = port or PORT
         elif kind == "own":
@@ -70,7 +73,7 @@ class Addresses:
 
         `index` counts honest nodes only. `ahead` is the number of ports that attackers
         have taken on a shared address. Raises `ClusterError` if a shared address runs
-        out of ports.
+        out of ports, and `TransportError` if another cluster has the port.
         """
         if self.kind == "shared":
             index += ahead
@@ -82,6 +85,8 @@ class Addresses:
                     "give a lower port= when you make the cluster"
                 )
                 raise ClusterError(reason)
+            if self._claimed_ports:
+                self.claim_ports(index + 1)
             return "127.0.0.1", port
         lap, index = divmod(index, MAX_NODES)
         host, net = divmod(index, NETS)
@@ -125,17 +130,20 @@ class Addresses:
     def close(self) -> None:
         self._claim.close()
 
-    def claim_first_port(self) -> None:
-        """Reserve a fixed shared port, which is unbound while its node is dead."""
+    def claim_ports(self, count: int) -> None:
+        """Reserve the first `count` fixed shared ports: a dead node's is unbound."""
         if self.kind == "shared" and self.port:
-            try:
-                self._claim = _reserve(f"port-{self.port}")
-            except OSError as error:
-                reason = (
-                    f"cannot reserve 127.0.0.1:{self.port} ({error.strerror}): if "
-                    f"another cluster here has port={self.port}, leave out port="
-                )
-                raise TransportError(reason) from error
+            for index in range(self._claimed_ports, min(count, MAX_CLAIMED_PORTS)):
+                port = self.port + index
+                try:
+                    self._claim.enter_context(_reserve(f"port-{port}"))
+                except OSError as error:
+                    reason = (
+                        f"cannot reserve 127.0.0.1:{port} ({error.strerror}): if "
+                        "another cluster here has that port, leave out port="
+                    )
+                    raise TransportError(reason) from error
+                self._claimed_ports += 1
 
     def _claim_net(self, port: int | None) -> None:
         # A port bound on all addresses, as by a BitTorrent client, is in use in every
