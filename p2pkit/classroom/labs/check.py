@@ -215,7 +215,7 @@ def together(
         all(answer.holds for answer in answers),
         "the values from your own run; they count only together",
         ", ".join(_answer_text(number_of(subject, name)) for name in truths),
-        "compute each from the journal of `lab.run()`; a share is 0.25, not 25",
+        "get each from `lab.run()` as its question says; a share is 0.25, not 25",
     )  # fmt: skip
     return Verdict((finding,), case["seed"])
 

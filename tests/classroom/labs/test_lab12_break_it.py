@@ -54,6 +54,20 @@ def test_both_solutions_catch_every_bug_that_a_student_can_get(
     assert [LAB[check].examine(subject, case).share for case in cases] == [1.0] * 6
 
 
+@pytest.mark.parametrize(
+    ("family", "check", "most"), [("store", "1.2", 6), ("broadcast", "2.2", 10)]
+)
+def test_rejects_a_plan_beyond_the_budget(family: str, check: str, most: int) -> None:
+    names = {
+        f"{family}_plans": lambda: [[], [("restart", 0, 0)] * (most + 1)],
+        f"{family}_ok": lambda *_: True,
+    }
+
+    verdict = LAB[check].examine(LocalSubject(names), LAB.case(check, "generic"))
+
+    assert f"at most {most} steps" in verdict.stopped
+
+
 def test_knowing_which_stores_are_faulty_earns_nothing_without_a_violation() -> None:
     case = LAB.case("1.2", "generic")
     answers = iter(not x.bug for x in lineup("store", case["seed"]).values())

@@ -62,6 +62,7 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
     for name, config in lineup(family, case["seed"]).items():
         caught = ""
         for number, plan in enumerate(suite):
+            scenario_of(plan, family, case.seed, case["steps"])  # enforces the budget
             run = plans.run_plan(case.parameters, name, plan, case.seed)
             seen, is_kept = _observe(run, family)
             if not subject.call(f"{family}_ok", *seen):
@@ -94,17 +95,41 @@ def _hostile_run(subject: Subject, seed: int, loss: float) -> Run:
     return play_whole(subject.protocol("Repaired", SPEC), scenario.but(lasts_s=15.0))
 
 
+def _split_run(subject: Subject, seed: int) -> Run:
+    """Keep a write on two nodes at most, let a read see it, then read on the others."""
+    rng = seeded(seed)
+    writer, witness, *majority = nodes = rng.sample(range(NODES), NODES)
+    reader = rng.choice((writer, witness, witness, majority[0]))
+    hidden = rng.sample([x for x in nodes if x != reader], 2)  # selects its quorum
+    # Earlier writes leave one node behind; one at 1 s gets the writer's counter.
+    earlier = rng.choice(((), (1,), (0.8,), (0.6, 0.8)))
+    plan: list[Any] = [("write", at_s, majority[1]) for at_s in earlier]
+    plan += [("cut", 0.5, 0.9, [witness], majority), ("write", 1, writer)]
+    # A round trip takes 20 to 40 ms, so a cut after 20 ms loses a call's second round.
+    plan += [("cut", 1.02, 1.1, [writer], nodes[rng.choice((1, 2, 2)) :])]
+    read_s, until_s = rng.choice(((1.1, 1.12), (1.1, 1.12), (1.1, 1.2), (1.01, 1.1)))
+    plan += [("read", read_s, reader)] * rng.choice((1, 2))
+    last_s = rng.choice((1.5, 1.5, 1.5, 6.5))  # outlasts a timeout of the write-back
+    plan += [("cut", read_s, 1.2, [reader], hidden)]
+    plan += [("read", at_s, majority[2]) for at_s in (last_s, last_s + 1.5)]
+    rng.shuffle(plan)  # values are step numbers, and break ties between counters
+    plan += [("cut", until_s, last_s + 1, [writer, witness], majority)]
+    scenario = scenario_of(plan, "store", seed)
+    return play_whole(subject.protocol("Repaired", SPEC), scenario)
+
+
 def _repair(subject: Subject, case: Case) -> Verdict:
-    verdicts = []
-    for number in range(20):
-        run = _hostile_run(subject, case.seed + number, loss=0.2 * (number % 2))
+    for n in range(300):
+        seed, loss = case.seed + n, 0.2 * (n % 2)
+        run = _hostile_run(subject, seed, loss) if n < 10 else _split_run(subject, seed)
         history, majority = history_of(run), run.scenario.cuts[-1].groups[-1]
         stuck = [str(x) for x in history if x.outcome != "ok" and x.node in majority]
         found = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
         safe = ask("linearizability", bool(found), "holds", found.detail or "holds")
         live = ask("the majority's calls return", not stuck, "all", stuck or "all")
-        verdicts.append(verdict_on(run, essential((safe, live), 0, 1)))
-    return min(verdicts, key=lambda one: one.share)
+        if stuck or not found:
+            break
+    return verdict_on(run, essential((safe, live), 0, 1))
 
 
 def _cost(subject: Subject, case: Case) -> Verdict:
@@ -120,7 +145,8 @@ def _cost(subject: Subject, case: Case) -> Verdict:
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Repaired`, and label each node with the value it stores."""
     run = _hostile_run(subject, case["seed"], loss=0.0)
-    run.roles[run.names[run.scenario.cuts[-1].groups[0][0]]] = "interrupted writer"
+    (writer,), (alone,), _ = run.scenario.cuts[-1].groups
+    run.roles = {run.names[writer]: "interrupted writer", run.names[alone]: "cut off"}
     for x in run.journal.of("sent", Reply):
         counter, value = x.message.version
         state = ("has a written value", "orange") if counter else ("initial", "gray")
@@ -137,7 +163,9 @@ def _answers(subject: Subject, case: Case) -> Verdict:
     return together(subject, case, truths)
 
 
-_STORE, _BROADCAST = {"family": "store"}, {"family": "broadcast"}
+# Blind random plans of so few steps catch a sixth of the bugs; with 50, nine in ten.
+_STORE = {"family": "store", "steps": 6}
+_BROADCAST = {"family": "broadcast", "steps": 10}
 CHECKS = (
     Check("1.1", "store_ok detects stale reads", 10, "simulated",
           _property, _STORE, names=("store_ok",)),

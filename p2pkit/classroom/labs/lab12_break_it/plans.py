@@ -35,10 +35,10 @@ def _parse(number: int, step: Any, verbs: tuple[str, ...]) -> Act | Cut:
     raise LabError(reason)
 
 
-def scenario_of(plan: Any, family: str, seed: int) -> Scenario:
+def scenario_of(plan: Any, family: str, seed: int, most: int = MAX_STEPS) -> Scenario:
     """Validate a plan for a family of systems, and return it as a scenario."""
-    if not isinstance(plan := plain(plan), list) or len(plan) > MAX_STEPS:
-        reason = f"a plan is a list of at most {MAX_STEPS} steps, not {plan!r:.80}"
+    if not isinstance(plan := plain(plan), list) or len(plan) > most:
+        reason = f"a plan is a list of at most {most} steps, not {plan!r:.80}"
         raise LabError(reason)
     steps = [_parse(*x, PROTOCOLS[family].spec.verbs) for x in enumerate(plan, 1)]
     acts = tuple(one for one in steps if isinstance(one, Act))

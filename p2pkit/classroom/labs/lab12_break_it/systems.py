@@ -1,6 +1,7 @@
 """The systems under test in lab 12. Spoiler: this file lists the planted bugs."""
 
 from collections.abc import Sequence
+from functools import partial
 from statistics import mode
 from typing import Any
 
@@ -33,8 +34,8 @@ class _FaultyStore(Store):
         super().receive(voter, message)
 
     def _send(self, request: Any, retries: int) -> None:
-        gives_up = self.config.bug == "gives up" and retries == self.config.limit
-        if gives_up and request.number in self.pending:
+        is_late = retries * wire.RETRY_S == self.config.limit
+        if self.config.bug == "gives up" and is_late and request.number in self.pending:
             self.pending.pop(request.number)[1]([self.version])
         super()._send(request, retries)
 
@@ -70,18 +71,19 @@ class _Broadcast:
             self.ctx.send(peer, post)
 
     def restart(self) -> None:
-        self.seen = [] if self.bug == "forgets" else self.seen
+        self.seen = [*self.log] if self.bug == "forgets" else self.seen
         self.buffer = [] if self.bug == "no buffer" else self.buffer
 
     def receive(self, sender: Address, message: Any) -> None:
         silent_s = self.ctx.now() - self.heard_s[sender]
-        if self.bug == "evicts" and silent_s > self.limit * REPAIR_S:
+        if self.bug == "evicts" and silent_s > self.limit:
             return
         self.heard_s[sender] = self.ctx.now()
         if isinstance(message, Digest):
-            for post in self.buffer[-self.limit if self.bug == "window" else 0 :]:
-                if post.value not in message.values:
-                    self.ctx.send(sender, post)
+            kept = self.buffer[-self.limit if self.bug == "window" else 0 :]
+            # Paced, or delays would reorder them and expose ordering bugs by chance.
+            for at, post in enumerate(x for x in kept if x.value not in message.values):
+                self.ctx.after(0.01 * at, partial(self.ctx.send, sender, post))
         elif message.value not in self.seen:
             self._accept(message)
 
@@ -119,6 +121,6 @@ def lineup(family: str, seed: int) -> dict[str, Config]:
     rng, systems = seeded(seed, family), [Config(), Config(quorum=4)]
     for bug in rng.sample(BUGS[family], 4):
         quorum = 2 if bug == "small quorum" else 3
-        systems.append(Config(quorum=quorum, bug=bug, limit=rng.randint(8, 12)))
+        systems.append(Config(quorum=quorum, bug=bug, limit=rng.randint(6, 7)))
     rng.shuffle(systems)
     return {f"{family} {x}": one for x, one in zip("ABCDEF", systems, strict=True)}

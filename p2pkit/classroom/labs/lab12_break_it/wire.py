@@ -36,7 +36,7 @@ class Config(Settings, frozen=True, kw_only=True):
 
     quorum: int = 3
     bug: str = ""  # the planted bug, if any
-    limit: int = 0  # its threshold
+    limit: int = 0  # its threshold, in seconds or in values
 
 
 class Store:
