@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.package.environments import commit_all
+from tests.package.environments import commit_all, pip_install, run
 from tests.repository import tree
 
 
@@ -34,3 +34,21 @@ def repository(tmp_path_factory):
         shutil.copy(path, copy)
     commit_all(folder)
     return folder
+
+
+@pytest.fixture(scope="session")
+def uv(tmp_path_factory):
+    """A function that runs uv, from an environment of its own, on pip's index."""
+    program = pip_install("uv", tmp_path_factory.mktemp("uv")) / "uv"
+    listed = run(sys.executable, "-m", "pip", "config", "list").splitlines()
+    settings = dict(line.split("=", 1) for line in listed)
+    common = {"UV_HTTP_TIMEOUT": "180", "UV_PYTHON_DOWNLOADS": "never"}
+    for section in ("global", "install", ":env:"):  # in rising precedence
+        for key, name in ("index-url", "UV_DEFAULT_INDEX"), ("cert", "SSL_CERT_FILE"):
+            if value := settings.get(f"{section}.{key}"):
+                common[name] = value.strip("'")
+
+    def run_uv(*words, **variables):
+        return run(program, "--quiet", *words, cwd=tree.ROOT, **common, **variables)
+
+    return run_uv

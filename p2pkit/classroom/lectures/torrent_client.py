@@ -43,10 +43,10 @@ class TorrentClient:
     def __init__(self, bootstrap: Address) -> None:
         try:
             import libtorrent
-        except ModuleNotFoundError:
+        except ImportError as error:  # also if a shared library is missing
             reason = (
-                "libtorrent is not installed, so no third-party client joins: "
-                f"{install_line('clients')}, or read on without it"
+                f"libtorrent is not installed or does not load ({error}), so this step "
+                f"is skipped. On platforms that have it: {install_line('clients')}"
             )
             raise LabError(reason) from None
         self._lt: Any = libtorrent

@@ -1,0 +1,63 @@
+"""The extra `student` resolves to binary wheels on the platforms of docs/install.md."""
+
+import tomllib
+
+import pytest
+from packaging.requirements import Requirement
+
+from tests.package.environments import CONSTRAINTS
+from tests.repository import tree
+
+# With the oldest Python that each supports.
+PLATFORMS = {
+    "x86_64-manylinux_2_28": "3.11",
+    "aarch64-manylinux_2_28": "3.11",
+    "x86_64-apple-darwin": "3.11",
+    "aarch64-apple-darwin": "3.11",
+    "x86_64-pc-windows-msvc": "3.11",
+    "aarch64-pc-windows-msvc": "3.12",
+}
+
+
+@pytest.mark.installs
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("pins", [["-c", CONSTRAINTS], []], ids=["pinned", "newest"])
+@pytest.mark.parametrize("platform", PLATFORMS)
+def test_student_resolves_to_binary_wheels(uv, platform, pins):
+    target = ["--python-platform", platform, "--python-version", PLATFORMS[platform]]
+    wanted = ["pyproject.toml", "--extra=student", "--only-binary=:all:", *pins]
+
+    resolved = uv("pip", "compile", *wanted, *target, MACOSX_DEPLOYMENT_TARGET="12.0")
+
+    assert "\njupyterlab==" in resolved
+
+
+@pytest.mark.parametrize(
+    ("system", "machine", "version", "is_installed"),
+    [
+        ("linux", "x86_64", "#1 SMP Debian 6.1.0-18", True),
+        ("linux", "aarch64", "#1 SMP", True),
+        ("linux", "riscv64", "#1 SMP", False),
+        ("win32", "AMD64", "10.0.22631", True),
+        ("win32", "ARM64", "10.0.22631", False),
+        ("darwin", "arm64", "Darwin Kernel Version 22.6.0: Wed Jul  5", False),
+        ("darwin", "arm64", "Darwin Kernel Version 23.0.0: Fri Sep 15", True),
+        ("darwin", "x86_64", "Darwin Kernel Version 23.0.0: Fri Sep 15", False),
+    ],
+)
+def test_libtorrent_is_required_only_where_it_has_a_wheel(
+    system, machine, version, is_installed
+):
+    project = tomllib.loads((tree.ROOT / "pyproject.toml").read_text("utf-8"))[
+        "project"
+    ]
+    clients = map(Requirement, project["optional-dependencies"]["clients"])
+    environment = {
+        "python_version": "3.12",
+        "platform_python_implementation": "CPython",
+        "sys_platform": system,
+        "platform_machine": machine,
+        "platform_version": version,
+    }
+
+    assert any(one.marker.evaluate(environment) for one in clients) == is_installed
