@@ -79,6 +79,7 @@ nav:
       - Syllabus: syllabus.md
       - Releasing labs: teachers.md
       - Learning platforms: platforms.md
+      - Hosting on JupyterHub: hosting.md
       - Grading: grading.md
       - Writing a lab: writing_labs.md
       - Writing a lecture: writing_lectures.md
