@@ -119,6 +119,7 @@ def _split_run(subject: Subject, seed: int) -> Run:
 
 
 def _repair(subject: Subject, case: Case) -> Verdict:
+    verdict = Verdict()
     for n in range(300):
         seed, loss = case.seed + n, 0.2 * (n % 2)
         run = _hostile_run(subject, seed, loss) if n < 10 else _split_run(subject, seed)
@@ -127,9 +128,9 @@ def _repair(subject: Subject, case: Case) -> Verdict:
         found = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
         safe = ask("linearizability", bool(found), "holds", found.detail or "holds")
         live = ask("the majority's calls return", not stuck, "all", stuck or "all")
-        if stuck or not found:
+        if (verdict := verdict_on(run, essential((safe, live), 0, 1))).share < 1:
             break
-    return verdict_on(run, essential((safe, live), 0, 1))
+    return verdict
 
 
 def _cost(subject: Subject, case: Case) -> Verdict:
@@ -163,9 +164,8 @@ def _answers(subject: Subject, case: Case) -> Verdict:
     return together(subject, case, truths)
 
 
-# Blind random plans of so few steps catch a sixth of the bugs; with 50, nine in ten.
-_STORE = {"family": "store", "steps": 6}
-_BROADCAST = {"family": "broadcast", "steps": 10}
+_STORE = {"family": "store", "steps": 6}  # random plans catch 7% of the bugs
+_BROADCAST = {"family": "broadcast", "steps": 10}  # 25%; with 50 steps, most
 CHECKS = (
     Check("1.1", "store_ok detects stale reads", 10, "simulated",
           _property, _STORE, names=("store_ok",)),
