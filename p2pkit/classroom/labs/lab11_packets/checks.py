@@ -106,6 +106,7 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     """Send the query after `last` amid `flood` spoofed ones; return it if served."""
     node.wait(1.0)
     query = replace(last, txid=last.txid + 1)
+    said: list[Any] = []
     for _ in range(2):
         for txid in range(TXIDS - flood, TXIDS):
             node.hear(client, Query(txid, 1))
@@ -126,6 +127,7 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
 
 def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
     """Spoof each query, and a small copy, once a second until one is amplified."""
+    sent = back = 0
     for query in queries + [replace(one, count=1, agent=b"") for one in queries]:
         said, sent = node.hear(VICTIM, query) + node.wait(1.0), len(CODEC.encode(query))
         if (back := sum(len(CODEC.encode(one.message)) for one in said)) > sent:
