@@ -94,7 +94,7 @@ def run_test(
         Verdict(NO_CRASH_CLAIM, 1, 1),
         *_check_history(workload, calls, settled_s, is_quiet),
         *_check_availability(calls, options.availability, stalls_s),
-        *_check_answered(calls, clients.stray_hint),
+        *_check_answered(calls, clients.stray_hint, inf if faults else clients.until_s),
         *_check_recovery(calls, [one for one in faults if one.at_s <= ended_s]),
     ]
     used = {*options.nodes, *(one.target for one in flights)}
@@ -202,8 +202,13 @@ def _check_availability(
     return [violation(claim, counts.ok, len(calls), what, blamed[0])]
 
 
-def _check_answered(calls: Sequence[Call], hint: str) -> list[Verdict]:
-    """Return an inconclusive verdict if some type of request never succeeded."""
+def _check_answered(
+    calls: Sequence[Call], hint: str, calm_s: float = inf
+) -> list[Verdict]:
+    """Return an inconclusive verdict if some type of request never succeeded.
+
+    Likewise if the replies stopped in the first half of `calm_s` without faults.
+    """
     # The result of a cas that was refused for the state it found is False.
     answered = {x.verb for x in calls if x.outcome == "ok" and x.result is not False}
     for call in calls:
@@ -212,6 +217,10 @@ def _check_answered(calls: Sequence[Call], hint: str) -> list[Verdict]:
                 hint = " Check that the node replies, and flushes stdout."
             detail = f"No {call.verb} succeeded. The first: {call}.{hint}"
             return [Verdict(judging.RESPONSIVE_CLAIM, 0, 0, detail)]
+    last_s = max((x.ended_s for x in calls if x.outcome != "unknown"), default=inf)
+    if last_s < calm_s / 2 < inf and calls[-1].outcome == "unknown":
+        detail = f"No call completed after {last_s:.1f} s. The last: {calls[-1]}."
+        return [Verdict(judging.RESPONSIVE_CLAIM, 0, 0, detail)]
     return []
 
 

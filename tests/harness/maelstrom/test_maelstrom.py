@@ -171,6 +171,16 @@ def test_a_cas_that_is_always_refused_is_not_a_success():
     assert verdict.outcome == "inconclusive"
 
 
+@pytest.mark.parametrize(("ended_s", "count"), [(1.0, 1), (6.0, 0)])
+def test_a_system_that_hangs_without_a_fault_is_not_valid(ended_s, count):
+    calls = [Call(0, "echo", (), 0.0, ended_s, "ok"), Call(0, "echo", (), 7.0)]
+
+    found = _check_answered(calls, "", 10.0)
+
+    assert [one.outcome for one in found] == ["inconclusive"] * count
+    assert not _check_answered(calls[:1], "", 10.0)
+
+
 @pytest.mark.parametrize(("last", "count"), [("unknown", 1), ("ok", 0)])
 def test_a_system_that_is_silent_after_a_fault_is_not_valid(last, count):
     outcomes = ["ok", *["unknown"] * 6, last]
