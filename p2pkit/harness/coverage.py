@@ -45,7 +45,7 @@ def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exp
             max_down = max(max_down, sum(x >= one.at_s for x in down.values()))
         if stops_node or one.do.startswith(("cut", "mute", "sever")):
             outage_s = max(outage_s, until_s - one.at_s)
-    kills = "kill", "wipe", "power"  # a tear kills only if the node syncs
+    kills = "kill", "wipe", "power", "tear"
     killed = frozenset(one.args[0] for one in faults if one.do in kills)
     return Exposure(killed, outage_s, max_down, tuple(notes))
 
@@ -82,13 +82,15 @@ def describe_too_little(
     return ""
 
 
-def reached(cluster: Cluster, steps: Iterable[Step], hit: Iterable[Aim]) -> CoverageSet:
+def reached(
+    cluster: Cluster, faults: Iterable[Step], hit: Iterable[Aim]
+) -> CoverageSet:
     """Return one run's coverage; `hit` lists the targeted faults that fired."""
     run = cluster.run
     sent = simulation_of(run).kinds_sent() if run.is_virtual else cluster.counters.sent
     found = {("events", type(one.event).__name__) for one in run.trace}
     found |= {("messages", name) for name in sent}
-    found |= {("faults", one.do) for one in steps if one.do != "call"}
+    found |= {("faults", one.do) for one in faults}
     return frozenset(found | {("aims", str(one)) for one in hit})
 
 

@@ -13,6 +13,7 @@ from functools import partial
 from itertools import takewhile
 from operator import eq
 from typing import Any, Self
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -24,6 +25,9 @@ from p2pkit.harness.signals import simulation_of
 
 LOST_SHARE, TORN_SHARE = 0.4, 0.45
 """Probabilities that a file loses all its unsynced bytes, or only the last ones."""
+
+_TORN = WeakKeyDictionary[Run, set[int]]()
+"""The nodes that a ``tear`` has struck, by run; it misses one that does not sync."""
 
 
 class WriteLost(Event, frozen=True):
@@ -115,6 +119,7 @@ class _Durability:
         def on_sync() -> None:
             if self._syncs == due:
                 self._on_sync = None
+                _TORN.setdefault(run, set()).add(record.index)
                 self._abort(partial(power_off, *self._draw_survivors(rng)))
 
         def end() -> None:

@@ -51,15 +51,17 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
         found: Any = claim(cluster)
     except (AssertionError, P2PError) as error:
         failure = failure_of(error, {one.address: one.name for one in cluster})
-        return Verdict(name, 0, 1, str(error), {"failure": failure} if failure else {})
+        evidence = {"failure": failure, "where": failure.place} if failure else {}
+        return Verdict(name, 0, 1, str(error), evidence)
     if isinstance(found, Verdict):
         return found
     if found is None:
         inner = unwrap(function)
         inner = getattr(inner, "func", inner)
         code = getattr(inner, "__code__", getattr(inner.__call__, "__code__", None))
-        found = not (code and _is_predicate(code))
-    if found is cluster:  # `wait_until` returns the cluster
+        if code and _is_predicate(code):
+            return Verdict(name, 0, 1, "It returned None in place of True.")
+    if found is None or found is cluster:  # `wait_until` returns the cluster
         return Verdict(name, 1, 1)
     if isinstance(found, scenarios.Verdict):
         found = found.passed
@@ -225,5 +227,5 @@ class Invariants:
                 detail = f"At {at_s - self._began_s:.3f} s: {detail}"
                 evidence = {**found.evidence, "at_s": at_s}
                 self._verdicts[at] = replace(found, detail=detail, evidence=evidence)
-            elif not before:
+            elif not before or "operations" in found.evidence:  # of a longer history
                 self._verdicts[at] = found

@@ -68,7 +68,7 @@ class Shrinker:
         is_aimed = isinstance(self.trial.chaos, Nemesis) and self.played.case.ends_s
         if is_aimed and not self.played.is_storm:
             first, self._play = self.played, self.trial._replay
-            if self._is_same_failure(self.trial.play(case := self._minimize_aimed())):
+            if self._failing_run(self.trial.play, case := self._minimize_aimed()):
                 return case
             # The shrunk case merely settles slowly: restart, letting each run settle.
             self.played, self._play = first, self.trial.play
@@ -146,32 +146,36 @@ class Shrinker:
     ) -> Played | None:
         """Search for a run with this fault mix that shows the original failure."""
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
+        improvise = partial(self.trial.improvise, self.played.case.seed, hurried)
         for luck in takewhile(self._may_go_on, range(tries)):
-            played = self.trial.improvise(self.played.case.seed, hurried, luck, usual_s)
-            if self._is_same_failure(played):
-                ends_s = mix.lasts_s + mix.settles_s
-                played = self._play(replace(played.case, ends_s=ends_s))
-                if self._is_same_failure(played):
+            if played := self._failing_run(improvise, luck, usual_s):
+                case = replace(played.case, ends_s=mix.lasts_s + mix.settles_s)
+                if played := self._failing_run(self._play, case):
                     return played
         return None
 
-    def _is_same_failure(self, played: Played) -> bool:
-        """Return whether a run fails in the same way, and charge it to the budget."""
+    def _failing_run(self, play: Callable[..., Played], *args: Any) -> Played | None:
+        """Charge a run to the budget, and return it if it fails in the same way."""
+        try:
+            played = play(*args)
+        except Exception:  # noqa: BLE001  # a property may need a removed node or call
+            return None
         self._budget -= (100 + played.book.count()) * (4 if self.trial.always else 1)
-        return bool(self.failure_keys & self._failure_keys(played))
+        return played if self.failure_keys & self._failure_keys(played) else None
 
     def fails(self, lucks: Iterable[int], **changes: Any) -> bool:
         """Return whether the case still fails with these changes; if so, keep it."""
         for luck in takewhile(self._may_go_on, dict.fromkeys(lucks)):
-            again = self._play(replace(self.played.case, luck=luck, **changes))
-            if self._is_same_failure(again):
+            case = replace(self.played.case, luck=luck, **changes)
+            if again := self._failing_run(self._play, case):
                 self.played = again
                 return True
         return False
 
-    def _failure_keys(self, played: Played) -> set[tuple[str, Any]]:
-        """Identify the failures; a crash at another line is another failure."""
-        return {(one.claim, one.evidence.get("where")) for one in played.wrong}
+    def _failure_keys(self, played: Played) -> set[tuple[int, str, Any]]:
+        """Identify each failure by its property, and by the line that raised."""
+        wrong = ((n, x) for n, x in enumerate(played.verdicts) if x.outcome == "fails")
+        return {(n, one.claim, one.evidence.get("where")) for n, one in wrong}
 
     def network_seeds(self) -> list[int]:
         """Return the network seeds to try: more of them if runs are short.

@@ -6,7 +6,6 @@ run can be replayed and shrunk. The consistency checkers are in
 """
 
 import gc
-import os
 import re
 import sys
 import warnings
@@ -47,9 +46,10 @@ from p2pkit.harness.aiming import Aim, Injector
 from p2pkit.harness.arguments import require
 from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.clients import Client, ClientPacing, ClosedLoopClient, plan_bursts
+from p2pkit.harness.disk import _TORN
 from p2pkit.harness.fates import DeliveryLog, LoggedLink
 from p2pkit.harness.judging import Attempts, Claim
-from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.parallel import _processors, map_parallel
 from p2pkit.harness.recording import Recording
 from p2pkit.harness.results import Both, Case, Played, Seeds
 from p2pkit.harness.search import Nemesis
@@ -520,14 +520,15 @@ class Trial:
                     clients = self._start_clients(cluster, case, mix, added)
                     aiming = self._start_injector(cluster, case, mix)
                 invariants.advance(case.ends_s or 2 * self.lasts_s)
-                if overtime_s := unmodified.overtime_s(self.protocol, cluster):
-                    invariants.advance(overtime_s)
             for one in clients:
                 if one.error:
                     raise one.error
             overlay = cluster.snapshot() if watched else None
-            verdicts = invariants.verdicts()
-            verdicts += [judging.judge_at_end(one, cluster) for one in self.claims]
+            verdicts = [judging.judge_at_end(one, cluster) for one in self.claims]
+            # The nodes also run while a property calls them or waits.
+            if overtime_s := unmodified.overtime_s(self.protocol, cluster):
+                invariants.advance(overtime_s)
+            verdicts = invariants.verdicts() + verdicts
         except (Storm, watchdog.Stuck) as error:
             verdicts = [self._runaway_verdict(error)]
         verdicts.insert(0, judging.no_crash(cluster))  # properties call nodes too
@@ -539,9 +540,12 @@ class Trial:
         if all(verdicts):
             verdicts += judging.unanswered(history, steps)
         hit = compress(self.aims, aiming.hits if aiming else ())
-        reached, counters = coverage.reached(cluster, steps, hit), cluster.counters
-        ends_s, notes = cluster.now() - began_s, list[str]()
+        ends_s = cluster.now() - began_s
+        notes = [f"the run ended before '{x}'" for x in self.plan if x.at_s > ends_s]
         faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
+        torn = _TORN.get(cluster.run, ())
+        struck = [one for one in faults if one.do != "tear" or one.args[0] in torn]
+        reached, counters = coverage.reached(cluster, struck, hit), cluster.counters
         is_whole = all(one.state == "alive" for one in cluster.run.records)
         probe = self._prober(cluster, case, clients, invariants, notes)
         if self._is_baseline and not any(x.outcome == "fails" for x in verdicts):
@@ -590,7 +594,7 @@ class Trial:
             reached,
             tuple(recording.states) if recording else (),
             recording.failure if recording else None,
-            coverage.exposure(faults, ends_s, dict.fromkeys(notes)),
+            coverage.exposure(struck, ends_s, dict.fromkeys(notes)),
         )
 
     def _served_before(
@@ -726,7 +730,7 @@ class Trial:
             that ran.
         """
         todo = arguments.seed_list(seeds)
-        workers = os.cpu_count() or 1 if processes is None else processes
+        workers = _processors() if processes is None else processes
         arguments.require_counts(processes=workers)
         if unmodified.is_asyncio(self.protocol) and unmodified.hash_seed() is None:
             workers = 1  # a failure that a worker finds might not replay here
@@ -892,7 +896,8 @@ class Trial:
     def _min_killed(self, seeds: int) -> int:
         """Return how many nodes so many seeds must have killed to pass."""
         is_search = isinstance(self.chaos, Nemesis) and self.chaos.kill
-        return int(is_search and seeds >= coverage.MIN_KILL_SEEDS)
+        has_tears = isinstance(self.chaos, Chaos) and self.chaos.tear > 0
+        return int((is_search or has_tears) and seeds >= coverage.MIN_KILL_SEEDS)
 
 
 class Broken(AssertionError):

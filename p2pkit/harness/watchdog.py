@@ -89,6 +89,9 @@ class Watchdog(threading.Thread):
                 "raise an exception instead"
             )
             raise LabError(reason) from error
+        except BaseException as error:  # of a property or a client; also pytest.fail
+            error.add_note(f"Raised in a run of seed {seed}.")
+            raise
         finally:
             self.current, self.timed_out = outer, ""
 

@@ -20,8 +20,10 @@ from p2pkit.harness import (
     Chaos,
     Model,
     Nemesis,
+    Register,
     Step,
     Trial,
+    converges,
     eventually,
     judging,
     linearizable,
@@ -766,3 +768,118 @@ def test_an_unknown_result_is_any_one_of_the_values_it_meets(job_of, left, outco
     verdict = linearizable(Model([*"abc"], step))(SimpleNamespace(history=history))
 
     assert verdict.outcome == outcome
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+def test_an_invariant_fails_while_a_property_waits(recovers):
+    def waits(cluster):
+        return cluster.wait_until(nothing_written)
+
+    def remembers(cluster):
+        return cluster.now() < 1 or cluster.details(0)["value"] == 1
+
+    trial = Trial(Forgets, CALLS, [waits], always=[remembers], recovers=recovers)
+
+    played = trial.play(Case(0, 1, (Step(0.0, "call", (0, "write", 1)),)))
+
+    assert [one.claim for one in played.wrong] == ["remembers"]
+
+
+def test_an_invariant_that_held_for_part_of_the_history_is_inconclusive():
+    verbs = "read", "increment", "read"
+    steps = tuple(Step(at, "call", (0, verb)) for at, verb in enumerate(verbs))
+    trial = Trial(Local, CALLS, [], always=[linearizable(Register(0))])
+
+    assert trial.play(Case(0, 1, steps)).outcome == "inconclusive"
+
+
+def test_a_task_that_fails_during_the_final_reads_fails_the_run():
+    class Repairs(AsyncioNode):
+        async def start(self, peers):
+            pass
+
+        async def read(self):
+            self.task = asyncio.create_task(self._repair())
+
+        async def _repair(self):
+            raise KeyError
+
+    trial = Trial(Repairs, {"read": None}, [converges(lambda node: node.read())])
+
+    assert "KeyError" in trial.play(Case(0, 1, ())).wrong[0].detail
+
+
+def test_a_step_after_the_end_is_not_counted_as_injected():
+    plan = [Step(500.0, "wipe", (0,))]
+
+    found = surveyed(Trial(Local, CALLS, [], chaos=Nemesis(), plan=plan)).seeds(1, 1)
+
+    assert "wipe" not in found.reached["faults"]
+    assert f"the run ended before '{plan[0]}'" in found.limits
+
+
+@pytest.mark.parametrize(
+    ("protocol", "outcome"),
+    [(planted.Log, "holds"), (planted.LogWithoutSync, "inconclusive")],
+)
+def test_tears_that_never_strike_do_not_pass(protocol, outcome):
+    found = planted.stored(protocol, chaos=Chaos(tear=2)).seeds(10, 1)
+
+    assert found.outcome == outcome
+    assert ("faults" in found.reached) == (outcome == "holds")
+
+
+def ends_agree(cluster):
+    assert cluster[0].read() == cluster[2].read()
+
+
+def all_have_the_last_value(cluster):
+    last = [one.args[0] for one in cluster.history if one.verb == "write"][-1]
+    assert all(node.read() == last for node in cluster)
+
+
+def called_and_agreed(cluster):
+    assert len(cluster.history)
+    assert len({node.read() for node in cluster}) == 1
+
+
+@pytest.mark.parametrize("chaos", [None, Nemesis(kill=False)])
+@pytest.mark.parametrize(
+    "claims",
+    [
+        [ends_agree],
+        [all_have_the_last_value],
+        [called_and_agreed],
+        [lambda cluster: len(cluster.history), lambda x: nothing_written(x) is True],
+    ],
+)
+def test_shrinking_keeps_the_nodes_and_calls_that_a_property_needs(claims, chaos):
+    trial = surveyed(Trial(Local, CALLS, claims, chaos=chaos))
+
+    shrunk = trial.shrink(trial.play(1))
+
+    assert shrunk.wrong
+    assert [one.args[1] for one in shrunk.case.steps] == ["write"]
+
+
+def asserting_client(_):
+    assert (yield "read").result == -1
+
+
+@pytest.mark.parametrize(
+    ("calls", "claims"), [(asserting_client, []), (CALLS, [lambda cluster: cluster[9]])]
+)
+def test_an_error_of_a_client_or_a_property_names_its_seed(calls, claims):
+    with pytest.raises((AssertionError, IndexError), match="in a run of seed 7"):
+        Trial(Local, calls, claims).seeds([7], 1)
+
+
+@pytest.mark.parametrize(
+    ("claim", "said"),
+    [
+        (true_if_agreed, "It returned None"),
+        (converges(lambda node: node.missing()), "that all nodes agree in the end"),
+    ],
+)
+def test_a_failure_names_its_property_and_cause(claim, said):
+    assert said in Trial(Local, CALLS, [claim]).play(0).wrong[0].line()

@@ -283,7 +283,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
     wanted = "converges takes a function such as lambda node: node.read()"
     _require(callable(look), wanted, look)
 
-    def claim(run: Any) -> Verdict:
+    def all_nodes_agree_in_the_end(run: Any) -> Verdict:
         try:
             seen = {one.name: look(one) for one in run.alive}
         except AttributeError as error:
@@ -303,7 +303,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
         )
         return Verdict(name, len(seen) - len(others), len(seen), detail, seen)
 
-    return eventually(claim)
+    return eventually(all_nodes_agree_in_the_end)
 
 
 def budget(
