@@ -294,11 +294,10 @@ class Chooser:
                 by_lab = self._submitters[_assignment(seen.label)]
                 by_lab.setdefault(one.lab, set()).add(seen.label.text)
                 if seen.label.attempt and seen.path:
-                    self._downloads[seen.submitters, seen.download].add(seen.label)
+                    download = seen.submitters, seen.download
+                    self._downloads[download].add(seen.label)
                     if seen.fit == Fit.YES:
-                        self._downloads_of[one.lab].add(
-                            (seen.submitters, seen.download)
-                        )
+                        self._downloads_of[one.lab].add(download)
         self._strays: dict[str, set[str]] = {}  # by id, uploads to other assignments
         groups: dict[tuple[str, str], list[Attempt]] = {}
         by_submitter = defaultdict(list)

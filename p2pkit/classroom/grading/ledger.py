@@ -167,23 +167,18 @@ class Ledger:
 
     def _migrate(self, out: Path) -> None:
         """Read ``entries/``, or else ``grades.json``; both are left as they are."""
-        old = [(it, _read(it, Entry)) for it in sorted(out.glob("entries/*.json"))]
+        old = [_read(it, Entry) for it in sorted(out.glob("entries/*.json"))]
         path = out / "grades.json"
         if not (out / "entries").is_dir() and path.is_file():
-            old = [(path, Entry(Record("", it))) for it in _read(path, list[Result])]
-        for _, entry in sorted(old, key=lambda one: one[1].is_own):
+            old = [Entry(Record("", it)) for it in _read(path, list[Result])]
+        for entry in sorted(old, key=lambda one: one.is_own):
             (student, slug), when = entry.key, entry.submitted
             if when and entry.label.platform != "gradescope":
                 when = when.replace(tzinfo=None)  # the platform named no zone
             seen = Sighting(0.0, str(when or ""), entry.label)
             students = (student,) if entry.is_own else entry.team
-            attempt = Attempt(
-                slug,
-                entry.record.result.content,
-                (seen,),
-                students,
-                is_group=not entry.is_own,
-            )
+            hashed, is_group = entry.record.result.content, not entry.is_own
+            attempt = Attempt(slug, hashed, (seen,), students, is_group=is_group)
             name = Submission(path, student, slug).name
             self._migrated[self.results(attempt, entry.team).path(name)] = entry.record
             self.attempts[attempt.id] = attempt

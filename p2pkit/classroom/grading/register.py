@@ -123,17 +123,15 @@ class Register:
             ]
         name = label.logins[-1] if label.logins else label.name
         found = self._matches(label, slug, others)
-        if not found and (groups := self._groups_named(label, name, slug)):
+        if not found and (groups := self._groups_named(label, slug)):
             _require_one({*groups}, name)
             return sorted(*groups.values())
         return [_require_one(found, name or label.text)]
 
     def is_group(self, label: Label, slug: str) -> bool:
         """Return whether a label names a group, even one with a single member."""
-        name = label.logins[-1] if label.logins else label.name
-        return not self._matches(label, slug, ()) and bool(
-            self._groups_named(label, name, slug)
-        )
+        is_person = self._matches(label, slug, ())
+        return not is_person and bool(self._groups_named(label, slug))
 
     def has_groups(self, slug: str) -> bool:
         """Return whether a lab's own table lists groups."""
@@ -150,8 +148,8 @@ class Register:
 
     def assignments(self, label: Label) -> set[str]:
         """Return the labs whose own worksheet has a Moodle label's name and number."""
-        named = self._by_name(label.name) if label.platform == "moodle" else set()
-        return {it for it in self.sheets if self._numbered(label, it) & named}
+        is_moodle = label.platform == "moodle"
+        return {it for it in self.sheets if is_moodle and self._owner(label, it)}
 
     def knows(self, label: Label) -> bool:
         """Return whether a label matches anyone in the roster or the names table."""
@@ -180,9 +178,8 @@ class Register:
         It is empty if the worksheet lists no submission, and None if it cannot tell.
         """
         # The time is the uploader's, whoever gets the grade.
-        uploader = self._numbered(label, slug) & self._by_name(label.name)
-        students = [*uploader] or students
-        is_group = len(students) > 1 or self._groups_named(label, label.name, slug)
+        students = [*self._owner(label, slug)] or students
+        is_group = len(students) > 1 or self._groups_named(label, slug)
         is_theirs = bool(self._numbered(label, slug) & {*students})
         if is_group:  # only a participant's number ties the roster to an assignment
             is_theirs = slug in self.sheets
@@ -197,8 +194,13 @@ class Register:
         table = slug if slug in self.sheets else ""
         return self._lookup(f"moodle {table}", label.number)
 
-    def _groups_named(self, label: Label, name: str, slug: str) -> dict[str, set[str]]:
-        """Return the groups of a lab for which a platform would write a name."""
+    def _owner(self, label: Label, slug: str) -> set[str]:
+        """Return the student with a label's name and number in a lab's worksheet."""
+        numbered = self._numbered(label, slug)
+        return numbered and numbered & self._by_name(label.name)
+
+    def _groups_named(self, label: Label, slug: str) -> dict[str, set[str]]:
+        """Return the groups of a lab for which a platform would write a label."""
         if label.platform not in ("moodle", "canvas", "blackboard", "brightspace"):
             return {}
 
@@ -208,32 +210,24 @@ class Register:
             return plain_word(text) if label.platform == "canvas" else key_of(text)
 
         groups = self._groups.get(slug) or self._groups[""]
-        return {it: one for it, one in groups.items() if written(it) == written(name)}
+        name = written(label.logins[-1] if label.logins else label.name)
+        return {it: one for it, one in groups.items() if written(it) == name}
 
     def _matches(self, label: Label, slug: str, others: Sequence[Label]) -> set[str]:
         name = label.name
         match label.platform:
             case "moodle":
                 # Beside any other name, the number may be a group's.
-                named, numbered = self._by_name(name), self._numbered(label, slug)
                 if ANONYMOUS.fullmatch(name):
-                    return numbered
-                if named & numbered or self.assignments(label):
-                    tables = (slug, *self.sheets)
-                    return next(
-                        filter(
-                            None, (named & self._numbered(label, it) for it in tables)
-                        )
-                    )
+                    return self._numbered(label, slug)
+                for table in (slug, *self.sheets):
+                    if found := self._owner(label, table):
+                        return found
                 # Numbers differ between assignments; another's worksheet has none.
-                is_known = (
-                    f"moodle {slug if slug in self.sheets else ''}" in self._kinds
-                    and any(
-                        self._numbered(one, slug) & self._by_name(one.name)
-                        for one in others
-                    )
-                )
-                return set() if is_known else named
+                table = slug if slug in self.sheets else ""
+                has_numbers = f"moodle {table}" in self._kinds
+                is_known = has_numbers and any(self._owner(it, slug) for it in others)
+                return set() if is_known else self._by_name(name)
             case "canvas":
                 named = self._lookup("squeezed", plain_word(name))
                 kind = "canvas" if "canvas" in self._kinds else "id"
@@ -246,9 +240,8 @@ class Register:
                 return next(filter(None, readings), set())
             case "brightspace":  # a site may put the login before the name
                 login, _, rest = name.partition(" ")
-                return self._lookup("login", login) & self._by_name(
-                    rest
-                ) or self._by_name(name)
+                found = self._lookup("login", login) & self._by_name(rest)
+                return found or self._by_name(name)
             case "ilias":
                 words = name.split("_")
                 if len(words) == 3 and (found := self._lookup("login", words[2])):

@@ -225,9 +225,8 @@ class Timeline:
         groups, copies = defaultdict(list), list[_Copy]()
         for index, attempt in enumerate(attempts):
             for one in attempt.sightings:
-                date, at = (
-                    unix_time(it, self.settings) for it in (one.dated, one.when)
-                )
+                date = unix_time(one.dated, self.settings)
+                at = unix_time(one.when, self.settings)
                 groups[date if date > NO_DATE_S else 0.0, index].append((at, one))
         keys = {it: (it[0], min(at or inf for at, _ in groups[it])) for it in groups}
         for (date, index), key in sorted(keys.items(), key=lambda it: it[1]):
