@@ -36,9 +36,6 @@ if TYPE_CHECKING:
     from p2pkit.classroom.grading.overrides import Overrides
     from p2pkit.classroom.grading.settings import Settings
 
-MAX_NAMES = 20
-"""Maximum number of students listed on one line of the report."""
-
 MEMOS = {
     "roster": "roster-path.txt", "column": "roster-column.txt",
     "names": "names-path.txt", "overrides": "overrides-path.txt",
@@ -162,7 +159,7 @@ def grade(
     finally:
         lines = _report(folder.finish(), folder, group, rules, remarks)
         folder.report(lines)
-        if gone := _format_names([printable(str(one)) for one in folder.removed]):
+        if gone := printable(", ".join(map(str, folder.removed))):
             warn(f"removed, since their grades or roster are gone: {gone}")
     for line in (one for one in lines if one not in caveats):
         warn(line)
@@ -319,6 +316,10 @@ def _findings(
         due, ids = group.settings.lab(slug).due, group.ids
         entries = {student: one.entry for student, one in of_lab.items()}
         ignored = sorted(it for it, lab in folder.chooser.ignored if lab == slug)
+        late = group.settings.lab(slug).late or group.settings.late
+        has_penalty = late.percent_per_day or late.max_days is not None
+        if has_penalty and not due and any(one.time for one in entries.values()):
+            yield f"{slug}: no due date, so no penalty; set due under [labs.{slug}]"
         lists = {
             "no submission from {}": [
                 one for one in ids or () if one not in of_lab and one not in ignored
@@ -362,7 +363,7 @@ def _findings(
         }  # fmt: skip
         for text, students in lists.items():
             if students:
-                yield f"{slug}: {text.format(_format_names(students))}"
+                yield f"{slug}: {text.format(', '.join(students))}"
         for student, one in of_lab.items():
             history, where = folder.histories.get((student, slug)), f"{student}.{slug}"
             if history and history.doubt:
@@ -377,9 +378,3 @@ def _findings(
                     line += "; remove it, or set its attempt to "
                     line += one.entry.attempt or "all"
                 yield line
-
-
-def _format_names(names: list[str]) -> str:
-    shown = ", ".join(names[:MAX_NAMES])
-    more = len(names) - MAX_NAMES
-    return f"{shown} and {more} more" if more > 0 else shown

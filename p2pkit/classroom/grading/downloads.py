@@ -27,6 +27,9 @@ MAX_CLASS_BYTES, MAX_STUDENT_BYTES = 16 << 30, 4 * MAX_BYTES
 UTF8_NAMES = 0x800
 """The zip flag for names in UTF-8, which many programs use without setting it."""
 
+OUTGOING = b"Written by p2pkit for students"
+"""The zip comment of handouts and feedback, whose layout is that of a download."""
+
 READ_ERRORS = (
     OSError, RuntimeError, ValueError, EOFError, zipfile.BadZipFile, zlib.error,
 )  # fmt: skip
@@ -100,6 +103,11 @@ class Files:
         shutil.rmtree(folder, ignore_errors=True)  # left by an earlier run
         with zipfile.ZipFile(archive) as file:
             members = [one for one in file.infolist() if not one.is_dir()]
+            # p2pkit writes no dates, so a dated member is a student's addition.
+            is_undated = all(one.date_time[0] == 1980 for one in members)
+            if file.comment == OUTGOING and is_undated:
+                reason = "p2pkit wrote it for students; grade the platform's download"
+                raise ValueError(reason)
             size = sum(one.file_size for one in members if _is_wanted(one))
             if len(members) > MAX_FILES or size > max_bytes:
                 reason = f"it holds over {MAX_FILES:,} files or {max_bytes >> 20:,} MiB"

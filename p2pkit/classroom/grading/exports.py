@@ -7,6 +7,7 @@ import zipfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
+from p2pkit.classroom.grading.downloads import OUTGOING
 from p2pkit.classroom.grading.feedback import summary
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.platforms import COLUMNS
@@ -60,26 +61,35 @@ SETUP = "#!/bin/bash\ncommand -v python3 || apt-get install -y python3\n"
 
 
 def import_table(
-    grades: Sequence[Grade], sheet: Roster, wanted: str, notes: list[str]
-) -> Table:
+    grades: Sequence[Grade], sheet: Roster, wanted: str, notes: list[str],
+    taken: dict[str, str],
+) -> Table:  # fmt: skip
     """Return the grades of one lab in the form of the platform's own table.
 
     `sheet` is that table and `wanted` the name of the lab's column in it, if the
     teacher gave one. What the teacher must know before importing is added to `notes`.
+    `taken` has the lab of each column that is filled so far, and gains this one.
     """
     slug, by_id = grades[0].result.lab, {one.id: one for one in sheet.students}
-    graded = [one for one in grades if not one.result.refused]
-    students = [one.result.student for one in graded]
-    if absent := [one for one in students if one not in by_id]:
+    graded = {one.result.student: one for one in grades if not one.result.refused}
+    if absent := [one for one in graded if one not in by_id]:
         notes.append(f"import/{slug}.csv lacks {', '.join(absent)}: not in the table")
-    rows = [
-        (by_id[it.result.student], it) for it in graded if it.result.student in by_id
-    ]
+    rows = [(by_id[it], grade) for it, grade in graded.items() if it in by_id]
     if any(participant_in(sheet, one) for one in sheet.students):
         return _worksheet(rows, sheet, slug, notes)
     people = IdentityColumns(sheet)
     platform = _platform(sheet)
     heading, maximum = _column(grades, sheet, platform, wanted, notes)
+    if platform and taken.setdefault(heading, slug) != slug:
+        notes.append(
+            f"import/{slug}.csv would overwrite the grades of {taken[heading]} in "
+            f"{heading!r}; give each lab its own grade_column"
+        )
+    if platform and heading in sheet.headings and not maximum:
+        notes.append(
+            f"import/{slug}.csv: {heading!r} has no maximum, so points are not scaled; "
+            f"set one in {platform}, and use the gradebook as it is exported"
+        )
     table = [[*people.headings, heading]]
     table += [[*people.cells(one.id), _scaled(grade, maximum)] for one, grade in rows]
     if platform == "Canvas":
@@ -302,7 +312,7 @@ def feedback_zip(
         )
     if platform == "gradescope":
         files |= {"run_autograder": AUTOGRADER, "setup.sh": SETUP}
-    return zipped(files)
+    return zipped(files, OUTGOING)
 
 
 def handout_zip(folder: Path, slugs: Iterable[str], sheet: Roster) -> bytes:
@@ -327,7 +337,7 @@ def handout_zip(folder: Path, slugs: Iterable[str], sheet: Roster) -> bytes:
         if prefix and any("/" in one for one in theirs):
             theirs = {"labs.zip": zipped(theirs)}
         files |= {f"{prefix or student.id}/{name}": one for name, one in theirs.items()}
-    return zipped(files)
+    return zipped(files, OUTGOING)
 
 
 def moodle_folder(sheet: Roster, student: Student) -> str:
@@ -337,10 +347,11 @@ def moodle_folder(sheet: Roster, student: Student) -> str:
     return number and f"{name or 'Participant'}_{number}_assignsubmission_file_"
 
 
-def zipped(files: Mapping[str, str | bytes]) -> bytes:
+def zipped(files: Mapping[str, str | bytes], comment: bytes = b"") -> bytes:
     """Return a zip file; the same files give the same bytes."""
     data = io.BytesIO()
     with zipfile.ZipFile(data, "w") as archive:
+        archive.comment = comment
         for name, content in files.items():
             member = zipfile.ZipInfo(name)
             is_script = name in ("run_autograder", "setup.sh")

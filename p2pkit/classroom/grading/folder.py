@@ -62,6 +62,7 @@ class GradesFolder:
         self.removed: list[Path] = []  # outputs of earlier runs that no longer hold
         self._pages: dict[tuple[str, str], str] = {}
         self._written: set[Path] = set()
+        self._columns: dict[str, str] = {}  # the lab in each of the platform's columns
         self._next_write_s = 0.0
         self._choose()
         # A new row is about the attempt that the teacher has seen so far.
@@ -190,12 +191,10 @@ class GradesFolder:
         ignored = self.chooser.ignored.get((student, slug), ())
         why = "its attempts are ignored" if ignored else "no submission"
         why += "; only points without a check can give a grade"
-        why = history.doubt or why
+        why, record = history.doubt or why, None
         if counts:
             why = NOT_RUN if self.ledger.has_file(counts) else NO_FILE
-        record = counts and self.ledger.record(
-            counts, history.submission(student, Path())
-        )
+            record = self.ledger.record(counts, history.submission(student, Path()))
         blank = Result(student, slug, "", self._points(slug), refused=why)
         entry = Entry(
             record or Record("", blank), team=history.team, is_own=history.is_own,
@@ -225,14 +224,13 @@ class GradesFolder:
         last_date, unassigned = self.chooser.last_date(), self.chooser.unassigned
         begun = {*unassigned, *(slug for _, slug in self.histories)}
         in_term = [one for one in grades if one.result.lab in begun]
-        for name, table in {
-            "grades": spreadsheets.grades_table(_listed(grades), roster),
-            "term": spreadsheets.term_table(
-                in_term, roster, self.settings, unassigned, last_date, self._team
-            ),
-        }.items():
-            self._write(f"{name}.csv", spreadsheets.csv_of(table).encode())
-            self._write(f"{name}.xlsx", spreadsheets.workbook_of(table))
+        table = spreadsheets.grades_table(_listed(grades), roster)
+        self._write("grades.xlsx", spreadsheets.workbook_of(table))
+        term = spreadsheets.term_table(
+            in_term, roster, self.settings, unassigned, last_date, self._team
+        )
+        self._write("term.csv", spreadsheets.csv_of(term).encode())
+        self._write("term.xlsx", spreadsheets.workbook_of(term))
         for slug in in_order({one.result.lab for one in _listed(grades)}):
             of_lab = [it for it in _listed(grades) if it.result.lab == slug]
             if slug in begun:
@@ -419,7 +417,9 @@ class GradesFolder:
         if sheet is not None and sheet.headings:
             column = self.settings.lab(slug).grade_column
             try:
-                table = exports.import_table(grades, sheet, column, self.notes)
+                table = exports.import_table(
+                    grades, sheet, column, self.notes, self._columns
+                )
                 self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
             except LabError as error:
                 self.notes.append(f"import/{slug}.csv is not written: {error}")

@@ -1,0 +1,126 @@
+"""A mistake in the settings, the tables or the command is named in the report."""
+
+from __future__ import annotations
+
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from p2pkit.classroom.cli.course import Classroom
+from p2pkit.classroom.grading.exports import handout_zip
+from p2pkit.classroom.grading.settings import settings_in
+from tests.classroom.grading.platforms import DUE, Person, download_path, roster
+from tests.classroom.grading.terms import LABS, Term, notebook
+
+ADA, BEN = Person("ada", "Ada", "Li", 701), Person("ben", "Ben", "Wu", 702)
+LAB = LABS[0]
+
+
+@pytest.fixture
+def term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Term:
+    return Term(tmp_path, monkeypatch)
+
+
+def set_up(term: Term, platform: str, settings: str = "") -> str:
+    """Write a course of two students; return a download with Ada's work."""
+    text, column = roster(platform, [ADA, BEN])
+    term.write("class.csv", text)
+    term.write("course.toml", f'roster = "class.csv"\ncolumn = "{column}"\n{settings}')
+    path = download_path(platform, ADA, f"{LAB}.ipynb")
+    return term.download("work.zip", {path: notebook(80)})
+
+
+def write_handout(term: Term) -> str:
+    for one in ADA, BEN:
+        term.write(f"handout/{one.login}/{LAB}.ipynb", notebook(0))
+    data = handout_zip(Path("handout"), [LAB], Classroom(settings_in()).roster)
+    Path("handout.zip").write_bytes(data)
+    return "handout.zip"
+
+
+@pytest.mark.parametrize("platform", ["moodle", "canvas"])
+def test_handout_and_feedback_zips_are_not_downloads(term: Term, platform: str) -> None:
+    download = set_up(term, platform, 'pairs = [["ada", "ben"]]')
+    term.grade(download)
+
+    term.grade(download, write_handout(term), f"grades/import/{LAB}-feedback.zip")
+
+    assert term.points() == {"ada": 80, "ben": 80}
+    assert len([*Path("grades/ledger/attempts").iterdir()]) == 1
+    assert term.read("report.txt").count("p2pkit wrote it for students") == 2
+
+
+def test_a_handout_zip_with_added_work_is_graded(term: Term) -> None:
+    set_up(term, "canvas")
+    with zipfile.ZipFile(write_handout(term), "a") as archive:
+        archive.writestr(f"{LABS[1]}.ipynb", notebook(70))
+    Path("handout.zip").rename("ben.zip")
+
+    term.grade("ben.zip")
+
+    assert term.points(LABS[1]) == {"ben": 70}
+
+
+@pytest.mark.parametrize(("other", "is_shared"), [("lab 1", True), ("Quiz", False)])
+def test_reports_labs_that_share_a_grade_column(
+    term: Term, other: str, *, is_shared: bool
+) -> None:
+    settings = f'labs.{LAB}.grade_column = "Lab 1 (77)"\n'
+    settings += f'labs.{LABS[1]}.grade_column = "{other}"\n'
+    term.write(f"ben/{LABS[1]}.ipynb", notebook(30))
+
+    term.grade(set_up(term, "canvas", settings), "ben")
+
+    line = f"import/{LABS[1]}.csv would overwrite the grades of {LAB} in 'Lab 1 (77)'"
+    assert (line in term.read("report.txt")) == is_shared
+
+
+@pytest.mark.parametrize(
+    ("platform", "maximum"),
+    [
+        ("canvas", "    Points Possible,,,,,,20.00\n"),
+        ("canvas", "20.00"),
+        ("blackboard", "[Total Pts: 20 Score] "),
+        ("brightspace", " <Numeric MaxPoints:20>"),
+    ],
+)
+def test_reports_a_column_without_a_maximum(
+    term: Term, platform: str, maximum: str
+) -> None:
+    term.grade(set_up(term, platform, f'labs.{LAB}.grade_column = "Lab 1"'))
+    assert "not scaled" not in term.read("report.txt")
+    term.write("class.csv", term.read("class.csv", ".").replace(maximum, ""))
+
+    term.grade()
+
+    assert "not scaled" in term.read("report.txt")
+
+
+@pytest.mark.parametrize(
+    ("platform", "settings", "is_reported"),
+    [
+        ("moodle", "late.percent_per_day = 10", True),
+        ("blackboard", f"labs.{LAB}.late.max_days = 0", True),
+        ("moodle", f"late.percent_per_day = 10\nlabs.{LAB}.due = {DUE}", False),
+        ("moodle", f"late.percent_per_day=9\nlabs.{LAB}.late.percent_per_day=0", False),
+        ("moodle", "", False),
+        ("canvas", "late.percent_per_day = 10", False),  # it marks late work itself
+    ],
+)
+def test_reports_a_late_penalty_without_a_due_date(
+    term: Term, platform: str, settings: str, *, is_reported: bool
+) -> None:
+    term.grade(set_up(term, platform, settings))
+
+    assert ("no due date" in term.read("report.txt")) == is_reported
+
+
+def test_report_names_every_student_of_a_long_list(term: Term) -> None:
+    absent = [f"s{number:02}" for number in range(29)]
+    term.write("class.txt", "\n".join(["id", "ada", *absent]))
+    term.write(f"ada/{LAB}.ipynb", notebook(80))
+
+    term.grade("ada", "--roster", "class.txt")
+
+    assert f"no submission from {', '.join(absent)}\n" in term.read("report.txt")
