@@ -111,7 +111,8 @@ def release(
         require_secret(secret)
     if not is_class:
         if archive or (settings.personal and not student):
-            fail("personal notebooks and --zip need the class: pass --roster FILE")
+            how = "pass --roster FILE, or set roster and personal = true in course.toml"
+            fail(f"personal notebooks and --zip need the class: {how}")
         found = Course(settings.course)
         chosen = slugs or found.require_labs()
         require_unsolved(found, chosen)

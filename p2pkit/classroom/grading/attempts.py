@@ -101,6 +101,7 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     is_stale: bool = False  # in place of `worksheet_s`, in earlier releases
     worksheet_s: float = 0.0  # when the worksheet that gave `when` was saved
     span_s: float = 0.0  # between the oldest and the newest date in its download
+    rivals: tuple[str, ...] = ()  # different notebooks that it beat only by its name
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -479,6 +480,8 @@ class Chooser:
         if 0 < exported < self._exported[counts.lab]:
             yield "it counts although Gradescope's newest export does not have it"
         seen = counts.sightings
+        if names := ", ".join(sorted({name for it in seen for name in it.rivals})):
+            yield f"{counts.path.name} was chosen by its name over {names}"
         marks = {(int(it.label.attempt or 0), it.label.is_late) for it in seen}
         if any(n <= m for n, late in marks for m, also in marks if late and not also):
             yield "only some downloads mark it LATE, so it is late without late_days"

@@ -179,7 +179,7 @@ class Collection:
             download = digest(ascii(names[best.folder]).encode())[:12]
             times = dates[best.folder] or [0.0]
             span_s = max(times) - min(times)
-            attempt = self._attempt(best, fit, submitters, download, span_s)
+            attempt = self._attempt(best, files, fit, submitters, download, span_s)
             yield attempt
             for one in (it for it in files if it.file != best.file):
                 how = "submitted twice" if one.rank == best.rank else "superseded"
@@ -190,22 +190,23 @@ class Collection:
                 self.remarks_of[one.download].append(self.remarks[-1])
 
     def _attempt(
-        self, one: _Candidate, fit: Fit, submitters: int, download: str, span_s: float
-    ) -> Attempt:
+        self, one: _Candidate, files: list[_Candidate], fit: Fit, submitters: int,
+        download: str, span_s: float,
+    ) -> Attempt:  # fmt: skip
         label, students, problem = one.label, list[str](), one.problem
         try:
             students = [] if problem else self.register.students(label, one.slug)
         except Unassigned as error:
             problem = str(error)
-        try:
-            hashed = digest(content(one.file))
-        except Unreadable:
-            hashed = ""  # grading it reports why
+        hashed = _hash_of(one.file)
+        tied = [it.file for it in files if it.rank[:2] == one.rank[:2]]
+        rivals = tuple(it.name for it in tied if _hash_of(it) != hashed)
         is_saved = label.platform == "moodle" and is_archive(one.download)
         seen = Sighting(
             one.file.lstat().st_mtime, label.when, label, str(one.file), fit,
             submitters, self._files.is_unpacked(one.file), one.dated, download,
             one.download.stat().st_mtime if is_saved else 0.0, span_s=span_s,
+            rivals=rivals,
         )  # fmt: skip
         # With a roster, `assigned` decides: it sees the labels of the whole lab.
         kept = () if self.register.roster else tuple(students)
@@ -378,6 +379,13 @@ class Collection:
 
     def _remark(self, path: Path, message: str) -> None:
         self.remarks.append(Remark(path, message))
+
+
+def _hash_of(file: Path) -> str:
+    try:
+        return digest(content(file))
+    except Unreadable:
+        return ""  # grading it reports why
 
 
 def _plain_label(path: Path) -> Label:

@@ -124,3 +124,22 @@ def test_report_names_every_student_of_a_long_list(term: Term) -> None:
     term.grade("ada", "--roster", "class.txt")
 
     assert f"no submission from {', '.join(absent)}\n" in term.read("report.txt")
+
+
+@pytest.mark.parametrize("points", [0, 80])
+def test_a_choice_by_file_name_is_reported_until_it_is_confirmed(term, points):
+    set_up(term, "moodle")
+    files = {f"{LAB}.ipynb": notebook(points), f"{LAB}_solved.ipynb": notebook(80)}
+    files = {download_path("moodle", ADA, name): one for name, one in files.items()}
+    term.grade(term.download("two.zip", files))
+    Path("two.zip").unlink()
+
+    term.grade()
+
+    line = f"{LAB}.ipynb was chosen by its name over {LAB}_solved.ipynb"
+    assert (line in term.read("report.txt")) == (points != 80)
+    (attempt,) = Path("grades/ledger/attempts").iterdir()
+    settings = term.read("course.toml", ".")
+    term.write("course.toml", f'{settings}\nattempts.{attempt.stem} = "counts"')
+    term.grade()
+    assert line not in term.read("report.txt")
