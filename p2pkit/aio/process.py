@@ -215,14 +215,15 @@ class OutsideContext:
         self._ctx, self.me, self.rng = ctx, ctx.me, ctx.rng
 
     def now(self) -> Any:
-        return self._call_driver(self._ctx.now)
+        return _call_outside(self._ctx.now)
 
     def emit(self, event: Any) -> None:
-        self._call_driver(self._ctx.emit, event)
+        _call_outside(self._ctx.emit, event)
 
-    def _call_driver(self, call: Callable[..., Any], *args: Any) -> Any:
-        loop, running.loop = running.loop, None
-        try:
-            return call(*args)
-        finally:
-            running.loop = loop
+
+def _call_outside(call: Callable[..., Any], *args: Any) -> Any:
+    loop, running.loop = running.loop, None
+    try:
+        return call(*args)
+    finally:
+        running.loop = loop

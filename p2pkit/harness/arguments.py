@@ -9,16 +9,10 @@ from typing import Any
 
 from p2pkit.cluster.calls import require_method
 from p2pkit.cluster.nemesis import Step
-from p2pkit.core import LabError, brief
+from p2pkit.core import LabError
 from p2pkit.harness.checkers.history import PROPERTY_FACTORIES
+from p2pkit.harness.checkers.history import require as require
 from p2pkit.harness.judging import Claim
-
-
-def require(is_right: bool, wanted: str, given: Any) -> None:
-    """Raise a `LabError` with the expected and the given value, unless `is_right`."""
-    if not is_right:
-        reason = f"{wanted}, not {brief(given)}"
-        raise LabError(reason)
 
 
 def is_integer(value: Any) -> bool:

@@ -10,8 +10,9 @@ import msgspec
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import ScheduleRunner, Step
 from p2pkit.cluster.run import Run
-from p2pkit.core import LabError, P2PError, Rng, brief
+from p2pkit.core import P2PError, Rng
 from p2pkit.harness.aiming import INSTANT_S
+from p2pkit.harness.arguments import require
 from p2pkit.harness.signals import Signals
 from p2pkit.harness.survey import FaultMix
 from p2pkit.observe.calls import Call
@@ -74,12 +75,8 @@ class ClosedLoopClient:
         self, pace: ClientPacing, cluster: Cluster, node: int, client: Client, rng: Rng
     ) -> None:
         script: Any = client(rng)
-        if not isinstance(script, Generator):
-            reason = (
-                f"the client returned {brief(script)}: it must be a generator function "
-                'that yields calls, such as yield "write", 5'
-            )
-            raise LabError(reason)
+        wanted = 'a client must be a generator function, with calls like yield "read"'
+        require(isinstance(script, Generator), wanted, client)
         self.pace, self.run, self.node = pace, cluster.run, node
         self.script, self.rng, self.steps = script, rng, list[Step]()
         self.error: Exception | None = None

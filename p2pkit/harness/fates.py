@@ -22,6 +22,8 @@ DeliveryOverride = tuple[Address, Address, int, tuple[float, ...], bool]
 """A message's fixed delivery: source, destination, number on that link (from 1),
 each copy's delay in seconds, and whether a bit is flipped."""
 
+MASK_64 = (1 << 64) - 1
+
 
 class FastRandom(Random):
     """A random generator that is cheap to reseed, as it is for each message.
@@ -39,9 +41,6 @@ class FastRandom(Random):
     def random(self) -> float:
         self.state = self.state * 6364136223846793005 + 1442695040888963407 & MASK_64
         return (self.state >> 11) * 2.0**-53
-
-
-MASK_64 = (1 << 64) - 1
 
 
 class LinkLog:

@@ -13,12 +13,12 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, NoReturn
 
 from p2pkit.aio.escapes import Halt, program_loop, refuse, running
-from p2pkit.aio.process import MAKE_DISK, Process, list_folder
+from p2pkit.aio.process import MAKE_DISK, Process, _call_outside, list_folder
 from p2pkit.harness.disk import _Durability, _File, _Listing
 
 _SYNC_FLAGS = getattr(os, "O_SYNC", 0) | getattr(os, "O_DSYNC", 0)
@@ -62,7 +62,8 @@ class _FolderDisk(_Durability):
         self._links = Path(tempfile.mkdtemp(".links", dir=self._folder.parent))
         self._files: dict[int, _File] = {}  # by inode, in order of creation
         self._created: set[Path] = set()  # by Python's own functions
-        super().__init__(self._scan, self._halt)
+        # The calls of a scan are not the program's.
+        super().__init__(partial(_call_outside, self._scan), self._halt)
 
     def close(self) -> None:
         """Release the files, before a dead node's tasks unwind."""
@@ -122,14 +123,10 @@ class _FolderDisk(_Durability):
                 file.was_emptied = True
 
     def _scan(self) -> _Listing:
-        loop, running.loop = running.loop, None  # these calls are not the program's
-        try:
-            listing: _Listing = {
-                name: self._file_at(one) if isinstance(one, Path) else one
-                for name, one in list_folder(self._folder).items()
-            }
-        finally:
-            running.loop = loop
+        listing: _Listing = {
+            name: self._file_at(one) if isinstance(one, Path) else one
+            for name, one in list_folder(self._folder).items()
+        }
         # Not by name: `tempfile` draws names that no seed determines.
         ages: dict[Any, int] = {x: age for age, x in enumerate(self._files.values())}
         return dict(sorted(listing.items(), key=lambda one: ages.get(one[1], -1)))

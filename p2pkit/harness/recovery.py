@@ -60,9 +60,8 @@ def services(calls: Sequence[Call]) -> dict[str, Service]:
             if x.began_s > since_s
             and (x.outcome == "ok" or x.began_s >= busy_s.get(x.node, 0.0))
         ]
-        refusers = {x.node for x in later} - {
-            x.node for x in later if x.outcome == "ok"
-        }
+        serving = {x.node for x in later if x.outcome == "ok"}
+        refusers = {x.node for x in later} - serving
         found[verb] = Service(frozenset(first_s.keys() - refusers), frozenset(refusers))
     return found
 

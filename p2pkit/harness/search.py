@@ -19,7 +19,7 @@ from p2pkit.core import Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults.link import MAX_LATENCY_S
 from p2pkit.harness.aiming import Aim
-from p2pkit.harness.arguments import is_integer, require
+from p2pkit.harness.arguments import require, require_counts
 from p2pkit.harness.signals import Signal
 from p2pkit.harness.survey import FaultMix, ProtocolProfile
 
@@ -111,9 +111,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
             wanted = f"{name} of a Nemesis must be True or False"
             require(isinstance(value, bool), wanted, value)
         require(any(switches.values()), "a Nemesis needs at least one fault", self)
-        most = self.at_once
-        is_right = most is None or (is_integer(most) and most >= 1)
-        require(is_right, "at_once must be an integer above 0", most)
+        if self.at_once is not None:
+            require_counts(at_once=self.at_once)
 
     def mix(self, seed: int, survey: ProtocolProfile, nodes: int) -> FaultMix:
         """Draw the faults of one seed."""

@@ -84,10 +84,9 @@ class Shrinker:
 
     def _minimize_aimed(self) -> Case:
         """Shrink a run in which each fault depends on the exact timing before it."""
-        seed, found = self.played.case.seed, [self.played]
-        mix = self.trial.mix(seed)
+        mix = self.trial.mix(self.played.case.seed)
         self._budget = NEMESIS_BUDGET
-        found += self._simpler_mixes(mix)
+        found = [self.played, *self._simpler_mixes(mix)]
         # Prefer runs with uniform latency: they need no list of individual delays.
         found.sort(key=lambda one: (one.case.usual_s is None, _size(one)))
         self._budget, shrunk = 2 * NEMESIS_BUDGET, []

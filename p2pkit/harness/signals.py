@@ -6,7 +6,7 @@ A node emits an event, sends or receives a type of message, or changes its state
 import re
 from collections.abc import Callable, Iterable, Sized
 from enum import Enum
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from p2pkit.cluster.run import Run
 from p2pkit.core import Address, Node, Record
@@ -59,8 +59,7 @@ def kind_of(message: Any) -> str:
 def simulation_of(run: Run) -> Simulation:
     """Return the simulation of a run in virtual time."""
     carrier: Any = run.carrier
-    simulation: Simulation = carrier.simulation
-    return simulation
+    return cast("Simulation", carrier.simulation)
 
 
 class Observer:

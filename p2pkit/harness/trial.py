@@ -7,7 +7,6 @@ run can be replayed and shrunk. The consistency checkers are in
 
 import gc
 import re
-import sys
 import warnings
 from bisect import bisect
 from collections import Counter
@@ -100,6 +99,8 @@ SHRINK_S = 30.0
 """Default processor time after which shrinking returns the smallest run so far."""
 
 T = TypeVar("T")
+
+_say = partial(print, flush=True)
 
 Arguments = Callable[[Rng], Any] | None
 """Draws the argument of one call, or a tuple of several; None if there are none."""
@@ -304,9 +305,8 @@ class Trial:
         """Draw the calls of a dictionary workload, which do not wait for each other."""
         at_s, verbs = from_s + rng.expovariate(rate_hz), sorted(self.calls)
         verbs += [favorite] * (FAVORITE_WEIGHT - 1) if favorite else []
-        nodes = range(self.nodes)
         while verbs and goes_on(at_s):
-            verb, node = rng.choice(verbs), rng.choice(nodes)
+            verb, node = rng.choice(verbs), rng.choice(range(self.nodes))
             args = self._draw_arguments(rng, verb, written)
             yield Step(round(at_s, 6), "call", (node, verb, *args))
             at_s += rng.expovariate(rate_hz)
@@ -363,8 +363,7 @@ class Trial:
         if played.wrong and not is_early and all(map(_is_eventual, played.wrong)):
             played = self._with_overtime(played, watched)
         if mix and not played.wrong and case.seed % CALM_EVERY == 0:
-            early = self._early_violation(case, watched)
-            return played if early is None else early
+            return self._early_violation(case, watched) or played
         return played
 
     def _calm(self) -> Self:
@@ -435,10 +434,8 @@ class Trial:
         """Run a case; with a `mix`, add client calls and targeted faults to it."""
         is_unknown = self.is_repeatable and self._served is None
         has_faults = any(x.do != "call" for x in case.steps) or (mix and mix.aims)
-        is_needed = self.recovers or (
-            not probe and unmodified.is_asyncio(self.protocol)
-        )
-        if is_needed and is_unknown and (has_faults or self.aims):
+        has_tasks = not probe and unmodified.is_asyncio(self.protocol)
+        if (self.recovers or has_tasks) and is_unknown and (has_faults or self.aims):
             calm = self._calm()
             calm.claims, calm.always, calm.recovers = (), (), False
             calm._is_baseline = True
@@ -604,10 +601,9 @@ class Trial:
         if self._served is not None:
             return self._served
         # A run of servers is too slow to make another.
-        ends = (
-            (min(x.ended_s, x.began_s + self.patience_s), x) for x in cluster.history
-        )
-        return recovery.services([one for end_s, one in ends if end_s < fault_s])
+        old_s = fault_s - self.patience_s
+        over = [x for x in cluster.history if x.ended_s < fault_s or x.began_s < old_s]
+        return recovery.services(over)
 
     def _prober(
         self,
@@ -623,7 +619,7 @@ class Trial:
         rng = _rng(case, "probes")
         rate_hz, nodes = 0.0, range(case.nodes)
         pace = ClientPacing(lambda _: rate_hz, self.patience_s, lambda _: True)
-        rounds = count()
+        rounds, start = count(), partial(ClosedLoopClient, pace, cluster)
 
         def probe(needs: list[recovery.Need], pause_s: float) -> None:
             nonlocal rate_hz
@@ -640,9 +636,7 @@ class Trial:
                 is_over = one in clients and clients[one].has_ended
                 is_repeated = is_over and self.is_repeatable and cluster.run.is_virtual
                 if self.client and (one not in clients or is_repeated):
-                    clients[one] = ClosedLoopClient(
-                        pace, cluster, one, self.client, rng
-                    )
+                    clients[one] = start(one, self.client, rng)
             invariants.advance(pause_s)
             # No verdict, as a client may assume that it starts on an unused system.
             errors = filter(None, [one.error for one in clients.values()])
@@ -895,9 +889,8 @@ class Trial:
 
     def _min_killed(self, seeds: int) -> int:
         """Return how many nodes so many seeds must have killed to pass."""
-        is_search = isinstance(self.chaos, Nemesis) and self.chaos.kill
-        has_tears = isinstance(self.chaos, Chaos) and self.chaos.tear > 0
-        return int((is_search or has_tears) and seeds >= coverage.MIN_KILL_SEEDS)
+        fault = "kill" if isinstance(self.chaos, Nemesis) else "tear"
+        return int(getattr(self.chaos, fault, 0) and seeds >= coverage.MIN_KILL_SEEDS)
 
 
 class Broken(AssertionError):
@@ -940,11 +933,6 @@ def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
     reason = never or next((one.reason for one in done if one.reason), "")
     limits = coverage.describe_limits(*runs) if done else ""
     return Seeds(planned, tried, operations, reason, reached=reached, limits=limits)
-
-
-def _say(text: str) -> None:
-    sys.stdout.write(f"{text}\n")
-    sys.stdout.flush()
 
 
 def _is_eventual(verdict: Verdict) -> bool:

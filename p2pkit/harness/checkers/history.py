@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial, wraps
 from math import inf
 from numbers import Real
+from operator import attrgetter
 from typing import Any
 
 from p2pkit import core
@@ -38,10 +39,6 @@ violated the property."""
 def whole(call: Call) -> Hashable:
     """Return the same key for every call: the history is about one object."""
     return None
-
-
-def _client_of(call: Call) -> Hashable:
-    return call.node
 
 
 def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
@@ -132,7 +129,7 @@ def _read_back(run: Any, register: Register) -> bool:
 
 
 def read_your_writes(
-    register: Register | None = None, key: Key = whole, client: Key = _client_of
+    register: Register | None = None, key: Key = whole, client: Key = attrgetter("node")
 ) -> Claim:
     """Return the property that no client reads a value that it has overwritten.
 
@@ -147,7 +144,7 @@ def read_your_writes(
 
 
 def monotonic_reads(
-    register: Register | None = None, key: Key = whole, client: Key = _client_of
+    register: Register | None = None, key: Key = whole, client: Key = attrgetter("node")
 ) -> Claim:
     """Return the property that no client reads an older value than it read before.
 
@@ -233,7 +230,8 @@ def _with_required_methods(model: Single, claim: Claim) -> Claim:
     return claim
 
 
-def _require(is_right: bool, wanted: str, given: Any) -> None:
+def require(is_right: bool, wanted: str, given: Any) -> None:
+    """Raise a `LabError` with the expected and the given value, unless `is_right`."""
     if not is_right:
         reason = f"{wanted}, not {core.brief(given)}"
         raise LabError(reason)
@@ -242,23 +240,23 @@ def _require(is_right: bool, wanted: str, given: Any) -> None:
 def _model(name: str, given: Any, *functions: Any) -> Single:
     model = Register() if given is None else given
     is_model = hasattr(model, "unexplained") and not isinstance(model, type)
-    _require(is_model, f"{name} takes a model such as Register(0)", given)
+    require(is_model, f"{name} takes a model such as Register(0)", given)
     if isinstance(model, Model):
         wanted = "step must be a function(state, call)"
-        _require(callable(model.step), wanted, model.step)
+        require(callable(model.step), wanted, model.step)
     if isinstance(model, Register):
         names = model[1:4]
         are_names = all(isinstance(one, str) for one in names) and len(set(names)) == 3
-        _require(are_names, "read, write and cas must be three method names", names)
+        require(are_names, "read, write and cas must be three method names", names)
     for one in functions:
         wanted = "key and client must be functions such as lambda call: call.args[0]"
-        _require(callable(one), wanted, one)
+        require(callable(one), wanted, one)
     return model
 
 
 def _register(name: str, given: Any, *functions: Any) -> Register:
     model = _model(name, given, *functions)
-    _require(isinstance(model, Register), f"{name} takes a Register", given)
+    require(isinstance(model, Register), f"{name} takes a Register", given)
     assert isinstance(model, Register)
     return model
 
@@ -269,7 +267,7 @@ def eventually(claim: Callable[[Any], Any]) -> Claim:
     A `Nemesis` gives such a property, and no other, more time if it fails. Never
     declare a safety property eventual: its evidence may expire in that time.
     """
-    _require(callable(claim), "eventually takes a function of the cluster", claim)
+    require(callable(claim), "eventually takes a function of the cluster", claim)
     declared = wraps(getattr(claim, "func", claim))(lambda run: claim(run))
     vars(declared).update(is_eventual=True, __wrapped__=claim)
     return declared
@@ -281,7 +279,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
     `look` maps a node to the value to compare, such as ``lambda node: node.read()``.
     """
     wanted = "converges takes a function such as lambda node: node.read()"
-    _require(callable(look), wanted, look)
+    require(callable(look), wanted, look)
 
     def all_nodes_agree_in_the_end(run: Any) -> Verdict:
         try:
@@ -321,7 +319,7 @@ def budget(
     limits: tuple[Any, ...] = messages, payload_bytes, call_s
     for limit in limits:
         is_limit = isinstance(limit, Real) and float(limit) >= 0
-        _require(is_limit, "the limits of a budget are numbers of at least 0", limit)
+        require(is_limit, "the limits of a budget are numbers of at least 0", limit)
     if min(limits) == inf:
         reason = "a budget without limits cannot fail: give one, such as messages=10"
         raise LabError(reason)
