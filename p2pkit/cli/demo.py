@@ -17,6 +17,7 @@ from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import SCENES, find_scene, start_scene
 from p2pkit.core import Address, P2PError, format_address
 from p2pkit.core.description import Description
+from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import PROTOCOLS, describe, find
 from p2pkit.view import LiveView, watch
 from p2pkit.view.live import has_display
@@ -87,11 +88,8 @@ class SceneSwitcher:
     def open(self, *, virtual: bool) -> LiveView:
         """Start the first scene, and serve the page."""
         cluster = self._start(self._first, virtual)
-        try:
+        with close_on_error(cluster):
             view = self._view = watch(cluster, where="browser", show=False)
-        except BaseException:
-            cluster.close()
-            raise
         _show(view, cluster)
         _announce(cluster, self._first, self._cli_names[self._first], view.url)
         # Last, because it imports every protocol.

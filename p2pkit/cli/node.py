@@ -38,6 +38,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import is_public_method, public_methods
 from p2pkit.core.driver import DropWarnings
+from p2pkit.core.errors import os_errors_as
 from p2pkit.core.libraries import uvloop_factory
 from p2pkit.protocols.registry import canonical_name as canonical_name
 from p2pkit.protocols.registry import describe, find, load
@@ -303,11 +304,8 @@ def _source_address(address: Address) -> str:
     """
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
-        try:
+        with os_errors_as(PeerUnreachable, f"cannot reach {format_address(address)}"):
             probe.connect(address)
-        except OSError as error:
-            reason = f"cannot reach {format_address(address)}: {error.strerror}"
-            raise PeerUnreachable(reason) from error
         return str(probe.getsockname()[0])
 
 

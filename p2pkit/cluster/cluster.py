@@ -69,6 +69,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import is_public_method
 from p2pkit.core.driver import infrequent_gc
+from p2pkit.core.errors import close_on_error
 from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.faults.plan import Impairment
 from p2pkit.observe import Snapshot, Trace
@@ -265,7 +266,7 @@ class Cluster:
         self._run, self._state = run, "running"
         # Not a bound method, which would keep an unreferenced cluster alive.
         self._finalizer = weakref.finalize(self, shut_down, run, folder, os.getpid())
-        try:
+        with close_on_error(self):
             if self._layout is not None:
                 from p2pkit.cluster.routers.routers import Routers
 
@@ -275,9 +276,6 @@ class Cluster:
                 self._check_topology()  # its links are final after joining
             if run.results is not None:
                 run.results.claim()
-        except BaseException:
-            self.close()
-            raise
         run.carrier.is_recorded = False  # type: ignore[attr-defined]
         self.journal.started_s = self.now()
         return self

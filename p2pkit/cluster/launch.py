@@ -20,6 +20,7 @@ from p2pkit.cluster.processes.launcher import Launcher, local_launcher
 from p2pkit.cluster.run import Run
 from p2pkit.cluster.virtual import VirtualCarrier
 from p2pkit.core import ClusterError, P2PError, brief
+from p2pkit.core.errors import close_on_error
 
 
 def require_server_options(name: str, given: dict[str, Any]) -> None:
@@ -44,11 +45,8 @@ def make_run(task: HostConfig, options: Options) -> tuple[Run, Path | None]:
     if options.fills_cores:
         processes = min(options.nodes, len(fleet.cores))
         options = msgspec.structs.replace(options, processes=processes)
-    try:
+    with close_on_error(fleet):
         return _make_run(task, options, fleet)
-    except BaseException:
-        fleet.close()
-        raise
 
 
 def _make_run(

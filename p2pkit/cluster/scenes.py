@@ -5,6 +5,7 @@ from typing import Any
 
 from p2pkit.cluster.cluster import Cluster
 from p2pkit.cluster.director import director
+from p2pkit.core.errors import close_on_error
 from p2pkit.faults import Constant
 from p2pkit.protocols.registry import describe, find, load
 
@@ -43,7 +44,7 @@ def start_scene(
     given = {"carrier": carrier, "seed": seed, "progress": "none", **options}
     hosts = None if given["carrier"] == "virtual" else min(processes, count)
     cluster = Cluster(kind, count, hosts, **given)
-    try:
+    with close_on_error(cluster):
         cluster.wait_ready()
         if count >= plan.min_nodes:
             director(cluster).start()
@@ -55,7 +56,4 @@ def start_scene(
                 f"not {count}: it runs without a workload"
             )
             warnings.warn(reason, stacklevel=2)
-    except BaseException:
-        cluster.close()
-        raise
     return cluster

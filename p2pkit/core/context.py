@@ -32,6 +32,14 @@ class Timer(Interface):
         ...
 
 
+class _NoTimer:
+    def cancel(self) -> None:
+        """Do nothing."""
+
+
+NO_TIMER: Timer = _NoTimer()  # stands in for a timer that has not been started
+
+
 class Context(Interface):
     """A protocol's only interface to the outside, provided by its driver.
 

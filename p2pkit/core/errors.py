@@ -3,8 +3,10 @@
 ``definite`` is true if the requested operation certainly did not take effect.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from reprlib import Repr
-from typing import Any
+from typing import Any, Self
 
 
 class P2PError(Exception):
@@ -103,3 +105,37 @@ def brief(value: Any) -> str:
         return _SHORT_REPR.repr(value)
     except ValueError:  # Python refuses to print an integer of thousands of digits
         return f"<{type(value).__name__} too large to show>"
+
+
+@contextmanager
+def close_on_error(resource: Any) -> Iterator[None]:
+    """Close a resource if the block fails; otherwise leave it open."""
+    try:
+        yield
+    except BaseException:
+        resource.close()
+        raise
+
+
+@contextmanager
+def os_errors_as(kind: type[P2PError], what: str) -> Iterator[None]:
+    """Turn an `OSError` into `kind`, with `what` and the system's reason as message."""
+    try:
+        yield
+    except OSError as error:
+        reason = f"{what}: {error.strerror}"
+        raise kind(reason) from error
+
+
+class Closing:
+    """Makes a class a context manager that calls its `close` on any exit."""
+
+    def close(self) -> None:
+        """Release the resource."""
+        raise NotImplementedError
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()

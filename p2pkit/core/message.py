@@ -162,11 +162,11 @@ class Framing(Protocol):
 
     def start(self) -> Framing:
         """Return the framing for one new stream; `self` if it is stateless."""
-        ...
+        return self
 
     def wrap(self, payload: bytes) -> bytes:
-        """Return the bytes to write for one message."""
-        ...
+        """Return the bytes to write for one message; unchanged if self-delimiting."""
+        return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove and return the complete messages at the front of `buffer`.
@@ -179,7 +179,7 @@ class Framing(Protocol):
         ...
 
 
-class LengthPrefix:
+class LengthPrefix(Framing):
     """Prefixes each message with its length, as four big-endian bytes.
 
     Parameters
@@ -197,10 +197,6 @@ class LengthPrefix:
 
     def __init__(self, max_bytes: int = 1 << 20) -> None:
         self.max_bytes = max_bytes
-
-    def start(self) -> Self:
-        """Return `self`: this framing is stateless."""
-        return self
 
     def wrap(self, payload: bytes) -> bytes:
         """Return the payload prefixed with its length."""

@@ -22,6 +22,7 @@ from p2pkit.core import (
     TransportError,
 )
 from p2pkit.core.driver import MAX_STREAMS, WRITE_QUEUE_BYTES
+from p2pkit.core.errors import close_on_error
 from p2pkit.faults.retransmission import Retransmitter
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
 from p2pkit.net.node import (
@@ -246,13 +247,10 @@ class StreamNode(NetNode):
             return
         with self.network.namespaces[host]():
             sock = socket.socket()
-        try:
+        with close_on_error(sock):
             sock.setblocking(False)
             sock.bind((host, 0))
             await loop.sock_connect(sock, to)
-        except BaseException:
-            sock.close()
-            raise
         await loop.create_connection(lambda: stream, sock=sock)
 
     def _on_refused(self, to: Address) -> None:

@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from p2pkit.core import Address
+from p2pkit.core.topologies import parts
 from p2pkit.observe.ring import SUCCESSOR, ring_gaps
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
 
@@ -130,22 +131,13 @@ def _member_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str
 def _components(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
     """Split live nodes into weakly connected components."""
     by_address: dict[Address, int] = {node.address: i for i, node in enumerate(nodes)}
-    root = list(range(len(nodes)))
-
-    def find(index: int) -> int:
-        while root[index] != index:
-            root[index] = root[root[index]]
-            index = root[index]
-        return index
-
+    linked: dict[int, list[int]] = {index: [] for index in range(len(nodes))}
     for index, node in enumerate(nodes):
         for edge in node.edges:
             if (other := by_address.get(edge.to.address)) is not None:
-                root[find(other)] = find(index)
-    groups: dict[int, list[NodeSnapshot]] = {}
-    for index, node in enumerate(nodes):
-        groups.setdefault(find(index), []).append(node)
-    return list(groups.values())
+                linked[index].append(other)
+                linked[other].append(index)
+    return [[nodes[index] for index in sorted(part)] for part in parts(linked)]
 
 
 GAP_FINDERS: dict[str, Callable[[Sequence[NodeSnapshot], int, int], dict[str, str]]] = {

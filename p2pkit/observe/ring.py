@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import log
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
 from p2pkit.observe.snapshot import NodeSnapshot, require_details, require_running
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from p2pkit.observe.check import Watched
 
 
+T = TypeVar("T")
 _NO_RING = "The nodes form no ring."
 
 
@@ -244,15 +245,27 @@ def _cycles(places: Sequence[Position]) -> list[list[int]]:
     at = {place.id: index for index, place in enumerate(places)}
     alive = [[at[one] for one in place.successors if one in at] for place in places]
     after = [some[0] if some else index for index, some in enumerate(alive)]
-    seen, cycles = dict[int, int](), list[list[int]]()
-    for start in range(len(places)):
-        path, index = list[int](), start
-        while index not in seen:
-            seen[index] = start
-            path.append(index)
-            index = after[index]
-        if seen[index] == start:
-            cycles.append(path[path.index(index) :])
+    return cycles_of(dict(enumerate(after)))
+
+
+def cycles_of(following: Mapping[T, T]) -> list[list[T]]:
+    """Return every cycle of a successor mapping, each once.
+
+    Examples
+    --------
+    >>> cycles_of({"a": "b", "b": "a", "c": "a", "d": "d"})
+    [['a', 'b'], ['d']]
+    """
+    seen: dict[T, T] = {}  # each node's starting point
+    cycles = []
+    for start in following:
+        path, node = [], start
+        while node not in seen:
+            seen[node] = start
+            path.append(node)
+            node = following[node]
+        if seen[node] == start:
+            cycles.append(path[path.index(node) :])
     return cycles
 
 

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 from msgspec import Meta
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Contact,
     Context,
@@ -19,7 +20,6 @@ from p2pkit.core import (
     Operation,
     Protocol,
     Settings,
-    Timer,
 )
 from p2pkit.core.context import done
 
@@ -89,7 +89,7 @@ class Rounds(FixedView):
 
     def __init__(self, ctx: Context, config: RoundsConfig) -> None:
         super().__init__(ctx, config)
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
         self._phase_s = 0.0
         if config.stagger:
             self._phase_s = config.stagger * config.round_s * ctx.rng.random()
@@ -112,8 +112,7 @@ class Rounds(FixedView):
 
     def stop(self) -> None:
         """Cancel the round timer."""
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
 
     def _schedule_round(self) -> None:
         begins_s = (self.round + 1) * self.config.round_s + self._phase_s

@@ -6,10 +6,9 @@ delimited by Content-Length. ``systems/web.py`` serves bodies of any size.
 
 import re
 from http import HTTPStatus
-from typing import Self
 from urllib.parse import parse_qsl, unquote
 
-from p2pkit.core import FrameTooLarge, Message, RemoteProtocolError
+from p2pkit.core import FrameTooLarge, Framing, Message, RemoteProtocolError
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -96,19 +95,11 @@ class HttpCodec:
         raise RemoteProtocolError("not HTTP")
 
 
-class HttpFraming:
+class HttpFraming(Framing):
     """HTTP framing: headers up to an empty line, then Content-Length bytes."""
 
     def __init__(self, max_bytes: int = 1 << 16) -> None:
         self.max_bytes = max_bytes
-
-    def start(self) -> Self:
-        """Return this framing, which keeps no per-stream state."""
-        return self
-
-    def wrap(self, payload: bytes) -> bytes:
-        """Return the payload unchanged, since HTTP messages are self-delimiting."""
-        return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove and return the complete messages at the front of `buffer`."""

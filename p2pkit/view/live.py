@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Literal, Self
 
 from p2pkit.core import LocalProtocolError
+from p2pkit.core.errors import Closing, close_on_error
 from p2pkit.core.libraries import load, notebook_shell
 from p2pkit.observe.capture.packets import has_screen
 from p2pkit.observe.frames import NodeLook
@@ -87,14 +88,11 @@ def watch(
     chosen = Settings(color_by=color_by, size_by=size_by, **settings)
     form = _resolve_where(where) if hasattr(cluster, "frames") else "still"
     view = LiveView(cluster, layout, chosen, form, port, speed)
-    try:
+    with close_on_error(view):
         if path is not None:
             view.play(path)
         if folder := os.environ.get(recording.FOLDER):
             view._record(Path(folder))
-    except BaseException:
-        view.close()
-        raise
     if show:
         view.show()
     return view
@@ -118,7 +116,7 @@ def _resolve_where(where: str) -> str:
     return "still"
 
 
-class LiveView:
+class LiveView(Closing):
     """A live view of an overlay, as returned by `watch`.
 
     Its settings are writable attributes: `color_by`, `size_by`, `kinds`, `paused`,
@@ -146,7 +144,7 @@ class LiveView:
             return
         self._session = Session(cluster, layout, settings, speed)
         self._session.start()
-        try:
+        with close_on_error(self._session):
             if form == "browser":
                 self._page = Page(self._session, port).__enter__()
             else:
@@ -156,9 +154,6 @@ class LiveView:
                 self._session.subscribe(StillSaver(self._cell.name, self._cell.html))
                 # The widget dies with the kernel, so replace it with a still at exit.
                 atexit.register(self.freeze)
-        except BaseException:
-            self._session.close()
-            raise
 
     def _record(self, folder: Path) -> None:
         """Save a playable recording to `folder`, and embed it instead of the image."""
@@ -166,13 +161,10 @@ class LiveView:
             return
         settings = Settings(**self._settings.as_dict())
         session = Session(self._cluster, self._layout, settings)
-        try:
+        with close_on_error(session):
             if self._path is not None:
                 session.play(self._path, None)
             self._recorder = recording.Recorder(session, folder)
-        except BaseException:
-            session.close()
-            raise
         self._cell.recording = self._recorder.frame
 
     @property
@@ -339,12 +331,6 @@ class LiveView:
             self._session.set({name: value})
         else:
             self._settings.change({name: value})
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exc: object) -> None:
-        self.close()
 
     def __repr__(self) -> str:
         kind = getattr(self._cluster, "protocol_class", None)

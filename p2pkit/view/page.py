@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
 
 from p2pkit.core import TransportError
+from p2pkit.core.errors import Closing
 from p2pkit.view.browser import csp_header, page
 from p2pkit.view.session import Session
 
@@ -92,7 +93,7 @@ class Tab:
         return self._waiting.popleft() if self._waiting else None
 
 
-class Page:
+class Page(Closing):
     """An HTTP server that shows `session`; a context manager.
 
     It listens on `port`, or on a free port if that is 0. Entering raises
@@ -141,9 +142,6 @@ class Page:
             )
             logging.getLogger("p2pkit").warning(reason)
         return self
-
-    def __exit__(self, *exc: object) -> None:
-        self.close()
 
     def close(self) -> None:
         """Stop the server; open pages then report that it does not respond."""

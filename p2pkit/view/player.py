@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
-from typing import Any, Self
+from typing import Any
 
 from p2pkit.core import ClusterError, Tally
+from p2pkit.core.errors import Closing
 from p2pkit.observe.capture.packets import Packets
 from p2pkit.observe.capture.replay import frames
 from p2pkit.observe.frames import Frame, NodeFrame
@@ -67,7 +68,7 @@ class Replay:
         return len(self._nodes)
 
 
-class ReplayFeed:
+class ReplayFeed(Closing):
     """A feed of a replay's frames, with the interface of a cluster's feed."""
 
     def __init__(self, player: Replay, film: list[Frame]) -> None:
@@ -94,9 +95,3 @@ class ReplayFeed:
 
     def close(self) -> None:
         self._closed.set()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        self.close()

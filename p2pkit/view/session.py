@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, Protocol
 
 from p2pkit.cluster.live.following import Follower
 from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
+from p2pkit.core.errors import close_on_error
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view import commands, messages, panels
@@ -95,16 +96,13 @@ class Session:
 
     def _open(self, cluster: Any) -> None:
         feed = cluster.frames(marks_hz=MARKS_HZ)
-        try:
+        with close_on_error(feed):
             desk, first = Controller(cluster, self._speed), feed.take(TIMEOUT_S)
             described = desk.director.about() if desk.director else {}
             bits = getattr(getattr(cluster, "config", None), "id_bits", None)
             layout = described.get("layout") if self._layout is None else self._layout
             reel = FrameStore(layout, bits, described.get("colors", ()))
             reel.append(first, cluster.now())
-        except BaseException:
-            feed.close()
-            raise
         with self._lock:
             self.controller, self.frame_store, self._feed = desk, reel, feed
             self._description, self._id_bits = described, bits or 160

@@ -14,7 +14,8 @@ from typing import Any
 
 from p2pkit.classroom.experiments import each
 from p2pkit.cluster import Cluster
-from p2pkit.core import P2PError, Tally
+from p2pkit.cluster.live.telemetry import sum_tallies
+from p2pkit.core import P2PError
 from p2pkit.core.driver import seeded
 from p2pkit.observe.paths import operations
 
@@ -80,9 +81,9 @@ def one_run(
         row: dict[str, Any] = {"nodes": nodes, "dead": dead}
         known = [{x.to.address for x in one.edges} for one in cluster.snapshot().alive]
         row["contacts"] = fmean(map(len, known))
-        before = _sum(cluster.counters.sent)[1]
+        before = sum_tallies(cluster.counters.sent)[1]
         cluster.advance(upkeep_s)
-        upkeep_bytes = _sum(cluster.counters.sent)[1] - before
+        upkeep_bytes = sum_tallies(cluster.counters.sent)[1] - before
         row["upkeep_bytes"] = upkeep_bytes / nodes / upkeep_s if upkeep_s else 0.0
         values = [f"value {number} of {seed}".encode() for number in range(lookups)]
         keys = [cluster[rng.randrange(nodes)].put(value) for value in values]
@@ -127,9 +128,4 @@ def _round_trips(cluster: Cluster, verb: str, last: int) -> float:
 def _traffic(node: Any) -> tuple[int, int]:
     """Return the total messages and bytes that a node has sent and received."""
     counters = node.counters
-    return _sum(counters.sent, counters.received)
-
-
-def _sum(*tables: Mapping[str, Tally]) -> tuple[int, int]:
-    tallies = [one for table in tables for one in table.values()]
-    return sum(x.messages for x in tallies), sum(x.payload_bytes for x in tallies)
+    return sum_tallies(counters.sent, counters.received)

@@ -20,7 +20,7 @@ import io
 import pickle
 import random  # noqa: TID251  # the port wants a generator; this one is none
 from array import array
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import blake2b
@@ -30,6 +30,7 @@ from typing import Any, NamedTuple
 
 from p2pkit import core
 from p2pkit.core import Address, Contact, Event, LocalProtocolError, Requests
+from p2pkit.observe.ring import cycles_of
 
 MODEL_SETTINGS = {
     "id_bits": 4, "hashed_ids": False, "resend_s": 1.0, "timeout_s": 1.0,
@@ -735,28 +736,6 @@ def is_ideal(ring: Ring, alive: frozenset[str]) -> bool:
         and one.predecessor == names[at - 1]
         for at, one in enumerate(ring)
     )
-
-
-def cycles_of(following: Mapping[str, str]) -> list[list[str]]:
-    """Return every cycle of a successor mapping, each once.
-
-    Examples
-    --------
-    >>> cycles_of({"a": "b", "b": "a", "c": "a", "d": "d"})
-    [['a', 'b'], ['d']]
-    """
-    found: list[list[str]] = []
-    done: set[str] = set()
-    for start in following:
-        path: list[str] = []
-        name = start
-        while name not in done and name not in path:
-            path.append(name)
-            name = following[name]
-        if name in path:
-            found.append(path[path.index(name) :])
-        done.update(path)
-    return found
 
 
 def _format_cycle(circle: list[str]) -> str:

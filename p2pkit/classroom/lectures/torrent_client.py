@@ -5,9 +5,10 @@ public DHT. It listens on loopback and knows only the peers that it is given.
 """
 
 from collections.abc import Callable
-from typing import Any, Self
+from typing import Any
 
 from p2pkit.core import Address, Id, LabError, format_address
+from p2pkit.core.errors import Closing
 from p2pkit.observe.graph import install_line
 
 TIMEOUT_S = 20.0
@@ -26,7 +27,7 @@ LOOPBACK_SETTINGS = {
 }
 
 
-class TorrentClient:
+class TorrentClient(Closing):
     """A libtorrent session that joins the DHT on construction and leaves on `close`.
 
     Parameters
@@ -96,12 +97,6 @@ class TorrentClient:
         """Leave the DHT; the session shuts down in the background."""
         self._session.pause()
         self._session = None
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        self.close()
 
     def __repr__(self) -> str:
         return f"<TorrentClient: libtorrent {self.version}>"

@@ -12,7 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from typing import Any, Self
+from typing import Any
 
 import msgspec
 
@@ -20,6 +20,7 @@ from p2pkit.cluster.live import telemetry
 from p2pkit.cluster.live.looks import LookTracker
 from p2pkit.cluster.live.overlay import Names, OverlayTracker
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record
+from p2pkit.core.errors import Closing
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.epidemic import receipt_of
@@ -301,7 +302,7 @@ MARKS_HZ = 400.0
 """Message animations per second that a view can display."""
 
 
-class Feed:
+class Feed(Closing):
     """A cluster's full scene followed by its changes; created by `Cluster.frames`.
 
     It is a context manager, and iterates over frames until it or the cluster is closed.
@@ -374,12 +375,6 @@ class Feed:
             self._changed.notify_all()
         if was_open:
             self._on_close(self)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        self.close()
 
     def __iter__(self) -> Iterator[Frame]:
         while True:

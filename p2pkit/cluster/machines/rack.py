@@ -24,6 +24,7 @@ from p2pkit.cluster.routers import namespaces
 from p2pkit.cluster.routers.namespaces import in_namespace, run_ip
 from p2pkit.core import P2PError, SpawnFailed
 from p2pkit.core.driver import command
+from p2pkit.core.errors import close_on_error
 
 SWITCH_IP = "10.77.0.254"
 SCHEDULER = f"tcp://{SWITCH_IP}:8786"
@@ -45,14 +46,11 @@ class Rack:
         self._cleanup = ExitStack()
 
     def __enter__(self) -> Self:
-        try:
+        with close_on_error(self._cleanup):
             self._build()
             DaskLauncher(
                 SCHEDULER, workers=len(self.ips), timeout_s=START_TIMEOUT_S
             ).connect().close()
-        except BaseException:
-            self._cleanup.close()
-            raise
         return self
 
     def __exit__(self, *error: object) -> None:

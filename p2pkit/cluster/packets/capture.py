@@ -30,6 +30,7 @@ from p2pkit.core import (
     brief,
     format_address,
 )
+from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.balance import Balance, compute_balance
@@ -42,7 +43,7 @@ from p2pkit.observe.capture.packets import (
     reserved,
     save_and_report,
 )
-from p2pkit.observe.capture.recording import Recording, Report, close_on_error
+from p2pkit.observe.capture.recording import Recording, Report
 from p2pkit.observe.capture.tap import TapReport
 from p2pkit.observe.capture.tap_merge import merge
 
@@ -93,11 +94,8 @@ class Capture:
             self._run.captured = weakref.ref(self.packets)
             self._first_nodes = self._spec.nodes
             self._first_departed = self._accounting.departed()
-            try:
+            with os_errors_as(CaptureError, f"{self.packets.path} cannot be written"):
                 self._source = open_source(self._spec, self._source_name)
-            except OSError as error:
-                reason = f"{self.packets.path} cannot be written: {error.strerror}"
-                raise CaptureError(reason) from error
             run, source = self._run, self._source
             with close_on_error(source), run.carrier.lock, suspend_hosts(run) as held:
                 self._accounting.begin(held)

@@ -18,6 +18,7 @@ import msgspec
 
 from p2pkit.cluster.population import Population
 from p2pkit.core import Address, ClusterError, Counters
+from p2pkit.core.errors import os_errors_as
 from p2pkit.net import Network
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture.tap import HostTap, TapFile, TapReport
@@ -128,13 +129,10 @@ class SocketPopulation(Population):
             reason = "these nodes are tapped already: end that capture first"
             raise ClusterError(reason)
         path = f"{folder}/{os.getpid()}.tap"
-        try:
+        with os_errors_as(ClusterError, f"the tap cannot write to {path}"):
             homes = tuple(self.driver.namespaces)  # hosts behind NATs
             ours = (inside, *homes) if homes else inside
             self.tap_file = TapFile(path, limit_bytes, ours)
-        except OSError as error:
-            reason = f"the tap cannot write to {path}: {error.strerror}"
-            raise ClusterError(reason) from error
         self.driver.tap_wire(self.tap_file)
         self._keep_flushing(self.tap_file)
 

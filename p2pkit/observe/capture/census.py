@@ -44,9 +44,6 @@ class PacketCounts(msgspec.Struct):
     stream_sent: dict[str, int] = {}
     stream_received: dict[str, int] = {}
     others: int = 0  # packets of no node: ICMP, later fragments, other programs
-    # Timestamps of the first and last packet; 0 if there is none
-    first_ns: int = 0
-    last_ns: int = 0
 
 
 class Names(NamedTuple):
@@ -147,7 +144,7 @@ class FlowTable:
         self._others = Flow()
         self._census = PacketCounts()
 
-    def label_packet(self, at_ns: int, data: bytes) -> bytes:
+    def label_packet(self, data: bytes) -> bytes:
         """Count a packet; return a pcapng comment option naming both endpoints."""
         # The flow key: EtherType, protocol, fragment field, addresses and ports.
         key = data[12:15] + data[20:24] + data[26:38]
@@ -155,8 +152,6 @@ class FlowTable:
         flow.packets += 1
         if flow.stream is not None:
             flow.stream.add_segment(data)
-        self._census.last_ns = at_ns
-        self._census.first_ns = self._census.first_ns or at_ns
         return flow.comment
 
     def census(self) -> PacketCounts:

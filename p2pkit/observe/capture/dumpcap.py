@@ -18,9 +18,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from p2pkit.core import Address, CaptureError
+from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.net.node import require_enabled
 from p2pkit.observe.capture.census import Names
-from p2pkit.observe.capture.recording import Report, append_packets, close_on_error
+from p2pkit.observe.capture.recording import Report, append_packets
 
 START_TIMEOUT_S = 10.0
 """Timeout for dumpcap to start; it usually takes 0.1 s."""
@@ -58,11 +59,8 @@ class DumpcapRecording:
         if found is None:
             reason = "dumpcap is not installed: install the package wireshark-common"
             raise CaptureError(reason)
-        try:
+        with os_errors_as(CaptureError, "dumpcap refused"):
             require_enabled("dumpcap")
-        except OSError as error:
-            reason = f"dumpcap refused: {error.strerror}"
-            raise CaptureError(reason) from error
         self._path, self._mark_to, self._limit_bytes = path, mark_to, limit_bytes
         self._raw = path.with_suffix(".dumpcap")
         self._began_ns = self._ended_ns = 0

@@ -384,8 +384,5 @@ def _counter_delta(before: Counters | None, after: Counters) -> Counters:
 
 
 def _sum(tallies: Iterable[Tally]) -> Tally:
-    whole = Tally()
-    for one in tallies:
-        whole.messages += one.messages
-        whole.payload_bytes += one.payload_bytes
-    return whole
+    some = list(tallies)
+    return Tally(sum(x.messages for x in some), sum(x.payload_bytes for x in some))

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from p2pkit.core import CaptureError
+from p2pkit.core.errors import os_errors_as
 from p2pkit.net.node import open_socket
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.balance import compute_balance
@@ -42,11 +43,8 @@ def capture_ports(
         link = ring.interface_at(sock, LOOPBACK)
         ring.attach(sock, ring.port_filter(taken))
         head = pcapng.section() + pcapng.interface(LOOPBACK, taken=filter_text)
-        try:
+        with os_errors_as(CaptureError, f"{packets.path} cannot be written"):
             packets.path.write_bytes(head)
-        except OSError as error:
-            reason = f"{packets.path} cannot be written: {error.strerror}"
-            raise CaptureError(reason) from error
         recording = Recording(sock, packets.path, LOOPBACK, {}, limit_bytes)
         undone.callback(recording.close)
         recording.begin()

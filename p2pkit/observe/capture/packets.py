@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 import msgspec
 
 from p2pkit.core import CaptureError, Codec, Counters
+from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture.balance import Balance
 
 if TYPE_CHECKING:
@@ -509,14 +510,11 @@ def reserved(path: Path, *, overwrite: bool) -> Iterator[None]:
     `CaptureError` as `require_free_path` does, or if the file cannot be created.
     """
     require_free_path(path, overwrite=overwrite)
-    try:
+    with os_errors_as(CaptureError, f"{path} cannot be written"):
         path.parent.mkdir(parents=True, exist_ok=True)
         is_new = not os.path.lexists(path)
         if is_new:
             path.open("xb").close()
-    except OSError as error:
-        reason = f"{path} cannot be written: {error.strerror}"
-        raise CaptureError(reason) from error
     try:
         yield
     except BaseException:

@@ -269,14 +269,13 @@ def read(
     protocol: type[Any] | str | None = None,
     names: Mapping[str, str] | None = None,
     began_ns: int | None = None,
-    most_rings: int = 0,
 ) -> Reading:
-    """Read a capture file; see `Reading` and, for `most_rings`, `read_records`.
+    """Read a capture file; see `Reading`.
 
     Raises `CaptureError` if it is not a capture. A damaged file is read up to the
     damage.
     """
-    return Reading(read_records(path, most_rings), protocol, names, began_ns)
+    return Reading(read_records(path), protocol, names, began_ns)
 
 
 def _label_segments(headers: h.Headers, kinds: Types) -> None:

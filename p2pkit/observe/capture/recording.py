@@ -21,7 +21,7 @@ import subprocess
 import sys
 import time
 import warnings
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +29,7 @@ import msgspec
 
 from p2pkit.core import Address, CaptureError, format_address, parse_address
 from p2pkit.core.driver import command
+from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.census import FlowTable, Names, PacketCounts
 
@@ -40,16 +41,6 @@ FINISH_TIMEOUT_S = 600.0
 
 CLOSE_TIMEOUT_S = 60.0
 """Timeout for the recorder to finish its file and exit when closed without a report."""
-
-
-@contextlib.contextmanager
-def close_on_error(resource: Any) -> Iterator[None]:
-    """Close a resource if the block fails; otherwise leave it open."""
-    try:
-        yield
-    except BaseException:
-        resource.close()
-        raise
 
 
 class Recording:
@@ -100,11 +91,8 @@ class Recording:
 
         Raises `CaptureError` if there is no such interface.
         """
-        try:
+        with os_errors_as(CaptureError, f"{self._interface} cannot be captured"):
             self._sock.bind((self._interface, ring.ETH_P_ALL))
-        except OSError as error:
-            reason = f"{self._interface} cannot be captured: {error.strerror}"
-            raise CaptureError(reason) from error
 
     def stop(self) -> None:
         """Stop capturing; packets already in the ring will still be written."""
@@ -415,7 +403,7 @@ def append_packets(
     try:
         with path.open("ab") as file:
             for at_ns, wire_bytes, data in packets:
-                ending = flows.label_packet(at_ns, data)
+                ending = flows.label_packet(data)
                 file.write(pcapng.packet(at_ns, wire_bytes, data, ending))
     except OSError as error:
         return finish(path, names), f"the file could not be written: {error.strerror}"
@@ -427,12 +415,12 @@ def _convert_block(kind: int, block: bytes, flows: FlowTable) -> bytes:
     if kind == pcapng.RING_BLOCK:
         (ring_bytes,) = struct.unpack_from("<I", block, 8)
         return b"".join(
-            pcapng.packet(at_ns, wire_bytes, data, flows.label_packet(at_ns, data))
+            pcapng.packet(at_ns, wire_bytes, data, flows.label_packet(data))
             for at_ns, wire_bytes, data in ring.packets_of(block[12 : 12 + ring_bytes])
         )
     if kind == pcapng.PACKET:
-        at_ns, _, packet = pcapng.packet_at(block, 0)
-        flows.label_packet(at_ns, packet)
+        *_, packet = pcapng.packet_at(block, 0)
+        flows.label_packet(packet)
     return block
 
 

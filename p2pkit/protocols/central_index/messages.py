@@ -14,11 +14,11 @@ import re
 import struct
 from collections.abc import Callable
 from ipaddress import IPv4Address
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta
 
-from p2pkit.core import Address, Event, Message, RemoteProtocolError, Settings
+from p2pkit.core import Address, Event, Framing, Message, RemoteProtocolError, Settings
 
 # Settings of an index and its peers, and the events that they emit.
 
@@ -187,12 +187,8 @@ class NapsterCodec:
             raise RemoteProtocolError("malformed fields") from error
 
 
-class NapsterFraming:
+class NapsterFraming(Framing):
     """Framing that prefixes each message with its body length (2 bytes, LE)."""
-
-    def start(self) -> Self:
-        """Return this framing, which keeps no per-stream state."""
-        return self
 
     def wrap(self, payload: bytes) -> bytes:
         """Prefix `payload`, the type and body, with the length of the body."""

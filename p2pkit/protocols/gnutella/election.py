@@ -9,7 +9,7 @@ Source: A. Singla and C. Rohrs, "Ultrapeers: Another Step Towards Gnutella Scala
 Lime Wire LLC (2002), sections 2 and 3. Read next: ``ultrapeer.py``.
 """
 
-from p2pkit.core import Address, BothContext, Recent
+from p2pkit.core import Address, Recent
 from p2pkit.protocols.gnutella.config import Role, RoleChanged, SupernodesConfig
 from p2pkit.protocols.gnutella.links import Link, Links
 
@@ -22,12 +22,10 @@ MAX_KNOWN_ULTRAPEERS = 200
 class Election:
     """A servent's role (ultrapeer, leaf or bootstrap), and the rules to change it."""
 
-    def __init__(
-        self, ctx: BothContext, config: SupernodesConfig, links: Links
-    ) -> None:
-        self.ctx, self.config, self.links = ctx, config, links
+    def __init__(self, config: SupernodesConfig, links: Links) -> None:
+        self.ctx, self.config, self.links = links.ctx, config, links
         self.mode: Role = config.role
-        self.since_s = ctx.now()
+        self.since_s = self.ctx.now()
         self.role = LEAF
         self.known = Recent[Address, None](MAX_KNOWN_ULTRAPEERS)  # known ultrapeers
         self.refused_leaves = 0  # leaves refused since the last maintenance round

@@ -32,9 +32,8 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.protocols.gnutella import messages
-from p2pkit.protocols.gnutella.config import GnutellaConfig
 from p2pkit.protocols.gnutella.library import Library, SharedFile
-from p2pkit.protocols.gnutella.links import Link, Links, Streams
+from p2pkit.protocols.gnutella.links import Link, Links
 from p2pkit.protocols.gnutella.router import Router
 from p2pkit.protocols.gnutella.wire import Http, Text
 from p2pkit.protocols.http import read_range
@@ -115,19 +114,14 @@ class Downloads:
     `push` asks a hit's servent to connect to us, and returns whether a route exists.
     """
 
-    def __init__(
-        self,
-        ctx: BothContext,
-        config: GnutellaConfig,
-        streams: Streams,
-        push: Callable[[messages.Hit], bool],
-    ) -> None:
-        self.ctx, self.config, self.streams, self.push = ctx, config, streams, push
+    def __init__(self, links: Links, push: Callable[[messages.Hit], bool]) -> None:
+        self.ctx, self.config = links.ctx, links.config
+        self.streams, self.push = links.streams, push
         # The queue of downloads on each stream; under None, those that wait for a
         # servent to connect after a Push.
         self._waiting: dict[Address | None, list[Download]] = {None: []}
         # The uploader's idle timeout is twice as long.
-        self.pool = StreamPool(ctx, config.http_s / 2, self._close)
+        self.pool = StreamPool(self.ctx, self.config.http_s / 2, self._close)
         self._started = 0
 
     def fetch(self, hit: messages.Hit, start: int, end: int | None) -> Download:
@@ -291,15 +285,9 @@ class Uploaded(Event, frozen=True):
 class Uploads:
     """The HTTP server side: the streams on which peers request our files."""
 
-    def __init__(
-        self,
-        ctx: BothContext,
-        config: GnutellaConfig,
-        streams: Streams,
-        library: Library,
-    ) -> None:
-        self.ctx, self.config = ctx, config
-        self.streams, self.library = streams, library
+    def __init__(self, links: Links, library: Library) -> None:
+        self.ctx, self.config = links.ctx, links.config
+        self.streams, self.library = links.streams, library
         self._timers: dict[Address, Timer] = {}
 
     def adopt(self, stream: Address) -> None:
@@ -385,20 +373,13 @@ MAX_PUSH_DIALS = 8
 class PushHandler:
     """Sends and forwards Push messages, and handles those addressed to us.
 
-    `ctx`, `streams`, `links`, `router` and `uploads` are the servent's components.
+    `links`, `router` and `uploads` are the servent's components.
     """
 
-    def __init__(
-        self,
-        ctx: BothContext,
-        streams: Streams,
-        links: Links,
-        router: Router,
-        uploads: Uploads,
-    ) -> None:
-        self.ctx, self.streams, self.links = ctx, streams, links
+    def __init__(self, links: Links, router: Router, uploads: Uploads) -> None:
+        self.ctx, self.streams, self.links = links.ctx, links.streams, links
         self.router, self.uploads = router, uploads
-        self.servent = messages.servent_guid(ctx.me.address)
+        self.servent = messages.servent_guid(self.ctx.me.address)
         self._dialing: dict[Address, str] = {}  # the GIV line for each pending dial
 
     def push(self, hit: messages.Hit) -> bool:

@@ -15,8 +15,6 @@ from hashlib import sha1
 from typing import NamedTuple
 
 from p2pkit.core import (
-    Address,
-    BothContext,
     Dropped,
     LocalProtocolError,
     RemoteProtocolError,
@@ -24,7 +22,6 @@ from p2pkit.core import (
     brief,
 )
 from p2pkit.protocols.gnutella import messages
-from p2pkit.protocols.gnutella.config import GnutellaConfig
 from p2pkit.protocols.gnutella.links import Link, Links
 from p2pkit.protocols.gnutella.wire import PLAIN_TRAILER, read_results, write_results
 from p2pkit.protocols.keywords import words as words
@@ -134,16 +131,10 @@ INDEX_QUERY = "    "
 class Responder:
     """Answers queries from one servent's library."""
 
-    def __init__(
-        self,
-        me: Address,
-        config: GnutellaConfig,
-        library: Library,
-        neighborhood: NeighborExchange,
-    ) -> None:
-        self.me, self.config, self.library = me, config, library
-        self.neighborhood = neighborhood
-        self.servent = messages.servent_guid(me)
+    def __init__(self, neighborhood: NeighborExchange) -> None:
+        self.neighborhood, self.me = neighborhood, neighborhood.ctx.me.address
+        self.config, self.library = neighborhood.config, neighborhood.library
+        self.servent = messages.servent_guid(self.me)
 
     def hits_for(self, query: messages.Query) -> Iterator[messages.QueryHit]:
         """Yield the hits for a query, if any file matches."""
@@ -198,10 +189,8 @@ BATCH_S = 0.5
 class NeighborExchange:
     """A servent's exchange of degrees and file lists with its neighbors."""
 
-    def __init__(
-        self, ctx: BothContext, config: GnutellaConfig, links: Links, library: Library
-    ) -> None:
-        self.ctx, self.config = ctx, config
+    def __init__(self, links: Links, library: Library) -> None:
+        self.ctx, self.config = links.ctx, links.config
         self.links, self.library = links, library
         self._files: dict[Link, list[tuple[frozenset[str], messages.Result]]] = {}
         self._sent_degree: dict[Link, int] = {}  # the degree last sent to each neighbor

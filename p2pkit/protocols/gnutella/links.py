@@ -106,14 +106,8 @@ bans a host for minutes if it opens more than two connections in a minute."""
 class Links:
     """The links of one servent, including those still in their handshake."""
 
-    def __init__(
-        self,
-        ctx: BothContext,
-        config: GnutellaConfig,
-        streams: Streams,
-        speech: HandshakePolicy,
-    ) -> None:
-        self.ctx, self.config, self.streams = ctx, config, streams
+    def __init__(self, streams: Streams, speech: HandshakePolicy) -> None:
+        self.ctx, self.config, self.streams = speech.ctx, speech.config, streams
         self.hosts = speech.hosts
         self.handshake = Handshake(self, speech)
         self.on_up: Callable[[Link], None]  # these three are set by the node

@@ -255,16 +255,9 @@ def _require_ipv4(peers: Sequence[Address]) -> None:
 class Maintenance:
     """Periodic link maintenance: keep-alive pings and replacing lost links."""
 
-    def __init__(
-        self,
-        ctx: BothContext,
-        config: GnutellaConfig,
-        links: Links,
-        growth: Connector,
-        pongs: PingHandler,
-    ) -> None:
-        self.ctx, self.config = ctx, config
-        self.links, self.connector, self.pongs = links, growth, pongs
+    def __init__(self, connector: Connector, pongs: PingHandler) -> None:
+        self.ctx, self.config = connector.ctx, connector.config
+        self.links, self.connector, self.pongs = connector.links, connector, pongs
         self._timer: Timer | None = None
 
     def start(self) -> None:

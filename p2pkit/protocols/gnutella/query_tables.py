@@ -11,7 +11,7 @@ Read first: ``query_table.py``.
 import zlib
 from collections.abc import Collection, Iterator
 
-from p2pkit.core import BothContext, RemoteProtocolError, Timer
+from p2pkit.core import RemoteProtocolError, Timer
 from p2pkit.protocols.gnutella.election import LEAF, ULTRAPEER, Election
 from p2pkit.protocols.gnutella.library import Library
 from p2pkit.protocols.gnutella.links import Link
@@ -28,10 +28,8 @@ from p2pkit.protocols.gnutella.query_table import MAX_BITS, MIN_BITS, QueryTable
 class QueryTables:
     """The QRP tables received from peers, and the table last sent to each."""
 
-    def __init__(
-        self, ctx: BothContext, table_s: float, library: Library, election: Election
-    ) -> None:
-        self.ctx, self.table_s = ctx, table_s
+    def __init__(self, library: Library, election: Election) -> None:
+        self.ctx, self.table_s = election.ctx, election.config.table_s
         self.library, self.election = library, election
         self._received: dict[Link, IncomingTable] = {}
         self._sent: dict[Link, QueryTable] = {}

@@ -209,14 +209,9 @@ class Search(Operation[list[Hit]]):
 class Searches:
     """The active searches of one servent."""
 
-    def __init__(
-        self,
-        ctx: BothContext,
-        config: GnutellaConfig,
-        router: Router,
-        pongs: PingHandler | None = None,
-    ) -> None:
-        self.ctx, self.config, self.router, self._pongs = ctx, config, router, pongs
+    def __init__(self, router: Router, pongs: PingHandler) -> None:
+        self.ctx, self.config = router.ctx, router.config
+        self.router, self._pongs = router, pongs
         self._started = 0
         self._timers: dict[Search, Timer] = {}
 
@@ -259,7 +254,7 @@ class Searches:
                 reason = f"cannot search for {search.text!r}: no queried neighbor "
                 search.fail(PeerUnreachable(reason + "answers; try again later"))
 
-        if search.hits or self._pongs is None or not search.queries:
+        if search.hits or not search.queries:
             search.end()
         else:
             asked = [x for x in self.router.links() if x in (search.asked or [x])]

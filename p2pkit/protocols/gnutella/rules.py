@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, Union
 import msgspec
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     BothContext,
     Recent,
     RemoteProtocolError,
     Settings,
-    Timer,
 )
 from p2pkit.protocols.gnutella import messages
 
@@ -152,7 +152,7 @@ class WalkerCheck:
     def __init__(self, home: Address, go_on: Callable[[], None]) -> None:
         self.origin, self.resume = home, go_on
         self.tries = 0
-        self.timer: Timer | None = None
+        self.timer = NO_TIMER
 
 
 class WalkerChecks:
@@ -198,8 +198,7 @@ class WalkerChecks:
 
     def stop(self) -> None:
         for check in self._waiting.values():
-            if check.timer is not None:
-                check.timer.cancel()
+            check.timer.cancel()
         self._waiting.clear()
 
     def _on_answer(
@@ -209,8 +208,7 @@ class WalkerChecks:
         if check is None or check.origin != sender:
             raise RemoteProtocolError("word for no walker")
         del self._waiting[guid, number]
-        if check.timer is not None:
-            check.timer.cancel()
+        check.timer.cancel()
         if goes_on:
             check.resume()
 

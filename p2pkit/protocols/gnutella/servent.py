@@ -183,20 +183,20 @@ class Gnutella(Protocol):
         self.hosts = hosts = HostCache(ctx.me.address, config.max_per_host)
         self.streams = streams = links.Streams(ctx, config.max_per_host)
         self.policy = self.policy_class(ctx, config, hosts, lambda: self.links.open())
-        self.links = links.Links(ctx, config, streams, self.policy)
+        self.links = links.Links(streams, self.policy)
         self.connector = self.connector_class(ctx, config, hosts, self.links)
         self.pongs = pongs = PingHandler(ctx, hosts, library)
-        self.maintenance = Maintenance(ctx, config, self.links, self.connector, pongs)
-        self.neighborhood = NeighborExchange(ctx, config, self.links, library)
-        self.answers = Responder(ctx.me.address, config, library, self.neighborhood)
+        self.maintenance = Maintenance(self.connector, pongs)
+        self.neighborhood = NeighborExchange(self.links, library)
+        self.answers = Responder(self.neighborhood)
         self.router = self.router_class(
             ctx, config, self.links.open, self.answers.hits_for, self.courses
         )
-        self.searches = Searches(ctx, config, self.router, pongs)
-        self.uploads = Uploads(ctx, config, streams, library)
-        self.pushes = PushHandler(ctx, streams, self.links, self.router, self.uploads)
-        self.downloads = Downloads(ctx, config, streams, self.pushes.push)
-        self.crawler = Crawler(ctx, config, streams)
+        self.searches = Searches(self.router, pongs)
+        self.uploads = Uploads(self.links, library)
+        self.pushes = PushHandler(self.links, self.router, self.uploads)
+        self.downloads = Downloads(self.links, self.pushes.push)
+        self.crawler = Crawler(config, streams)
         streams.acceptor = self.links
         self.links.on_up, self.links.on_down = self.on_up, self.on_down
         self.links.on_http = self.on_http
@@ -303,10 +303,8 @@ class CrawlResult(NamedTuple):
 class Crawler:
     """The pending crawl requests of one servent."""
 
-    def __init__(
-        self, ctx: BothContext, config: GnutellaConfig, streams: links.Streams
-    ) -> None:
-        self.ctx, self.config, self.streams = ctx, config, streams
+    def __init__(self, config: GnutellaConfig, streams: links.Streams) -> None:
+        self.ctx, self.config, self.streams = streams.ctx, config, streams
         self._pending: dict[Address, Operation[CrawlResult]] = {}
 
     def crawl(self, peer: Address) -> Operation[CrawlResult]:

@@ -303,8 +303,8 @@ class Supernodes(Gnutella):
             speed_kbit = ctx.rng.choice(config.speeds_kbit)
             config = self.Config.of(config, speed_kbit=speed_kbit)
         super().__init__(ctx, config)
-        self.election = Election(ctx, config, self.links)
-        self.tables = QueryTables(ctx, config.table_s, self.library, self.election)
+        self.election = Election(config, self.links)
+        self.tables = QueryTables(self.library, self.election)
         self.policy.election = self.connector.election = self.election
         self.router.election, self.router.tables = self.election, self.tables
         self.router.guides = Recent(dynamic_query.MAX_DYNAMIC_QUERIES)

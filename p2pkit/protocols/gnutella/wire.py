@@ -20,7 +20,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core import Address, FrameTooLarge, Message, RemoteProtocolError
+from p2pkit.core import Address, FrameTooLarge, Framing, Message, RemoteProtocolError
 from p2pkit.protocols.gnutella import messages
 
 # Text messages: the header blocks with which every stream starts.
@@ -158,14 +158,11 @@ ACCEPT_PREFIXES = b"GNUTELLA/0.6 200", b"GNUTELLA OK"
 """Handshake replies that switch a stream to binary (the 0.4 one also when sent)."""
 
 
-class GnutellaFraming:
+class GnutellaFraming(Framing):
     """A factory that gives each stream its own message framer, a `GnutellaStream`."""
 
     def start(self) -> GnutellaStream:
         return GnutellaStream()
-
-    def wrap(self, payload: bytes) -> bytes:
-        return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove and return the complete messages at the start of a new stream."""
@@ -319,10 +316,6 @@ def _kind(message: messages.Vendor | messages.Other) -> int:
 MAX_RESULTS, HIT_HEAD_BYTES = 255, 11
 
 
-def _read_ping(data: bytes, header: dict[str, Any]) -> messages.Ping:
-    return messages.Ping(**header, ext=data)
-
-
 def _read_pong(data: bytes, header: dict[str, Any]) -> messages.Pong:
     port, host, files, kbytes = struct.unpack_from("<H4sII", data)
     address, ext = (str(IPv4Address(host)), port), data[14:]
@@ -393,10 +386,6 @@ def _read_vendor(data: bytes, header: dict[str, Any]) -> messages.Vendor:
     return messages.Vendor(**header, **known, data=data[8:])
 
 
-def _read_standard(data: bytes, header: dict[str, Any]) -> messages.Vendor:
-    return _read_vendor(data, header | {"is_standard": True})
-
-
 def _write_vendor(one: messages.Vendor) -> bytes:
     return struct.pack("<4sHH", one.vendor, one.selector, one.version) + one.data
 
@@ -431,12 +420,12 @@ def _write_patch(one: messages.RoutePatch) -> bytes:
 Reader = Callable[[bytes, dict[str, Any]], Message]
 
 READERS: dict[int, Reader] = {
-    0x00: _read_ping,
+    0x00: lambda data, header: messages.Ping(**header, ext=data),
     0x01: _read_pong,
     0x02: _read_bye,
     0x30: _read_route,
     0x31: _read_vendor,
-    0x32: _read_standard,
+    0x32: lambda data, header: _read_vendor(data, header | {"is_standard": True}),
     0x40: _read_push,
     0x80: _read_query,
     0x81: _read_hit,

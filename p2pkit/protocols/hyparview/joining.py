@@ -11,16 +11,16 @@ Read next: ``repair.py``.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Joined,
     Operation,
     PeerUnreachable,
     RemoteProtocolError,
-    Timer,
     format_address,
 )
 from p2pkit.protocols.hyparview import messages
@@ -40,7 +40,7 @@ class Joining:
         self.join_count = 0  # joins since our last shuffle
         self._untried: list[Address] = []
         self._asked: Address | None = None  # the contact whose reply is pending
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
 
     def start(self, contacts: Sequence[Address], operation: Operation[int]) -> None:
         """Try the contacts one at a time until one accepts us."""
@@ -84,11 +84,7 @@ class Joining:
             operation.finish(len(self.views.active))
 
     def stop(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-
-    def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
-        return {messages.Join: self.on_join, messages.ForwardJoin: self.on_forward_join}
+        self._timer.cancel()
 
     def on_join(self, newcomer: Address, _: messages.Join) -> None:
         """Accept a new node, and send a `ForwardJoin` to every other neighbor."""

@@ -19,9 +19,9 @@ import msgspec
 from msgspec import Meta
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Contact,
-    Context,
     Delivered,
     Dropped,
     Edge,
@@ -32,7 +32,6 @@ from p2pkit.core import (
     Protocol,
     RemoteProtocolError,
     StreamContext,
-    Timer,
     message_id,
     require_payload,
 )
@@ -60,7 +59,7 @@ class Shuffler:
         self.node, self.config, self.views = node, node.config, node.views
         self.answered = 0  # since our last shuffle
         self.sent: list[Address] | None = None  # the offer of our pending shuffle
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
 
     def start(self) -> None:
         """Schedule the next shuffle, up to 10 % early to desynchronize nodes."""
@@ -69,8 +68,7 @@ class Shuffler:
         self._timer = self.node.ctx.after(delay_s, self._on_round)
 
     def stop(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
 
     def shuffle(self) -> None:
         """Send some of our peers on a random walk."""
@@ -83,9 +81,6 @@ class Shuffler:
         active = views.sample(others, self.config.shuffle_active)
         offer = (me, *active, *self.sent)
         self.node.links.send(peer, m.Shuffle(me, self.config.active_walk, offer))
-
-    def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
-        return {m.Shuffle: self.on_shuffle, m.ShuffleReply: self.on_shuffle_reply}
 
     def on_shuffle(self, sender: Address, message: m.Shuffle) -> None:
         """Forward a shuffle, or exchange peers if its walk ends here."""
@@ -211,13 +206,18 @@ class HyParView(Protocol):
         self.ctx, self.config = ctx, self.Config.of(config)
         self.links = Links(ctx, self._on_lost, self.config.max_links)
         self.spreading = self.Spreading(self)
-        up, down = self.spreading.on_up, self.spreading.on_down
-        self.views = Views(ctx, self.config, self.links, up, down)
+        self.views = Views(self)
         self.joining, self.repair = Joining(self), Repair(self)
         self.shuffling, self.healing = Shuffler(self), Healing(self)
-        self._handlers: dict[type, Callable[[Address, Any], None]] = (
-            self.joining.handlers() | self.repair.handlers() | self.shuffling.handlers()
-        )
+        self._handlers: dict[type, Callable[[Address, Any], None]] = {
+            m.Join: self.joining.on_join,
+            m.ForwardJoin: self.joining.on_forward_join,
+            m.Neighbor: self.repair.on_neighbor,
+            m.NeighborReply: self.repair.on_neighbor_reply,
+            m.Disconnect: self.repair.on_disconnect,
+            m.Shuffle: self.shuffling.on_shuffle,
+            m.ShuffleReply: self.shuffling.on_shuffle_reply,
+        }
         self.saved_peers: list[Address] = []  # peers saved before a restart
 
     def on_connected(self, stream: Address) -> None:
@@ -328,24 +328,17 @@ class Views:
     peers has an open stream. The passive view is larger, needs no connections, and
     supplies replacements (algorithm 1 of the paper).
 
-    `ctx`, `config` and `links` are the node's. `on_up` and `on_down` are called when a
+    `on_up` and `on_down` of the node's broadcast layer, `spreading`, are called when a
     peer enters or leaves the active view.
     """
 
-    def __init__(
-        self,
-        ctx: Context,
-        config: HyParViewConfig,
-        links: Links,
-        on_up: Callable[[Address], None],
-        on_down: Callable[[Address], None],
-    ) -> None:
-        self.ctx, self.config, self.links = ctx, config, links
+    def __init__(self, node: HyParView) -> None:
+        self.ctx, self.config, self.links = node.ctx, node.config, node.links
         # Dicts, not sets: iteration order affects messages and must be deterministic.
         self.active: dict[Address, None] = {}
         self.passive: dict[Address, None] = {}
         self.had_neighbors = False
-        self._on_up, self._on_down = on_up, on_down
+        self._on_up, self._on_down = node.spreading.on_up, node.spreading.on_down
 
     @property
     def free_slots(self) -> int:

@@ -13,9 +13,8 @@ Read next: ``node.py``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, RemoteProtocolError, Timer
 from p2pkit.protocols.hyparview.messages import (
@@ -70,13 +69,6 @@ class Repair:
             self.ask(peer, Neighbor(urgent=not self.views.active))
         elif not self.views.active and not self.pending and self.node.joining.contacts:
             self.node.joining.restart()
-
-    def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
-        return {
-            Neighbor: self.on_neighbor,
-            NeighborReply: self.on_neighbor_reply,
-            Disconnect: self.on_disconnect,
-        }
 
     def on_neighbor(self, peer: Address, message: Neighbor) -> None:
         """Accept a neighbor if it is isolated or we have a free slot."""

@@ -239,7 +239,7 @@ def is_valid_id(node_id: int, host: str, *, exempt: bool = True) -> bool:
     """
     if exempt and is_local(host):
         return True
-    first = id_prefix(host, node_id & 0xFF) >> (32 - _PREFIX_BITS)
+    first = id_prefix(host, node_id & 7) >> (32 - _PREFIX_BITS)
     return node_id >> (160 - _PREFIX_BITS) == first
 
 
@@ -247,24 +247,20 @@ def make_id(host: str, rng: Rng) -> int:
     """Return a random id that is valid for `host` under BEP 42."""
     node_id = rng.getrandbits(160)
     free_bits = 160 - _PREFIX_BITS
-    first = id_prefix(host, node_id & 0xFF) >> (32 - _PREFIX_BITS)
+    first = id_prefix(host, node_id & 7) >> (32 - _PREFIX_BITS)
     return first << free_bits | node_id & ((1 << free_bits) - 1)
 
 
+@lru_cache(maxsize=1 << 15)
 def id_prefix(host: str, r: int) -> int:
     """Return the 32-bit hash whose first 21 bits an id at `host` must start with.
 
     `host` is an IP address; `r` is the id's last byte, of which 3 bits are hashed.
     """
-    return _prefix(host, r & 7)
-
-
-@lru_cache(maxsize=1 << 15)
-def _prefix(host: str, r: int) -> int:
     packed = ip_address(host).packed
     mask = _MASK4 if len(packed) == 4 else _MASK6
     masked = bytearray(a & b for a, b in zip(packed, mask, strict=False))
-    masked[0] |= r << 5
+    masked[0] |= (r & 7) << 5
     return crc32c(bytes(masked))
 
 

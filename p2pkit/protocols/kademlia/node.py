@@ -65,7 +65,7 @@ class Kademlia(Protocol):
         on_new = self.replication.on_new_contact
         self.peers = Peers(ctx, self.config, on_new, self._on_lost)
         self.maintenance = Maintenance(self)
-        self.responder = Responder(ctx, self.config, self.peers.table, self.storage)
+        self.responder = Responder(self.peers, self.storage)
         self.replication.start()
 
     @staticmethod

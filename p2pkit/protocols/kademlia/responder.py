@@ -14,11 +14,10 @@ from typing import TYPE_CHECKING, Any, assert_never
 
 import msgspec
 
-from p2pkit.core import Address, Contact, Context, Rng
+from p2pkit.core import Address, Contact, Rng
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.krpc import NODE6_BYTES, write
-from p2pkit.protocols.kademlia.messages import KademliaConfig
-from p2pkit.protocols.kademlia.table import RoutingTable
+from p2pkit.protocols.kademlia.peers import Peers
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.values import Storage
@@ -33,16 +32,11 @@ MAX_NODES_WITH_ITEM = 8
 class Responder:
     """Answers queries from one node's routing table and storage."""
 
-    def __init__(
-        self,
-        ctx: Context,
-        config: KademliaConfig,
-        table: RoutingTable,
-        storage: Storage,
-    ) -> None:
-        self.ctx, self.config, self.table, self.storage = ctx, config, table, storage
-        self.tokens = Tokens(ctx.rng, config.token_s)
-        self.family = b"n6" if ":" in ctx.me.address[0] else b"n4"
+    def __init__(self, peers: Peers, storage: Storage) -> None:
+        self.ctx, self.config = peers.ctx, peers.config
+        self.table, self.storage = peers.table, storage
+        self.tokens = Tokens(self.ctx.rng, self.config.token_s)
+        self.family = b"n6" if ":" in self.ctx.me.address[0] else b"n4"
 
     def answer(self, sender: Address, query: AnyQuery) -> m.Reply | m.Error:
         """Return the response to a query, or an error if it is invalid."""

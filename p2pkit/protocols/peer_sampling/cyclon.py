@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Contact,
     Context,
@@ -29,7 +30,6 @@ from p2pkit.core import (
     RemoteProtocolError,
     Requests,
     Rng,
-    Timer,
     format_address,
 )
 from p2pkit.protocols._saved import load
@@ -57,12 +57,15 @@ class Cyclon(Protocol):
         )
         self.saved_peers: list[Address] = []  # from before a restart
         self.partner: Address | None = None  # the peer that the last shuffle removed
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
         self._handlers: dict[type, Callable[[Address, Any], None]] = {
             m.Exchange: self._on_exchange,
             **dict.fromkeys((m.ExchangeReply, m.Introduced), self._on_reply),
-            **self.joiner.handlers(),
-            **self.walks.handlers(),
+            m.Introduce: self.joiner.on_introduce,
+            m.Newcomer: self.joiner.on_newcomer,
+            m.Welcome: self.joiner.on_welcome,
+            m.Sample: self.walks.on_sample,
+            m.Sampled: self.walks.on_sampled,
         }
 
     def receive(self, sender: Address, message: Any) -> None:
@@ -127,7 +130,7 @@ class Cyclon(Protocol):
 
     def save(self) -> bytes:
         """Return the peers in the view and the lost ones, for a restart."""
-        return self.view.save(self.rejoiner.lost)
+        return msgspec.json.encode([*self.view.ages, *self.rejoiner.lost])
 
     def restore(self, saved: bytes) -> None:
         """Load the peers saved by `save`, to use as introducers."""
@@ -138,8 +141,7 @@ class Cyclon(Protocol):
         self.requests.stop()
         self.walks.stop()
         self.rejoiner.stop()
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
 
     def _on_exchange(self, sender: Address, message: m.Exchange) -> None:
         self._check_size(message.entries)
@@ -229,10 +231,6 @@ class AgingView:
             if not self.full:
                 self.ages[peer] = age
 
-    def save(self, others: Iterable[Address] = ()) -> bytes:
-        """Return the peers, without their ages, and `others` as JSON."""
-        return msgspec.json.encode([*self.ages, *others])
-
 
 class Joiner:
     """The join procedure, for both the joining node and the introducer.
@@ -249,13 +247,6 @@ class Joiner:
         self.operation: Operation[int] | None = None
         self._untried: list[Address] = []
         self._expected = 0  # entries still expected from our join walks
-
-    def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
-        return {
-            m.Introduce: self.on_introduce,
-            m.Newcomer: self.on_newcomer,
-            m.Welcome: self.on_welcome,
-        }
 
     def start(self, contacts: Sequence[Address]) -> Operation[int]:
         """Ask the contacts in turn to introduce this node."""

@@ -8,16 +8,15 @@ Source: L. Lovasz, "Random walks on graphs", 1993, section 1; "CYCLON" (2005), 3
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     LocalProtocolError,
     Operation,
     PeerUnreachable,
     RemoteProtocolError,
-    Timer,
 )
 from p2pkit.protocols.peer_sampling.messages import Sample, Sampled
 
@@ -34,7 +33,7 @@ class WalkBatch:
         self.operation, self.wanted = operation, wanted
         self.tids: list[bytes] = []
         self.found: list[Address] = []
-        self.timer: Timer | None = None
+        self.timer = NO_TIMER
 
 
 class RandomWalks:
@@ -43,9 +42,6 @@ class RandomWalks:
     def __init__(self, node: Cyclon) -> None:
         self.node, self.ctx, self.config = node, node.ctx, node.config
         self._pending: dict[bytes, WalkBatch] = {}
-
-    def handlers(self) -> dict[type, Callable[[Address, Any], None]]:
-        return {Sample: self.on_sample, Sampled: self.on_sampled}
 
     def sample(self, count: int) -> Operation[list[Address]]:
         """Start `count` walks; resolves to the nodes reached before the timeout."""
@@ -82,8 +78,7 @@ class RandomWalks:
 
     def stop(self) -> None:
         for batch in self._pending.values():
-            if batch.timer is not None:
-                batch.timer.cancel()
+            batch.timer.cancel()
         self._pending.clear()
 
     def _start_walk(self, batch: WalkBatch) -> None:
@@ -98,8 +93,7 @@ class RandomWalks:
     def _finish(self, batch: WalkBatch) -> None:
         for tid in batch.tids:
             self._pending.pop(tid, None)
-        if batch.timer is not None:
-            batch.timer.cancel()
+        batch.timer.cancel()
         if batch.found:
             batch.operation.finish(batch.found)
         else:

@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Contact,
     Context,
@@ -24,7 +25,6 @@ from p2pkit.core import (
     Recent,
     RemoteProtocolError,
     StreamContext,
-    Timer,
 )
 from p2pkit.core.events import next_hop
 from p2pkit.protocols.pubsub import messages
@@ -59,7 +59,7 @@ class Gossipsub(PubSub):
         super().__init__(ctx, config)
         self.scores = Scores(self)
         self.mesh, self.gossip = Mesh(self), Gossip(self)
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these neighbors; resolves to their number."""
@@ -144,8 +144,7 @@ class Gossipsub(PubSub):
     def stop(self) -> None:
         """Close every link and cancel the timers."""
         super().stop()
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
 
     def _publish_targets(self, topic: str) -> list[Address]:
         # The mesh is empty before the first heartbeat, and during backoffs.

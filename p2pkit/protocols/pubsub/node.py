@@ -12,6 +12,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Contact,
     Context,
@@ -28,7 +29,6 @@ from p2pkit.core import (
     Recent,
     RemoteProtocolError,
     StreamContext,
-    Timer,
     message_id,
     require_payload,
 )
@@ -285,7 +285,7 @@ class Dialer:
         self._wanted = 0  # the most links that we had, up to MIN_LINKS
         self._waiting: dict[Address, None] = {}  # dials pending in this round
         self._operation: Operation[int] | None = None
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
 
     def start(self, contacts: Sequence[Address]) -> Operation[int]:
         """Connect to these neighbors, and to those saved before a restart."""
@@ -324,8 +324,7 @@ class Dialer:
 
     def stop(self) -> None:
         self.rejoiner.stop()
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
 
     def _finish(self, only: Operation[int] | None = None) -> None:
         operation = self._operation

@@ -14,7 +14,7 @@ import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.core import Address, Message, Recent, Timer
+from p2pkit.core import NO_TIMER, Address, Message, Recent
 from p2pkit.protocols.swim.memberlist import write
 from p2pkit.protocols.swim.members import Member
 from p2pkit.protocols.swim.messages import Claim, Compound, User
@@ -36,7 +36,7 @@ class Gossip:
 
     def __init__(self, node: Swim) -> None:
         self.node, self.queue = node, BroadcastQueue()
-        self.timer: Timer | None = None
+        self.timer = NO_TIMER
 
     def start(self) -> None:
         """Start the gossip rounds after a random delay."""
@@ -46,8 +46,7 @@ class Gossip:
             self.timer = self.node.ctx.after(first_s, self._on_round)
 
     def stop(self) -> None:
-        if self.timer is not None:
-            self.timer.cancel()
+        self.timer.cancel()
 
     def send(self, to: Address, *messages: Message) -> None:
         """Send messages in one datagram, piggybacking as many updates as fit."""

@@ -12,6 +12,7 @@ from typing import Annotated, Any, ClassVar
 from msgspec import Meta
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Contact,
     Context,
@@ -24,7 +25,6 @@ from p2pkit.core import (
     Protocol,
     RemoteProtocolError,
     Settings,
-    Timer,
     format_address,
 )
 from p2pkit.protocols.swim.messages import ViewChanged
@@ -57,7 +57,7 @@ class Heartbeats(Protocol):
         self.ctx, self.config = ctx, HeartbeatConfig.of(config)
         self.heard: dict[Address, float] = {}
         self.ids: dict[Address, int] = {}
-        self.timer: Timer | None = None
+        self.timer = NO_TIMER
 
     def receive(self, sender: Address, message: Heartbeat) -> None:
         """Record that the sender is alive; send the member list to a new member."""
@@ -94,8 +94,7 @@ class Heartbeats(Protocol):
 
     def stop(self) -> None:
         """Stop sending heartbeats."""
-        if self.timer is not None:
-            self.timer.cancel()
+        self.timer.cancel()
 
     def _on_period(self) -> None:
         """Remove the members that timed out, and send heartbeats to the others."""

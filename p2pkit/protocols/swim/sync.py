@@ -17,6 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Joined,
     Operation,
@@ -50,7 +51,7 @@ class Sync:
         self.node, self.ctx = node, node.ctx
         self.outbound: dict[Address, Exchange] = {}
         self.inbound: dict[Address, Timer] = {}
-        self.timer: Timer | None = None
+        self.timer = NO_TIMER
         self.next_unknown_s = 0.0
 
     def start(self) -> None:
@@ -61,8 +62,7 @@ class Sync:
     def stop(self) -> None:
         ours = (one.timer for one in self.outbound.values())
         for timer in (self.timer, *self.inbound.values(), *ours):
-            if timer is not None:
-                timer.cancel()
+            timer.cancel()
 
     def exchange(self, to: Address, on_end: OnEnd, *, join: bool = False) -> None:
         """Run a push/pull with `to`; `on_end` is called with whether it succeeded."""
@@ -216,7 +216,7 @@ class Joiner:
     def __init__(self, node: Swim) -> None:
         self.node = node
         self.saved_peers: list[Address] = []
-        self.timer: Timer | None = None
+        self.timer = NO_TIMER
         self.tables = 0
         # Number of join tables that list each member
         self.mentions: Counter[str] = Counter()
@@ -279,8 +279,7 @@ class Joiner:
 
     def stop(self) -> None:
         self.rejoiner.stop()
-        if self.timer is not None:
-            self.timer.cancel()
+        self.timer.cancel()
 
     def _probe(self, address: Address) -> None:
         """Run a push/pull with a lost peer; a dead member must answer a ping first.

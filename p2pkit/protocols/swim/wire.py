@@ -14,7 +14,7 @@ import zlib
 from itertools import accumulate, pairwise
 from typing import Any, Final
 
-from p2pkit.core import FrameTooLarge, Message, RemoteProtocolError
+from p2pkit.core import FrameTooLarge, Framing, Message, RemoteProtocolError
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 from p2pkit.protocols.swim import memberlist as kind
 from p2pkit.protocols.swim.bodies import INCOMPLETE, from_raw, value_end
@@ -90,7 +90,7 @@ def _decode_message(data: bytes) -> Any:
     return reader(data[1:])
 
 
-class MemberlistFraming:
+class MemberlistFraming(Framing):
     """Incremental framing of one stream into messages.
 
     Finding the end of a table means parsing it entry by entry, so the position is kept
@@ -106,10 +106,6 @@ class MemberlistFraming:
     def start(self) -> MemberlistFraming:
         """Return a framing for one stream."""
         return MemberlistFraming()
-
-    def wrap(self, payload: bytes) -> bytes:
-        """Return the payload as it is."""
-        return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove the complete messages from `buffer`; return them decompressed."""

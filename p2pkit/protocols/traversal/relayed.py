@@ -11,13 +11,13 @@ from math import inf
 from typing import Any
 
 from p2pkit.core import (
+    NO_TIMER,
     Address,
     Codec,
     Context,
     Recent,
     RemoteProtocolError,
     Requests,
-    Timer,
 )
 from p2pkit.protocols.traversal import stun
 from p2pkit.protocols.traversal.allocation import MAX_DATA_BYTES, PERMISSION_TTL_S
@@ -50,7 +50,7 @@ class TurnClient:
         self._nonce, self._used_s = b"", 0.0
         self._failed = Recent[Address, float](MAX_FAILED_RELAYS)  # relays, and when
         self._expected = Recent[Address, Callable[[Address], None]](config.max_peers)
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
 
     def permit_peer(
         self, peer: Address, relays: Sequence[Address], then: Callable[[Address], None]
@@ -88,8 +88,7 @@ class TurnClient:
         """Release the allocation, even one from before a restart, without waiting."""
         if self.server is not None:
             self._request(stun.Refresh, {Attribute.LIFETIME: 0})
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
         self.requests.stop()
         self.permitted.clear()
         self._expected.clear()

@@ -15,7 +15,7 @@ from ipaddress import ip_address
 from typing import Self
 from zlib import crc32
 
-from p2pkit.core import Address, Message, RemoteProtocolError
+from p2pkit.core import Address, Framing, Message, RemoteProtocolError
 
 COOKIE = bytes.fromhex("2112a442")
 HEADER_BYTES = 20
@@ -237,11 +237,8 @@ class StunCodec:
         return method(kind, tid, tuple(attributes), b"", integrity, signed)
 
 
-class StunFraming:
+class StunFraming(Framing):
     """Stream framing: each message has a length field and is padded to four bytes."""
-
-    def start(self) -> Self:
-        return self
 
     def wrap(self, payload: bytes) -> bytes:
         return payload + bytes(-len(payload) % 4)

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from p2pkit.core import LocalProtocolError, P2PError
+from p2pkit.core.errors import os_errors_as
 from p2pkit.systems.edonkey.protocol.config import PART_BYTES
 from p2pkit.systems.edonkey.protocol.files import Ed2kLink, File
 
@@ -36,13 +37,12 @@ class PathStore:
 
     def write(self, start: int, data: bytes) -> None:
         """Write bytes at `start`."""
-        try:
-            with self.path.open("r+b") as file:
-                file.seek(start)
-                file.write(data)
-        except OSError as error:
-            reason = f"cannot write {self.path}: {error.strerror}"
-            raise P2PError(reason) from error
+        with (
+            os_errors_as(P2PError, f"cannot write {self.path}"),
+            self.path.open("r+b") as file,
+        ):
+            file.seek(start)
+            file.write(data)
 
 
 def _file_version(stat: os.stat_result) -> tuple[int, int]:

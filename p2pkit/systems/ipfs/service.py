@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import IO
 
 from p2pkit.core import LocalProtocolError
+from p2pkit.core.errors import os_errors_as
 from p2pkit.systems.ipfs.protocol import car
 from p2pkit.systems.ipfs.protocol.cid import Cid, ContentError
 from p2pkit.systems.ipfs.protocol.dag import Blocks, NotFound, StoreFull, measure
@@ -50,13 +51,10 @@ class DiskBlocks(Blocks):
         return block
 
     def _write(self, cid: Cid, block: bytes) -> None:
-        try:
+        with os_errors_as(StoreFull, f"block {cid} cannot be stored"):
             self._file.seek(0, os.SEEK_END)
             self._file.write(car.section(cid, block))
             self._file.flush()
-        except OSError as error:
-            reason = f"block {cid} cannot be stored: {error.strerror}"
-            raise StoreFull(reason) from error
         self._offsets[cid.multihash] = self._file.tell() - len(block), len(block)
 
 

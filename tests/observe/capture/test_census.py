@@ -19,9 +19,9 @@ def flows():
 
 def test_datagrams_are_counted_by_sender_and_receiver(flows):
     for _ in range(3):
-        flows.label_packet(1, frame(b"x"))
-    flows.label_packet(2, frame(b"y", THERE, STRANGER))
-    flows.label_packet(3, frame(b"z", STRANGER, STRANGER))
+        flows.label_packet(frame(b"x"))
+    flows.label_packet(frame(b"y", THERE, STRANGER))
+    flows.label_packet(frame(b"z", STRANGER, STRANGER))
 
     found = flows.census()
 
@@ -31,10 +31,8 @@ def test_datagrams_are_counted_by_sender_and_receiver(flows):
 
 
 def test_unknown_host_is_labeled_by_its_address(flows):
-    assert b"127.9.9.9:4444 > n01" in flows.label_packet(
-        1, frame(b"x", STRANGER, THERE)
-    )
-    assert flows.label_packet(1, frame(b"x", STRANGER, STRANGER)) == b""
+    assert b"127.9.9.9:4444 > n01" in flows.label_packet(frame(b"x", STRANGER, THERE))
+    assert flows.label_packet(frame(b"x", STRANGER, STRANGER)) == b""
 
 
 def test_fragmented_datagram_is_counted_once(flows):
@@ -43,8 +41,8 @@ def test_fragmented_datagram_is_counted_once(flows):
     struct.pack_into("!H", whole, 20, 0x2000)  # more fragments follow
     struct.pack_into("!H", later, 20, 0x0010)
 
-    flows.label_packet(1, bytes(whole))
-    flows.label_packet(2, bytes(later))
+    flows.label_packet(bytes(whole))
+    flows.label_packet(bytes(later))
 
     assert flows.census().sent == {"n00": 1}
     assert flows.census().packets == 2
@@ -55,13 +53,13 @@ def test_options_of_the_ip_header_do_not_hide_the_ports(flows):
     with_options = plain[:14] + b"\x46" + plain[15:34] + bytes(4) + plain[34:]
 
     assert endpoints_of(with_options) == endpoints_of(plain)
-    assert flows.label_packet(1, with_options) == flows.label_packet(1, plain)
+    assert flows.label_packet(with_options) == flows.label_packet(plain)
     assert flows.census().sent == {"n00": 2}
 
 
 @pytest.mark.parametrize("length", [0, 13, 14, 20, 33, 37])
 def test_truncated_frame_is_attributed_to_no_node(flows, length):
-    flows.label_packet(1, frame(b"x")[:length])
+    flows.label_packet(frame(b"x")[:length])
 
     assert flows.census().others == 1
 
@@ -78,7 +76,7 @@ def test_retransmitted_stream_bytes_are_counted_once(flows):
     )
 
     for one in (*sent[:2], sent[1], *sent[2:]):
-        flows.label_packet(1, one)
+        flows.label_packet(one)
 
     assert flows.census().stream_sent == {"n00": 10}
 
@@ -86,7 +84,7 @@ def test_retransmitted_stream_bytes_are_counted_once(flows):
 def test_syn_and_fin_do_not_count_as_stream_bytes(flows):
     ending = Segment(HERE, THERE, FIN | ACK)
     for one in segments(Segment(HERE, THERE, SYN), ending, Segment(HERE, THERE, ACK)):
-        flows.label_packet(1, one)
+        flows.label_packet(one)
 
     assert flows.census().stream_sent == {"n00": 0}
 
@@ -100,7 +98,7 @@ def test_data_sent_to_a_closed_socket_is_not_counted_as_received(flows):
         Segment(THERE, HERE, RST),
         begun=True,
     ):
-        flows.label_packet(1, one)
+        flows.label_packet(one)
 
     assert flows.census().stream_sent == {"n00": 11, "n01": 5}
     assert flows.census().stream_received == {"n00": 5, "n01": 3}
@@ -113,7 +111,7 @@ def test_data_acknowledged_by_a_reset_counts_as_received(flows):
         Segment(THERE, HERE, RST | ACK),
         begun=True,
     ):
-        flows.label_packet(1, one)
+        flows.label_packet(one)
 
     assert flows.census().stream_received == {"n00": 5, "n01": 3}
 
@@ -121,7 +119,7 @@ def test_data_acknowledged_by_a_reset_counts_as_received(flows):
 def test_stream_from_an_ephemeral_port_is_attributed_by_host(flows):
     (one,) = segments(Segment((HERE[0], 50_000), THERE, ACK, b"123"), begun=True)
 
-    flows.label_packet(1, one)
+    flows.label_packet(one)
 
     assert flows.census().stream_sent == {"n00": 3}
 
@@ -132,7 +130,7 @@ def test_stream_on_a_shared_host_is_attributed_by_source_port():
     here = ("127.0.0.1", 50_000)
     (one,) = segments(Segment(here, ("127.0.0.1", 7001), ACK, b"12"), begun=True)
 
-    flows.label_packet(1, one)
+    flows.label_packet(one)
 
     assert flows.census().stream_sent == {"n00": 2}
     assert flows.census().stream_received == {"n01": 2}
@@ -142,6 +140,6 @@ def test_counts_stay_exact_beyond_the_flow_limit(flows, monkeypatch):
     monkeypatch.setattr(census, "MAX_FLOWS", 10)
 
     for port in range(1, 101):
-        flows.label_packet(1, frame(b"x", ("127.9.9.9", port), THERE))
+        flows.label_packet(frame(b"x", ("127.9.9.9", port), THERE))
 
     assert flows.census().received == {"n01": 100}

@@ -25,8 +25,8 @@ from scapy.supersocket import SuperSocket
 from scapy.utils import EDecimal
 
 from p2pkit.core import CaptureError
+from p2pkit.core.errors import close_on_error
 from p2pkit.observe.capture import ring
-from p2pkit.observe.capture.recording import close_on_error
 
 RING_BLOCKS = 16
 """Ring size in MiB for live sniffing: about 80,000 small packets."""

@@ -19,10 +19,10 @@ from scapy.supersocket import SimpleSocket, StreamSocket
 
 from p2pkit.core import Address, LocalProtocolError, PeerUnreachable
 from p2pkit.core.addresses import Targets
+from p2pkit.core.errors import close_on_error
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.layers.binding import bind_for_owner, layers_of
 from p2pkit.observe.capture.layers.ring_socket import RingSocket, Sniffer
-from p2pkit.observe.capture.recording import close_on_error
 from p2pkit.observe.capture.ring import CheckedSender
 
 __all__ = ["Packet", "PacketList", "SimpleSocket", "Sniffer", "Workbench"]

@@ -14,7 +14,7 @@ from heapq import heappop, heappush
 from math import inf
 from typing import TYPE_CHECKING
 
-from p2pkit.core import LocalProtocolError, Operation, Timer, brief
+from p2pkit.core import NO_TIMER, LocalProtocolError, Operation, brief
 from p2pkit.systems.bitcoin.protocol.block import Block, Header, commitment, merkle_root
 from p2pkit.systems.bitcoin.protocol.chain import MAX_AHEAD_S
 from p2pkit.systems.bitcoin.protocol.config import Tip
@@ -79,14 +79,13 @@ def require_interval(mean_s: float) -> None:
 class Miner:
     def __init__(self, node: Bitcoin) -> None:
         self.node, self.ctx, self.chain = node, node.ctx, node.chain
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
         self.set_interval(node.config.mine_s)
 
     def set_interval(self, mean_s: float) -> None:
         require_interval(mean_s)
         self.mean_s = mean_s
-        if self._timer:
-            self._timer.cancel()
+        self._timer.cancel()
         if mean_s:
             wait_s = self.ctx.rng.expovariate(1 / mean_s)
             self._timer = self.ctx.after(wait_s, self._on_hash_found)

@@ -14,7 +14,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 from msgspec import Meta
 from msgspec.structs import astuple, replace
 
-from p2pkit.core import FrameTooLarge, Message, RemoteProtocolError, Settings
+from p2pkit.core import FrameTooLarge, Framing, Message, RemoteProtocolError, Settings
 
 # A peer's settings: its strategies, by name, and its limits.
 
@@ -318,7 +318,7 @@ class PeerCodec:
         return message
 
 
-class PeerFraming:
+class PeerFraming(Framing):
     """Framing by a four-byte length prefix; the handshake has none.
 
     No per-stream state is needed: read as a length, the first bytes of a handshake
@@ -327,10 +327,6 @@ class PeerFraming:
 
     # The header of a full block at an aligned offset; captures resynchronize there.
     landmark = re.compile(rb"\0\0\x40\x09\x07\0.{5}[\0\x40\x80\xc0]\0", re.DOTALL)
-
-    def start(self) -> Self:
-        """Return this framing, which is stateless and shared by all streams."""
-        return self
 
     def wrap(self, payload: bytes) -> bytes:
         """Return the payload with its length prefix; a handshake is unchanged."""

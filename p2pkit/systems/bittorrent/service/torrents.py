@@ -13,9 +13,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from io import FileIO
 from itertools import accumulate
 from pathlib import Path
-from typing import Self
 
 from p2pkit.core import LocalProtocolError, TransportError
+from p2pkit.core.errors import Closing
 from p2pkit.systems.bittorrent.protocol import File, Metainfo
 from p2pkit.systems.bittorrent.protocol.messages import Version
 from p2pkit.systems.bittorrent.protocol.metainfo import (
@@ -41,7 +41,7 @@ ProgressCallback = Callable[[int], object]
 """A progress callback; receives the number of bytes just processed."""
 
 
-class FileStore:
+class FileStore(Closing):
     """A torrent's files, addressed as one contiguous byte range.
 
     `files`: in torrent order. `root`: the file, or the folder that holds the files.
@@ -141,12 +141,6 @@ class FileStore:
             for file in self._open.values():
                 file.close()
             self._open.clear()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def finish(self) -> None:
         """Create empty files and symbolic links, and set executable bits."""

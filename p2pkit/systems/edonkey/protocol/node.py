@@ -48,7 +48,7 @@ class Edonkey(core.Protocol):
         self.downloads: dict[bytes, Download] = {}
         self.session = Session(ctx, self.config, self.files)
         self.connections = Connections(ctx, self.session)
-        self.uploads = Uploads(ctx, self.config, self.files, self.connections)
+        self.uploads = Uploads(self.files, self.connections)
         self._timer = ctx.after(TICK_S, self._tick)
 
     @staticmethod

@@ -10,9 +10,8 @@ from functools import partial
 from math import inf, sqrt
 from typing import Any
 
-from p2pkit.core import Event, P2PError, Recent, RemoteProtocolError, StreamContext
+from p2pkit.core import Event, P2PError, Recent, RemoteProtocolError
 from p2pkit.systems.edonkey.protocol import messages as m
-from p2pkit.systems.edonkey.protocol.config import EdonkeyConfig
 from p2pkit.systems.edonkey.protocol.connections import Connection, Connections
 from p2pkit.systems.edonkey.protocol.files import File
 
@@ -61,14 +60,8 @@ class QueuedPeer:
 class Uploads:
     """Answers requests for files, and shares the upload slots among the peers."""
 
-    def __init__(
-        self,
-        ctx: StreamContext,
-        config: EdonkeyConfig,
-        files: dict[bytes, File],
-        connections: Connections,
-    ) -> None:
-        self.ctx, self.config = ctx, config
+    def __init__(self, files: dict[bytes, File], connections: Connections) -> None:
+        self.ctx, self.config = connections.ctx, connections.session.config
         self.files, self.connections = files, connections
         self.queue: dict[bytes, QueuedPeer] = {}  # this and the next two: by user hash
         self.slots: dict[bytes, QueuedPeer] = {}

@@ -6,11 +6,11 @@ Source: the behavior of aMule 2.3.3, and the dissector of Wireshark.
 import struct
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple
 
 from msgspec.structs import astuple
 
-from p2pkit.core import FrameTooLarge, Message, RemoteProtocolError
+from p2pkit.core import FrameTooLarge, Framing, Message, RemoteProtocolError
 from p2pkit.systems.edonkey.protocol import messages as m
 
 EDONKEY, EMULE, COMPRESSED = 0xE3, 0xC5, 0xD4
@@ -244,14 +244,8 @@ def _frame_bytes(data: bytes | bytearray, start: int) -> int:
     return int(HEADER.size - 1 + length)
 
 
-class EdonkeyFraming:
+class EdonkeyFraming(Framing):
     """Splits a stream into frames, which keep their headers."""
-
-    def start(self) -> Self:
-        return self
-
-    def wrap(self, payload: bytes) -> bytes:
-        return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
         frames, start = [], 0

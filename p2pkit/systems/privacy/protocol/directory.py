@@ -11,7 +11,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from p2pkit import core
-from p2pkit.core import Address, Context, Message, Operation, Timer, brief
+from p2pkit.core import NO_TIMER, Address, Context, Message, Operation, brief
 from p2pkit.systems.privacy.protocol.layers import KEY_BYTES
 
 RESEND_S = 1.0
@@ -38,7 +38,7 @@ class Directory:
         self.keys: dict[Address, bytes] = {}
         self._missing: dict[Address, None] = {}
         self._fetching: Operation[None] = Operation("add_relays")
-        self._timer: Timer | None = None
+        self._timer = NO_TIMER
 
     def fetch(self, relays: Sequence[Address]) -> Operation[None]:
         """Request the keys of `relays`, retrying until each has responded."""
@@ -77,8 +77,7 @@ class Directory:
         raise core.RemoteProtocolError("next hop is not in the directory")
 
     def _request_keys(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
         for one in self._missing:
             self.ctx.send(one, Key(self.public, wants_reply=True))
         if self._missing:

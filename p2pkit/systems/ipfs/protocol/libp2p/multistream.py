@@ -10,7 +10,7 @@ Read next: ``noise.py``.
 from collections.abc import Callable, Sequence
 from typing import Self
 
-from p2pkit.core import Message, RemoteProtocolError
+from p2pkit.core import Framing, Message, RemoteProtocolError
 from p2pkit.systems.ipfs.protocol.libp2p.encoding import prefix_length, take_prefixed
 
 MULTISTREAM, NOISE, NOT_AVAILABLE = "/multistream/1.0.0", "/noise", "na"
@@ -91,7 +91,7 @@ class Libp2pCodec:
         raise RemoteProtocolError("not libp2p")
 
 
-class Libp2pFraming:
+class Libp2pFraming(Framing):
     """Stream framing: negotiation lines up to ``/noise``, then Noise frames."""
 
     def __init__(self) -> None:
@@ -99,9 +99,6 @@ class Libp2pFraming:
 
     def start(self) -> Self:
         return type(self)()
-
-    def wrap(self, payload: bytes) -> bytes:
-        return payload
 
     def split(self, buffer: bytearray) -> list[bytes]:
         found: list[bytes] = []
