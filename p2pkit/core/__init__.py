@@ -24,19 +24,18 @@ from p2pkit.core.links import Hello, Links
 from p2pkit.core.message import (  # isort: skip
     Codec, Framing, LengthPrefix, Message, MsgpackCodec, Settings,
 )  # fmt: skip
-from p2pkit.core.context import NO_TIMER
+from p2pkit.core.context import NO_TIMER as NO_TIMER  # internal
 from p2pkit.core.requests import Requests
 
 __all__ = [
-    "NO_TIMER", "Address", "BothContext", "CaptureError", "ClusterError", "Codec",
-    "Contact", "Context", "ControlLost", "Counters", "CrashWarning", "Crashed",
-    "Delivered", "Dropped", "Edge", "Event", "Finished", "ForbiddenTarget",
-    "FrameTooLarge", "Framing", "Heard", "Hello", "Id", "InvariantViolated", "Joined",
-    "LabError", "LengthPrefix", "Links", "LocalProtocolError", "Message",
-    "MsgpackCodec", "NoSocketLeft", "Node", "NodeState", "Operation", "P2PError",
-    "PeerUnreachable", "Protocol", "ProtocolError", "Recent", "Record",
-    "RemoteProtocolError", "RequestTimeout", "Requests", "Rng", "Settings", "Sighting",
-    "SpawnFailed", "Step", "StreamContext", "Tally", "Tap", "Targets", "Timer",
-    "TransportError", "brief", "format_address", "message_id", "parse_address",
-    "require_payload", "short",
+    "Address", "BothContext", "CaptureError", "ClusterError", "Codec", "Contact",
+    "Context", "ControlLost", "Counters", "CrashWarning", "Crashed", "Delivered",
+    "Dropped", "Edge", "Event", "Finished", "ForbiddenTarget", "FrameTooLarge",
+    "Framing", "Heard", "Hello", "Id", "InvariantViolated", "Joined", "LabError",
+    "LengthPrefix", "Links", "LocalProtocolError", "Message", "MsgpackCodec",
+    "NoSocketLeft", "Node", "NodeState", "Operation", "P2PError", "PeerUnreachable",
+    "Protocol", "ProtocolError", "Recent", "Record", "RemoteProtocolError",
+    "RequestTimeout", "Requests", "Rng", "Settings", "Sighting", "SpawnFailed", "Step",
+    "StreamContext", "Tally", "Tap", "Targets", "Timer", "TransportError", "brief",
+    "format_address", "message_id", "parse_address", "require_payload", "short",
 ]  # fmt: skip

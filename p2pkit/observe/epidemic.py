@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from p2pkit.core import Counters, Event, Heard, Record
+from p2pkit.core import Address, Counters, Event, Heard, Record
 from p2pkit.observe.verdict import Verdict
 
 # Dissemination in any protocol: which node received what, from whom, at which hop.
@@ -76,7 +76,7 @@ def first_heard(trace: Iterable[Record], what: Any) -> dict[str, Receipt]:
 
 __all__ = [
     "CARRYING", "Epidemic", "covered", "epidemic", "first_heard", "messages",
-    "same_data",
+    "same_data", "tellers",
 ]  # fmt: skip
 
 CARRYING = ("Tell",)
@@ -127,6 +127,16 @@ class Epidemic:
         0 for a spanning tree; NaN if only the origin has the rumor.
         """
         return self.tells / (self.heard - 1) - 1 if self.heard > 1 else float("nan")
+
+
+def tellers(
+    trace: Iterable[Record], rumor: bytes, names: dict[Address, str]
+) -> dict[str, str | None]:
+    """Return each node's parent in the dissemination tree; None for the origin."""
+    return {
+        node: None if one.sender is None else names.get(tuple(one.sender))
+        for node, one in first_heard(trace, rumor).items()
+    }
 
 
 def epidemic(

@@ -11,6 +11,7 @@ from typing import Any
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.hashing import (
+    Balance,
     Jump,
     Maglev,
     Modulo,
@@ -19,6 +20,7 @@ from p2pkit.protocols.hashing import (
     Ring,
     balance,
     disruption,
+    loads,
     some_keys,
 )
 
@@ -121,3 +123,14 @@ def moved(
         "removed": fmean(one.moved for one in shrunk),
         "shuffled_removed": fmean(one.shuffled for one in shrunk),
     }
+
+
+def load_balance(
+    way: type[Placement],
+    nodes: int = 10,
+    keys: int = 20_000,
+    seed: int = 7,
+    **settings: Any,
+) -> Balance:
+    """Place `keys` random keys on the nodes; return how evenly they are spread."""
+    return balance(loads(way(names(nodes, seed), **settings), some_keys(keys, seed)))

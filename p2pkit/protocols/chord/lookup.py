@@ -216,8 +216,7 @@ class Walk:
     def __init__(
         self, position: Position, key: int, on_end: OnFound, *, joins: bool = False
     ) -> None:
-        self.position, self.ctx = position, position.ctx
-        self.on_end: OnFound | None = on_end  # None once it has been called
+        self.position, self.ctx, self.on_end = position, position.ctx, on_end
         self.lookup = Lookup(position.ring, key, position.me, joins)
 
     def start(
@@ -232,8 +231,8 @@ class Walk:
         peer = self.lookup.step(self.ctx.now())
         if peer is not None:
             self._ask(peer)
-        elif self.lookup.done and self.on_end is not None:
-            on_end, self.on_end = self.on_end, None
+        elif self.lookup.done and self.on_end is not ignore_result:
+            on_end, self.on_end = self.on_end, ignore_result
             lookup, owner = self.lookup, self.lookup.owner
             is_own = owner == self.position.me
             after = tuple(self.position.successors) if is_own else lookup.followers
@@ -270,6 +269,10 @@ class Walk:
     def _on_slow(self, peer: Candidate) -> None:
         self.lookup.on_slow(peer)
         self._advance()
+
+
+def ignore_result(_: Found) -> None:
+    """Do nothing; replaces `on_end` once a lookup has ended."""
 
 
 def find_successor_via(position: Position, via: Address, on_end: OnFound) -> None:

@@ -177,10 +177,13 @@ def _(message: m.Nack) -> bytes:
 
 
 @write.register
-def _(message: m.Suspect | m.Dead) -> bytes:
-    kind = SUSPECT if isinstance(message, m.Suspect) else DEAD
-    name, by = to_raw(message.node.encode()), to_raw(message.by.encode())
-    return _with_type_byte(kind, b.SuspectBody(message.incarnation, name, by))
+def _(message: m.Suspect) -> bytes:
+    return _with_type_byte(SUSPECT, _suspect_body(message))
+
+
+@write.register
+def _(message: m.Dead) -> bytes:
+    return _with_type_byte(DEAD, _suspect_body(message))
 
 
 @write.register
@@ -215,3 +218,8 @@ def _(message: m.Compound) -> bytes:
     assert 0 < len(parts) <= MAX_PARTS, "whoever fills a datagram counts"
     lengths = b"".join(len(part).to_bytes(2, "big") for part in parts)
     return b"".join((bytes((COMPOUND, len(parts))), lengths, *parts))
+
+
+def _suspect_body(message: m.Suspect | m.Dead) -> b.SuspectBody:
+    name, by = to_raw(message.node.encode()), to_raw(message.by.encode())
+    return b.SuspectBody(message.incarnation, name, by)

@@ -6,6 +6,7 @@ import pytest
 
 from p2pkit.classroom.experiments.hashing_experiments import (
     WAYS,
+    load_balance,
     moved,
     names,
     ring_balance,
@@ -149,7 +150,7 @@ def test_load_varies_no_more_than_with_random_placement(way):
     nodes, keys = 20, 20_000
     random_std = sqrt((nodes - 1) / keys)  # multinomial std / mean
 
-    found = balance(loads(way(names(nodes, 7)), some_keys(keys, 7)))
+    found = load_balance(way, nodes, keys)
 
     # Maglev's and modulo's inherent imbalance, 1 slot in 3,277, is negligible.
     assert found.std < 2 * random_std
