@@ -8,9 +8,11 @@ from typing import Any
 
 import pytest
 
+from p2pkit import Cluster
 from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.parity import warning
-from p2pkit.classroom.lab_files import released
+from p2pkit.classroom.lab_files import export, released
+from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.lab_files.verify import (
     apply_wrong_answer,
     points_of,
@@ -24,6 +26,7 @@ from p2pkit.classroom.labs.lab11_packets.traffic import (
     at_server,
     attack,
     capture,
+    runnable,
 )
 from p2pkit.classroom.labs.lab11_packets.wire import Peers, Query, Retry
 from p2pkit.classroom.sandbox.child import Cell
@@ -164,6 +167,23 @@ def test_restarted_client_wraps_its_txid_and_is_no_victim(seed: int) -> None:
     assert txids[:2] == [65_535, 0]
     assert txids[-1] != len(txids) - 2
     assert not any(is_forged for _, is_forged in own)
+
+
+@pytest.mark.slow
+@pytest.mark.sockets
+def test_reflect_works_if_the_layer_is_bound_to_udp(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    source = COURSE.source(LAB.slug)
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    assert run_in_process(export(source), names) == []
+    names.update(Cluster=Cluster, runnable=runnable)
+    # What `bind_layers(UDP, Pex)` does, but undone after the test.
+    monkeypatch.setattr(names["UDP"], "payload_guess", [({}, names["Pex"])])
+
+    exec(next(x.source for x in source.cells if "def reflect(" in x.source), names)
+
+    assert "amplification factor is 13.95" in capsys.readouterr().out
 
 
 def test_notebook_does_not_reveal_the_limit_on_count() -> None:

@@ -10,11 +10,9 @@ __all__ = ["LAB", "Node", "Retry", "own_capture", "runnable"]
 # `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(
-    slug="lab11_packets",
-    title="Packets with scapy: how do you stop a node from attacking a stranger?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+    "lab11_packets",
+    "Packets with scapy: how do you stop a node from attacking a stranger?",
+    draw, checks_in(checks), checks.own_run,
     closed=(*CLOSED_PACKAGES, codec.__name__),
     libraries=(
         "p2pkit.observe.capture.layers.offline", "scapy", "scapy.fields",

@@ -104,7 +104,7 @@ def detects(subject: Subject, case: Case) -> Verdict:
 
 def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     """Send the query after `last` amid `flood` spoofed ones; return it if served."""
-    node.wait(1.0)
+    node.wait(0.13)  # an honest client asks up to eight times per second
     query = replace(last, txid=last.txid + 1)
     said: list[Any] = []
     for _ in range(2):
@@ -119,7 +119,7 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     if got != query.count:
         reason = (
             f"an honest client must get its {query.count} peers after at most one "
-            f"Retry, but got {got} amid {flood} spoofed queries in its name"
+            f"Retry, eight times a second, but got {got} amid {flood} spoofed queries"
         )
         raise LabError(reason)
     return query
@@ -149,9 +149,12 @@ def defends(subject: Subject, case: Case) -> Verdict:
         node = OneNode(guarded, Settings(), 0, case.seed)
         first, own = _poll(node, VICTIM, HONEST), _poll(node, ATTACKER, HONEST)
         last = replace(HONEST, txid=TXIDS // 2)  # the victim restarts
-        for _ in range(600 if name == "ten minutes old" else 1):
+        for pause_s in [0.87] * 600 if name == "ten minutes old" else [0.0] * 24:
+            node.wait(pause_s)
             last = _poll(node, VICTIM, last)
         near = [(int.from_bytes(own.cookie) + n) % 2**64 for n in range(-3, 4)]
+        # In case a cookie contains the address: the two hosts differ by XOR with 3.
+        near += [int.from_bytes(own.cookie) ^ 3 << 8 * n for n in range(8)]
         tried = {
             "none": [replace(last, txid=last.txid + 1, cookie=bytes(8))] * 10,
             "close to its own": [replace(own, cookie=x.to_bytes(8)) for x in near],

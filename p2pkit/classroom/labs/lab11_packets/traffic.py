@@ -78,8 +78,7 @@ def capture(scenario: Scenario) -> tuple[Run, list[bytes]]:
     run, frames = play_whole(runnable(Node), scenario), []
     for one, _ in at_server(run):
         ends = scenario.address(0), scenario.address(run.names.index(one.peer))
-        source, target = ends if one.way == "sent" else ends[::-1]
-        frame = datagram(source, target, one.data, 0)
+        frame = datagram(*(ends if one.way == "sent" else ends[::-1]), one.data, 0)
         frames.append(frame.ljust(MIN_FRAME_BYTES, b"\0"))
     return run, frames
 
