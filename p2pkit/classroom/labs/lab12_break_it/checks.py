@@ -15,6 +15,7 @@ from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Link
 from p2pkit.harness import Cut, Run, Subject, Verdict, ask, checkers, play_whole
+from p2pkit.harness.scenario import Scenario
 
 MAX_PLANS, REGISTER = 5, checkers.Register(0)
 
@@ -26,13 +27,17 @@ def _observe(run: Run, family: str, rng: Rng | None = None) -> tuple[Any, bool]:
         if rng and (x := history[at := rng.randrange(len(history))]).outcome == "ok":
             begun = [w.args[0] for w in history if w.args and w.began_s < x.ended_s]
             history[at] = x if x.args else replace(x, result=rng.choice([0, *begun]))
+            if done := [w for w in history if w.args and w.ended_s < x.began_s][2:]:
+                history.remove(done[-1])  # make it slow: first to begin, last to end
+                history.insert(0, replace(done[-1], began_s=0.0))
         verdict = checkers.last_write(REGISTER)(SimpleNamespace(history=history))
         return (history,), verdict.outcome != "fails"
     origins, logs = plans.logs_of(run)
     if rng:  # at a node that broadcast nothing, so that no value's causes change
-        log, at = logs[rng.choice((3, 4))], rng.randrange(len(origins) - 1)
+        idle = [log for node, log in enumerate(logs) if node not in origins.values()]
+        log, at = rng.choice(idle), rng.randrange(len(origins) - 1)
         a, b = log[at : at + 2]
-        log[at : at + 2] = rng.choice(([b, a], [b, a], [a], [a, b, b]))
+        log[at : at + 2] = rng.choice(([b, a], [b, a], [a], [a, a], [a, b, b]))
     causes = {x.message.value: x.message.after for x in run.journal.of("sent", Post)}
     is_early = any({*causes[x]} - {*log[: log.index(x)]} for log in logs for x in log)
     return (origins, logs), not is_early and all(sorted(x) == [*origins] for x in logs)
@@ -40,9 +45,10 @@ def _observe(run: Run, family: str, rng: Rng | None = None) -> tuple[Any, bool]:
 
 def _property(subject: Subject, case: Case) -> Verdict:
     rng, family, wrong = seeded(case.seed), case["family"], ""
-    protocol, span_s = PROTOCOLS[family], {"store": 0.3, "broadcast": 0.06}[family]
-    for verbs in [protocol.spec.verbs * 4] * 30:
-        plan = [(verb, rng.uniform(0, span_s), rng.randrange(3)) for verb in verbs]
+    protocol, span_s = PROTOCOLS[family], {"store": 0.45, "broadcast": 0.09}[family]
+    for _ in range(30):
+        verbs, nodes = protocol.spec.verbs * 6, rng.sample(range(NODES), 3)
+        plan = [(verb, rng.uniform(0, span_s), rng.choice(nodes)) for verb in verbs]
         run = play_whole(protocol, scenario_of(plan, family, case.seed))
         for seen, truth in (_observe(run, family, rng) for _ in range(20)):
             if (answer := subject.call(f"{family}_ok", *seen)) is not truth:
@@ -59,11 +65,11 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
     if not isinstance(suite, list) or len(suite) > MAX_PLANS:
         reason = f"expected a list of at most {MAX_PLANS} plans, not {suite!r:.60}"
         raise LabError(reason)
+    scenarios = [scenario_of(plan, family, case.seed, case["steps"]) for plan in suite]
     for name, config in lineup(family, case["seed"]).items():
         caught = ""
-        for number, plan in enumerate(suite):
-            scenario_of(plan, family, case.seed, case["steps"])  # enforces the budget
-            run = plans.run_plan(case.parameters, name, plan, case.seed)
+        for number, scenario in enumerate(scenarios):
+            run = play_whole(PROTOCOLS[family], scenario.but(config=config))
             seen, is_kept = _observe(run, family)
             if not subject.call(f"{family}_ok", *seen):
                 caught = f"an alarm in plan {number} on {name}, with seed {case.seed}"
@@ -76,7 +82,7 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
     return Verdict(tuple(findings), case.seed)
 
 
-def _hostile_run(subject: Subject, seed: int, loss: float) -> Run:
+def _hostile(seed: int, loss: float) -> Scenario:
     """Cut off `b` before it writes, a writer in mid-write, a reader, and then `c`."""
     rng = seeded(seed)
     a, b, c, reader, writer = nodes = rng.sample(range(NODES), NODES)
@@ -91,11 +97,10 @@ def _hostile_run(subject: Subject, seed: int, loss: float) -> Run:
         Cut(t + 0.8, 20, ((writer,), (c,), (reader, a, b))),
     )
     link = Link(latency=plans.CALM.link.latency, loss=loss)
-    scenario = scenario_of(plan, "store", seed).but(cuts=cuts, link=link)
-    return play_whole(subject.protocol("Repaired", SPEC), scenario.but(lasts_s=15.0))
+    return scenario_of(plan, "store", seed).but(cuts=cuts, link=link, lasts_s=15.0)
 
 
-def _split_run(subject: Subject, seed: int) -> Run:
+def _split(seed: int) -> Scenario:
     """Keep a write on two nodes at most, let a read see it, then read on the others."""
     rng = seeded(seed)
     writer, witness, *majority = nodes = rng.sample(range(NODES), NODES)
@@ -114,15 +119,14 @@ def _split_run(subject: Subject, seed: int) -> Run:
     plan += [("read", at_s, majority[2]) for at_s in (last_s, last_s + 1.5)]
     rng.shuffle(plan)  # values are step numbers, and break ties between counters
     plan += [("cut", until_s, last_s + 1, [writer, witness], majority)]
-    scenario = scenario_of(plan, "store", seed)
-    return play_whole(subject.protocol("Repaired", SPEC), scenario)
+    return scenario_of(plan, "store", seed)
 
 
 def _repair(subject: Subject, case: Case) -> Verdict:
-    verdict = Verdict()
+    repaired, verdict = subject.protocol("Repaired", SPEC), Verdict()
     for n in range(300):
         seed, loss = case.seed + n, 0.2 * (n % 2)
-        run = _hostile_run(subject, seed, loss) if n < 10 else _split_run(subject, seed)
+        run = play_whole(repaired, _hostile(seed, loss) if n < 10 else _split(seed))
         history, majority = history_of(run), run.scenario.cuts[-1].groups[-1]
         stuck = [str(x) for x in history if x.outcome != "ok" and x.node in majority]
         found = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
@@ -145,7 +149,7 @@ def _cost(subject: Subject, case: Case) -> Verdict:
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Repaired`, and label each node with the value it stores."""
-    run = _hostile_run(subject, case["seed"], loss=0.0)
+    run = play_whole(subject.protocol("Repaired", SPEC), _hostile(case["seed"], 0.0))
     (writer,), (alone,), _ = run.scenario.cuts[-1].groups
     run.roles = {run.names[writer]: "interrupted writer", run.names[alone]: "cut off"}
     for x in run.journal.of("sent", Reply):
