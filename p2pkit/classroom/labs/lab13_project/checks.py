@@ -65,6 +65,12 @@ def _contacts(client: KrpcPeer, key: int, method: bytes = b"find_node") -> list[
     return [format_address(x.address) for x in getattr(reply, "nodes", None) or ()]
 
 
+def _misnamed(bed: Testbed, method: bytes, kept: list[Any], *keys: int) -> str:
+    """Describe how the nodes named for a key differ from the closest of `kept`."""
+    named = {key: _contacts(bed.client(), key, method) for key in keys}
+    return max(_differs(named[key], bed.closest(key, kept)) for key in keys)
+
+
 def _token(client: KrpcPeer, key: bytes) -> Any:
     return client.reply(b"get_peers", info_hash=key).get(b"token", b"")
 
@@ -125,11 +131,8 @@ def keeps_buckets(subject: Subject, case: Case) -> Verdict:
 @stage("4.1", "The node answers find_node with good nodes", points=6, size=40)
 def answers_find_node(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case)
-    kept, client, own = _introduce(bed), bed.client(), bed.node.me.id
-
-    def closest(*keys: int) -> str:
-        return max(_differs(_contacts(client, x), bed.closest(x, kept)) for x in keys)
-
+    kept, own = _introduce(bed), bed.node.me.id
+    closest = partial(_misnamed, bed, b"find_node", kept)
     keys = bed.key(), bed.key(), own ^ 1 << 159, own ^ 1 << 156
     findings = [_rule("the response has the eight closest nodes", closest, *keys)]
     ping = krpc.write(Ping(b"aa", near := own ^ 1 << 100, False))
@@ -146,6 +149,9 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
 
 @routing("5.1", "An iterative lookup finds the closest nodes", points=10, size=150)
 def looks_up(subject: Subject, case: Case) -> Verdict:
+    bed = Testbed(subject, Case(case.parameters, case.seed, {"size": 1}))
+    ended = [bed.command("join", bed.puppet()), bed.command(f"find_node {1:040x}")]
+    ended.append(bed.command("join", bed.peers[0]))
     bed = Testbed(subject, case, is_joined=True)
     me, keys, exact = bed.node.me, [bed.key() for _ in range(20)], 0
     near = {*map(where, bed.closest(me.id))} & {*(bed.command("table") or ())}
@@ -162,13 +168,14 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
         ask("a lookup reaches a node five hops away", end in walked, end, walked),
         _most("`join` finds the closest neighbors", len(near), K, 0.75, "of which id?"),
         ask("it leaves itself out", where(bed.node) not in walked, "others", walked),
-    ]
+        _most("`join` and `find_node` print their number, also if no node responds",
+              ended.count([]), len(ended), 1.0, "what if the table is empty?"),
+    ]  # fmt: skip
     return verdict_on(bed.run, essential(findings, 0, 1))
 
 
-@stage(
-    "6.1", "The node stores peers with valid tokens", points=8, size=12, minute_s=1.0
-)
+@stage("6.1", "The node stores peers with valid tokens", points=8, size=12,
+       minute_s=1.0)  # fmt: skip
 def checks_tokens(subject: Subject, case: Case) -> Verdict:
     # A forger can run the same code with the same id, address and clock.
     twin, forged = Testbed(subject, case, variant="twin"), b""
@@ -180,11 +187,6 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
     def forge() -> None:
         _token(owner, key := bytes(20))
         owner.refusal(b"announce_peer", 203, info_hash=key, port=9, token=forged)
-
-    def names_closest() -> str:
-        kept, keys = _introduce(bed), (bed.key(), bed.node.me.id ^ 1 << 159)
-        named = {x: _contacts(owner, x, b"get_peers") for x in keys}
-        return max(_differs(named[x], bed.closest(x, kept)) for x in keys)
 
     def stores(client: KrpcPeer, *ports: int) -> str:
         token = _token(owner, key := bed.key().to_bytes(20))
@@ -206,13 +208,14 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
 
     findings = [
         _rule("a token from another copy of the node is refused", forge),
-        _rule("without peers, `get_peers` names the closest nodes", names_closest),
+        _rule("without peers, `get_peers` names the closest nodes", _misnamed, bed,
+              b"get_peers", _introduce(bed), bed.key(), bed.node.me.id ^ 1 << 159),
         *_conform(bed, "with a valid token", "implied", "error 203"),
         _rule("another IP address cannot use a token", stores, bed.client()),
         _rule("each host and port is stored once", stores, owner, 1, 65535),
         _rule("a token of 4.5 minutes is accepted", use, 9, KrpcPeer.reply),
         _rule("a token of 10.5 minutes is refused", use, 21, KrpcPeer.refusal, 203),
-    ]
+    ]  # fmt: skip
     return verdict_on(bed.run, essential(findings, 0, 1, 2, 5))
 
 
@@ -299,9 +302,16 @@ def _malformed_queries(bed: Testbed) -> str:
 
 
 def _forged_responses(bed: Testbed) -> object:
-    forger = bed.puppet()
+    def race(puppet: Any, query: Query) -> None:
+        forger.send(krpc.write(Error(query.tid, 201, "forged")))
+        forger.respond(query)
+        puppet.respond(query)
+
+    forger, live = bed.puppet(), bed.puppet(race)
     silent = bed.puppet(lambda _, query: forger.respond(query))
     forger.send(krpc.write(Error(b"aa", 201, "unsolicited")))
+    if bed.command("ping", live) != [where(live)]:
+        return "after a forged response and error, `ping` misses the real response"
     believed = {*(bed.command("ping", silent) or ()), *(bed.command("table") or ())}
     if any(not isinstance(parse(data), Query) for data in forger.inbox):
         return "it answers a response, so two such nodes would never stop"
@@ -309,16 +319,17 @@ def _forged_responses(bed: Testbed) -> object:
 
 
 def _malformed_responses(bed: Testbed) -> str:
-    def respond(change: Any, puppet: Any, query: Query) -> None:
-        values = {b"id": puppet.ctx.me.id.to_bytes(20), b"token": b"x", b"nodes": b""}
+    def respond(change: Any, it: Any, query: Query) -> None:
+        values: Any = {b"id": it.ctx.me.id.to_bytes(20), b"token": b"x", b"nodes": b""}
         if not isinstance(query, Ping) or change in false_ids:
             values = values | change if isinstance(change, dict) else change
-        puppet.send(bencode({b"t": query.tid, b"y": b"r", b"r": values}))
+        kind = b"e" if isinstance(values, list) else b"r"
+        it.send(bencode({b"t": query.tid, b"y": kind, kind: values}))
 
     own = bed.node.me.id.to_bytes(20)
     false_ids = [{b"id": one} for one in (own, own[1:], own + b"x")]
     changes = [7, {b"id": 7}, {b"token": [7]}, {b"nodes": [7] * 26}, {b"values": 7}]
-    changes += [{b"values": [b"short", 7, [7] * 6]}, *false_ids]
+    changes += [{b"values": [b"short", 7, [7] * 6]}, [202, b"busy"], [], *false_ids]
     published = bed.publish(len(changes) + 1)
     changes.append({b"nodes": [*published][-1].to_bytes(20) + b"\x7f" * 5})
     for key, change in zip(published, changes, strict=True):
@@ -333,7 +344,7 @@ def _malformed_responses(bed: Testbed) -> str:
     if None in bed.commands(f"announce {key:040x} 7001" for key in published):
         return "`announce` does not end in time"
     strays = {one.peer for one in bed.sent()} - {*bed.journal.names.values()}
-    return f"it queries {min(strays)}, a contact that was cut off" if strays else ""
+    return f"it queries {min(strays)}, a truncated contact" if strays else ""
 
 
 def _endless(verb: str, size: int, bed: Testbed) -> str:
@@ -355,7 +366,7 @@ def _endless(verb: str, size: int, bed: Testbed) -> str:
 ATTACKS: dict[str, Callable[[Testbed], object]] = {
     "it refuses malformed queries and goes on responding": _malformed_queries,
     "it ignores responses from nodes that it did not query": _forged_responses,
-    "lookups succeed despite malformed responses": _malformed_responses,
+    "lookups succeed despite errors and malformed responses": _malformed_responses,
     "a lookup ends if a node keeps naming new ids": partial(_endless, "find_node", 1),
     "`find_node` ends in a chain of closer nodes": partial(_endless, "find_node", 205),
     "`get_peers` ends in a chain of closer nodes": partial(_endless, "get_peers", 205),
@@ -407,15 +418,13 @@ def own_run(subject: Subject, case: Case) -> Run:
     for one in bed.peers:
         run.label(one.name, "other nodes", "gray")
     for sent in bed.sent():
-        if getattr(sent.message, "infohash", 0) == key and sent.peer in run.names:
+        if key_of(sent.message) == key and sent.peer in run.names:
             run.label(sent.peer, "queried in the last lookup", "blue", sent.at_s)
     return run
 
 
-@check(
-    "9.2", "What happened in your own run?", points=6, kind="question",
-    names=("answer_1", "answer_2", "answer_3", *NAMES), needs=("6.2",),
-)  # fmt: skip
+@check("9.2", "What happened in your own run?", points=6, kind="question",
+       names=("answer_1", "answer_2", "answer_3", *NAMES), needs=("6.2",))  # fmt: skip
 def answers(subject: Subject, case: Case) -> Verdict:
     bed, published, _ = _serve(subject, Case(case.parameters, case["seed"]))
     host, port = published.popitem()[1].split(":")

@@ -15,7 +15,8 @@ from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness import Fate, Run, Scenario, Subject, require_whole, seed_of
 from p2pkit.harness.conformance import TIMEOUT_S, KrpcPeer, Line
 from p2pkit.harness.run import Entry, Journal
-from p2pkit.protocols.kademlia import Kademlia, krpc, messages
+from p2pkit.protocols.kademlia import Kademlia, krpc
+from p2pkit.protocols.kademlia.messages import Query, Reply
 from p2pkit.sim import Simulation
 
 K, LATENCY_S, COMMAND_TIMEOUT_S, MAX_MESSAGES = 8, 0.02, 20.0, 30_000
@@ -57,7 +58,7 @@ class Puppet(Protocol):
     def receive(self, sender: Address, message: Datagram) -> None:
         """Keep a datagram, and pass a query to the script."""
         self.inbox.append(message.data)
-        if self.script and isinstance(query := parse(message.data), messages.Query):
+        if self.script and isinstance(query := parse(message.data), Query):
             self.script(self, query)
 
     def getsockname(self) -> Address:
@@ -69,12 +70,9 @@ class Puppet(Protocol):
         self._deadline_s = self.ctx.now() + TIMEOUT_S
         self.ctx.send(self.testbed.node.me.address, Datagram(data))
 
-    def respond(
-        self, query: messages.Query, *contacts: Contact, peers: Any = ()
-    ) -> None:
+    def respond(self, query: Query, *contacts: Contact, peers: Any = ()) -> None:
         """Respond to a query, and name some contacts and peers."""
-        reply = messages.Reply(query.tid, self.ctx.me.id, contacts, b"tk", peers)
-        self.send(krpc.write(reply))
+        self.send(krpc.write(Reply(query.tid, self.ctx.me.id, contacts, b"tk", peers)))
 
     def recv(self, _size: int) -> bytes:
         """Return the next datagram; time out if none follows the last `send` soon."""
