@@ -302,7 +302,9 @@ def pop_used_names() -> list[str]:
 
 def _record_use(name: str, call: Callable[..., Any]) -> Callable[..., Any]:
     def noted(*args: Any, **kwargs: Any) -> Any:
-        used_names[name] = None
+        # scapy stamps each new packet with the time, which is not the student's doing.
+        if sys._getframe(1).f_globals.get("__name__") != "scapy.packet":
+            used_names[name] = None
         return call(*args, **kwargs)
 
     noted.__name__ = name.rpartition(".")[2]

@@ -96,6 +96,7 @@ def test_sandboxed_scapy_builds_packets_but_has_no_network() -> None:
 
         assert subject.call("size") == 28
         assert subject.call("known_networks") == 0
+        assert not sandbox.notices  # although scapy reads the clock
         with pytest.raises(LabError, match="not permitted"):
             subject.call("open_socket")
 
