@@ -320,6 +320,11 @@ def _findings(
         has_penalty = late.percent_per_day or late.max_days is not None
         if has_penalty and not due and any(one.time for one in entries.values()):
             yield f"{slug}: no due date, so no penalty; set due under [labs.{slug}]"
+        results = [it.record.result for it in entries.values()]
+        checks = [it for one in results for it in one.checks]
+        unearned = {it.id for it in checks if it.points}
+        unearned -= {it.id for it in checks if it.earned}
+        has_several = len({one.content for one in results if one.checks}) > 1
         lists = {
             "no submission from {}": [
                 one for one in ids or () if one not in of_lab and one not in ignored
@@ -349,13 +354,23 @@ def _findings(
                 if len({
                     entries[member].record.result.content
                     for member in one.team if member in entries
-                }) > 1
+                } - {""}) > 1  # work that is not graded yet has no hash
             ],
             "graded with an earlier version of the lab, kit or secret; name their "
             "downloads to regrade: {}": [
                 student for student, one in entries.items()
                 if one.record.result.checks and slug in rules
                 and one.record.rules != rules[slug]
+            ],
+            "nobody earned points for the checks {}; run p2pkit labs verify, and "
+            "compare the lab with the handout": sorted(unearned) if has_several else [],
+            "a check itself raised an error for {}; see their feedback pages": [
+                one.student for one in results
+                if any(" itself failed: " in note for note in one.notes)
+            ],
+            "an exercise cell is missing for {}; they may have an earlier release": [
+                one.student for one in results if one.earned < one.points
+                and any(note.endswith("it is an exercise") for note in one.notes)
             ],
             f"written answers are pending, see review/{slug}.html: {{}}": [
                 student for student, one in of_lab.items() if one.pending

@@ -273,9 +273,9 @@ class GradesFolder:
         except LabError as error:
             reason = (
                 f"the ledger {self.ledger.folder} has attempts at {slug}, but {error}: "
-                f"put the lab back into {self.settings.course} (weight = 0 under "
-                f"[labs.{slug}] leaves it out of the total), or grade the other labs' "
-                "downloads into a new folder with --out"
+                f"fix it, put the lab back into {self.settings.course} (weight = 0 "
+                f"under [labs.{slug}] leaves it out of the total), or grade the other "
+                "labs' downloads into a new folder with --out"
             )
             raise LabError(reason) from error
 

@@ -53,7 +53,10 @@ def _student_html(source: Any, grade: Grade, path: Path | None) -> Iterator[str]
             yield f"<h3>{escape(mark.grade_id)}, {mark.points:g} points</h3>"
             yield f"<pre>{escape(text)}</pre>"
     yield "</div><div>"
+    texts = {one.source for one in source.cells}
     for cell, theirs in rest:
-        if cell.source.strip() and not (theirs and theirs.is_fixed):
+        # Some editors let a student type the answer into a locked question.
+        is_edited = cell.cell_type != "code" and cell.source not in texts
+        if cell.source.strip() and (is_edited or not (theirs and theirs.is_fixed)):
             yield f"<pre>{escape(cell.source)}</pre>"
     yield "</div></section>"

@@ -5,9 +5,11 @@ from __future__ import annotations
 import zipfile
 from pathlib import Path
 
+import nbformat
 import pytest
 
 from p2pkit.classroom.cli.course import Classroom
+from p2pkit.classroom.grading.batch import Batch
 from p2pkit.classroom.grading.exports import handout_zip
 from p2pkit.classroom.grading.settings import settings_in
 from tests.classroom.grading.platforms import DUE, Person, download_path, roster
@@ -143,3 +145,33 @@ def test_a_choice_by_file_name_is_reported_until_it_is_confirmed(term, points):
     term.write("course.toml", f'{settings}\nattempts.{attempt.stem} = "counts"')
     term.grade()
     assert line not in term.read("report.txt")
+
+
+def test_an_interrupted_run_does_not_separate_partners(term, monkeypatch):
+    whole_run = Batch.run
+
+    def interrupted(batch, on_begin):
+        yield next(whole_run(batch, on_begin))
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Batch, "run", interrupted)
+
+    term.grade(set_up(term, "canvas", 'pairs = [["ada", "ben"]]'), status=130)
+
+    assert f"ben.{LAB}: not graded yet" in term.read("report.txt")
+    assert "different submissions" not in term.read("report.txt")
+
+
+def test_review_page_shows_an_answer_in_a_locked_question(term: Term) -> None:
+    lab = nbformat.reads(notebook(80), 4)
+    for name in "Why", "How":
+        mark = {"nbgrader": {"grade_id": name, "locked": True}}
+        lab.cells.append(nbformat.v4.new_markdown_cell(f"{name}?", metadata=mark))
+    term.write(f"labs/source/{LAB}/{LAB}.ipynb", nbformat.writes(lab))
+    lab.cells[0].source += " It wraps around."
+    term.write(f"in/ada/{LAB}.ipynb", nbformat.writes(lab))
+
+    term.grade("in")
+
+    assert "Why? It wraps around." in term.read(f"review/{LAB}.html")
+    assert "How?" not in term.read(f"review/{LAB}.html")

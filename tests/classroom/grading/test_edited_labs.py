@@ -1,0 +1,69 @@
+"""Points that are lost to an edit of the lab, not to the student, are reported."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import nbformat
+import pytest
+
+from tests.classroom.grading.test_term import rows, run
+from tests.support.sandbox import needs_sandbox
+
+pytestmark = [pytest.mark.slow, needs_sandbox]
+
+LAB = "lab91_ring"
+SOURCE = f"labs/source/{LAB}/{LAB}.ipynb"
+CHECKS = f"labs/source/{LAB}/{LAB}/checks.py"
+NO_POINTS = "nobody earned points for the checks"
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    """Return a course with one lab, which Ada and Ben have solved."""
+    run(tmp_path, "labs", "new", LAB)
+    for student in "ada", "ben":
+        notebook = nbformat.read(tmp_path / SOURCE, 4)
+        notebook.metadata["author"] = student
+        (tmp_path / "in" / student).mkdir(parents=True)
+        nbformat.write(notebook, tmp_path / "in" / student / f"{LAB}.ipynb")
+    return tmp_path
+
+
+def graded(folder: Path) -> tuple[list[str], str]:
+    run(folder, "grade", "in")
+    points = [one["points"] for one in rows(folder / "grades/grades.csv")]
+    return points, (folder / "grades/report.txt").read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    ("name", "old", "new"),
+    [(CHECKS, "Query(3)", "Query(key)"), (SOURCE, "import Node,", "import Nod,")],
+    ids=["check", "setup cell"],
+)
+def test_reports_a_mistake_in_the_lab(
+    folder: Path, name: str, old: str, new: str
+) -> None:
+    path = folder / name
+    path.write_text(path.read_text("utf-8").replace(old, new), "utf-8")
+
+    points, report = graded(folder)
+
+    assert points == ["50", "50"]
+    assert f"{NO_POINTS} 1.2;" in report
+    assert ("a check itself raised an error for ada, ben;" in report) == (
+        name == CHECKS
+    )
+
+
+def test_reports_a_notebook_from_before_an_exercise_was_added(folder: Path) -> None:
+    path = folder / f"in/ada/{LAB}.ipynb"
+    notebook = nbformat.read(path, 4)
+    del notebook.cells[6:9]
+    nbformat.write(notebook, path)
+
+    points, report = graded(folder)
+
+    assert points == ["50", "100"]
+    assert "an exercise cell is missing for ada;" in report
+    assert NO_POINTS not in report
