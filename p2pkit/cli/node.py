@@ -81,22 +81,21 @@ class NodePlan:
         contacts = tuple(parse_address(text) for text in bootstrap or ())
         at = parse_address(listen) if listen is not None else loopback_for(contacts)
         for address in (at, *contacts):
-            if not outside:
-                require_loopback(address)
+            require_loopback(address, outside=outside)
         config = settings(kind.Config, given)
         return cls(protocol, kind, at, contacts, config, outside)
 
     def address(self, text: str | None) -> Address | None:
         """Parse an optional extra listen address, with the same loopback check."""
         address = None if text is None else parse_address(text)
-        if address and not self.outside:
-            require_loopback(address)
+        if address:
+            require_loopback(address, outside=self.outside)
         return address
 
 
-def require_loopback(address: Address) -> None:
-    """Raise `LocalProtocolError` unless an address is a loopback address."""
-    if not ipaddress.ip_address(address[0]).is_loopback:
+def require_loopback(address: Address, *, outside: bool = False) -> None:
+    """Raise `LocalProtocolError` for a non-loopback address, unless `outside`."""
+    if not (outside or ipaddress.ip_address(address[0]).is_loopback):
         reason = (
             f"{format_address(address)} is not on this machine's loopback "
             "(127.x.y.z or ::1): use such an address, or pass --allow-outside "
@@ -276,8 +275,7 @@ def run_call(
     args = arguments(method, texts)
     addresses = [arg for arg in args if isinstance(arg, tuple)]
     for address in addresses:
-        if not plan.outside:
-            require_loopback(address)
+        require_loopback(address, outside=plan.outside)
     is_default = plan.listen == ANY_PORT and not plan.bootstrap
     if addresses and (is_default or plan.listen[0] in ("0.0.0.0", "::")):
         plan = replace(plan, listen=(_source_address(addresses[0]), plan.listen[1]))

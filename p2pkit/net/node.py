@@ -21,6 +21,7 @@ import msgspec
 
 from p2pkit.core import Address, Contact, Event, Node, TransportError, format_address
 from p2pkit.core.driver import RECEIVE_BUFFER_BYTES, NodeTimer, Socket
+from p2pkit.core.errors import close_on_error
 from p2pkit.faults import Packet, Verdict
 
 if TYPE_CHECKING:
@@ -288,20 +289,17 @@ def _bound_socket(listen: Address, kind: socket.SocketKind) -> socket.socket:
     family = family_of(listen[0])
     try:
         sock = socket.socket(family, kind)
-    except OSError as error:
-        raise TransportError(_bind_error_message(listen, error)) from error
-    try:
-        if kind is socket.SOCK_STREAM and sys.platform != "win32":
-            # Let a restarted node rebind its port immediately.
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if family is socket.AF_INET6:
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        sock.setblocking(False)
-        sock.bind(listen)
-        if kind is socket.SOCK_STREAM:
-            sock.listen(BACKLOG)
+        with close_on_error(sock):
+            if kind is socket.SOCK_STREAM and sys.platform != "win32":
+                # Let a restarted node rebind its port immediately.
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if family is socket.AF_INET6:
+                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            sock.setblocking(False)
+            sock.bind(listen)
+            if kind is socket.SOCK_STREAM:
+                sock.listen(BACKLOG)
     except (OSError, OverflowError) as error:
-        sock.close()
         raise TransportError(_bind_error_message(listen, error)) from error
     return sock
 

@@ -2,11 +2,8 @@
 
 from typing import Annotated
 
-import typer
+from p2pkit.cli.options import option
 
 Mine = Annotated[
-    float | None,
-    typer.Option(
-        metavar="SECONDS", help="bitcoin: mine, with this time between blocks."
-    ),
+    float | None, option("SECONDS", "bitcoin: mine, with this time between blocks.")
 ]

@@ -158,9 +158,8 @@ def run_get(
             "of the DHT with --bootstrap HOST:PORT"
         )
         raise LocalProtocolError(reason)
-    for one in (*contacts, *nodes, player):
-        if one and not outside:
-            require_loopback(one)
+    for one in filter(None, (*contacts, *nodes, player)):
+        require_loopback(one, outside=outside)
     folder.mkdir(parents=True, exist_ok=True)
     getter = Downloader(contacts, wanted.trackers, nodes, outside=outside, http=player)
     try:

@@ -7,7 +7,7 @@ import typer
 
 from p2pkit.cli.guard import guarded
 from p2pkit.cli.links import LinkHandler
-from p2pkit.cli.options import Bootstrap, OutsideFlag
+from p2pkit.cli.options import Bootstrap, OutsideFlag, option
 
 # A fallback, since a torrent file may have any name.
 LINKS = LinkHandler(
@@ -21,13 +21,12 @@ LINKS = LinkHandler(
 @guarded
 def play(
     torrent: Annotated[str, typer.Argument(help="A magnet link, or a torrent file.")],
-    into: Annotated[Path, typer.Option(metavar="FOLDER", help="Destination folder.")],
+    into: Annotated[Path, option("FOLDER", "Destination folder.")],
     http: Annotated[
-        str, typer.Option(metavar="HOST:PORT", help="Address to serve the player on.")
+        str, option("HOST:PORT", "Address to serve the player on.")
     ] = "127.0.0.1:0",
     peer: Annotated[
-        list[str] | None,
-        typer.Option(metavar="HOST:PORT", help="A peer to download from; repeatable."),
+        list[str] | None, option("HOST:PORT", "A peer to download from; repeatable.")
     ] = None,
     bootstrap: Bootstrap = None,
     allow_outside: OutsideFlag = False,

@@ -3,9 +3,8 @@
 from pathlib import Path
 from typing import Annotated
 
-import typer
+from p2pkit.cli.options import option
 
 Jobs = Annotated[
-    Path | None,
-    typer.Option(metavar="FILE.py", help="boinc: the file that defines the jobs."),
+    Path | None, option("FILE.py", "boinc: the file that defines the jobs.")
 ]

@@ -11,7 +11,7 @@ import threading
 import zlib
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from subprocess import PIPE, Popen
@@ -21,6 +21,7 @@ import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from p2pkit.core import Context, LocalProtocolError, Operation, P2PError, StreamContext
+from p2pkit.core.errors import close_on_error
 from p2pkit.core.events import LIBRARY_DIRS
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, values
 from p2pkit.systems.boinc.protocol.database import Row, Unit
@@ -244,16 +245,14 @@ class ProjectFile:
     def __init__(self, path: Path, secret: bytes) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch(0o600)  # anyone who reads the secret can sign programs
-        with ExitStack() as failing:
-            try:
-                self._sql = sqlite3.connect(path, timeout=1)
-                failing.enter_context(closing(self._sql))
+        try:
+            self._sql = sqlite3.connect(path, timeout=1)
+            with close_on_error(self._sql):
                 self.secret, self.rows = self._read(secret)
-            except (sqlite3.Error, ValueError) as error:
-                why = "another project has it open" if "locked" in str(error) else error
-                reason = f"{path} cannot be used: {why}; name another with --state"
-                raise LocalProtocolError(reason) from error
-            failing.pop_all()
+        except (sqlite3.Error, ValueError) as error:
+            why = "another project has it open" if "locked" in str(error) else error
+            reason = f"{path} cannot be used: {why}; name another with --state"
+            raise LocalProtocolError(reason) from error
 
     def write(self, rows: list[Row]) -> None:
         """Store the rows in one transaction."""

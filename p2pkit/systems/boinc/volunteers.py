@@ -8,12 +8,13 @@ from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, Self
+from typing import Any
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.options import ProgressMode, require_int, require_seconds
 from p2pkit.cluster.options import progress as progress_bar
 from p2pkit.core import ClusterError, P2PError
+from p2pkit.core.errors import Closing
 from p2pkit.core.libraries import load
 from p2pkit.systems.boinc import service
 from p2pkit.systems.boinc.protocol import Boinc, values
@@ -64,7 +65,7 @@ class Report:
         ]
 
 
-class Project:
+class Project(Closing):
     """A BOINC project and its volunteers; use it in ``with``, or call `close`.
 
     Parameters
@@ -180,9 +181,6 @@ class Project:
     def close(self) -> None:
         """Shut down the project and its volunteers."""
         self.cluster.close()
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, *error: Any) -> None:
         self.cluster.__exit__(*error)

@@ -66,8 +66,7 @@ def run_get(
     sources = [*link.sources, *map(parse_address, peers)]
     for address in (*servers, *sources):
         high_id(address[0])  # refuses IPv6
-        if not outside:
-            require_loopback(address)
+        require_loopback(address, outside=outside)
     path, fetched = folder / link.name, 0
     if not service.has_content(path, link):
         if not servers and not sources:

@@ -94,8 +94,8 @@ def run_get(
     if not contacts:
         reason = f"no peer was given to fetch {root} from: add --peer MULTIADDRESS"
         raise core.LocalProtocolError(reason)
-    for one in () if outside else contacts:
-        require_loopback(one.address)
+    for one in contacts:
+        require_loopback(one.address, outside=outside)
     path = folder / decode_name(encode_name(names[-1] if names else str(root)))
     if not names and has_cid(path, root):
         _report(root, path, 0)

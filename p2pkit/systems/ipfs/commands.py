@@ -4,14 +4,10 @@ import os
 import re
 from typing import Annotated
 
-import typer
-
 from p2pkit.cli.links import LinkHandler
-from p2pkit.cli.options import ADDRESS
+from p2pkit.cli.options import ADDRESS, option
 
-Gateway = Annotated[
-    str | None, typer.Option(metavar=ADDRESS, help="ipfs: address of the HTTP gateway.")
-]
+Gateway = Annotated[str | None, option(ADDRESS, "ipfs: address of the HTTP gateway.")]
 
 
 def _is_ipfs(what: str) -> bool:

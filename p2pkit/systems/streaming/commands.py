@@ -3,9 +3,8 @@
 from pathlib import Path
 from typing import Annotated
 
-import typer
+from p2pkit.cli.options import option
 
 Source = Annotated[
-    Path | None,
-    typer.Option(metavar="PATH", help="stream: an HLS playlist, or its folder."),
+    Path | None, option("PATH", "stream: an HLS playlist, or its folder.")
 ]

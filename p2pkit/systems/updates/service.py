@@ -16,6 +16,7 @@ from subprocess import PIPE
 from urllib.parse import quote
 
 from p2pkit.core import LocalProtocolError, P2PError, Recent, TransportError, brief
+from p2pkit.core.errors import os_errors_as
 from p2pkit.net.node import NetNode
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.updates.protocol import Updates, indexes
@@ -47,14 +48,12 @@ class DiskStore(BlockStore):
     def write(self, entry: Entry, index: int, data: bytes) -> None:
         """Store a block, or raise `TransportError`."""
         path = self.cache / entry.id.hex()
-        try:
+        failure = f"{entry.name} cannot be kept in {self.cache}"
+        with os_errors_as(TransportError, failure):
             path.touch()
             with path.open("r+b") as file:
                 file.seek(index * block_bytes(entry.size))
                 file.write(data)
-        except OSError as error:
-            reason = f"{entry.name} cannot be kept in {self.cache}: {error.strerror}"
-            raise TransportError(reason) from error
 
     def remove(self, entry: Entry) -> None:
         """Delete a fetched file."""

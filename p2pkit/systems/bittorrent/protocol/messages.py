@@ -197,39 +197,30 @@ class AllowedFast(Message, frozen=True, gc=False):
     index: int
 
 
-class HashRequest(Message, frozen=True, gc=False):
+class _HashRange(Message, frozen=True, gc=False):
+    root: bytes
+    base: int
+    index: int
+    length: int
+    proofs: int
+
+
+class HashRequest(_HashRange, frozen=True, gc=False):
     """A request for hashes of a file's Merkle tree, with `proofs` proof levels.
 
     It asks for `length` hashes from `index` on, at level `base` (0 for blocks). From
     BEP 52, as are the next two.
     """
 
-    root: bytes
-    base: int
-    index: int
-    length: int
-    proofs: int
 
-
-class Hashes(Message, frozen=True, gc=False):
+class Hashes(_HashRange, frozen=True, gc=False):
     """The requested hashes, followed by their proof hashes."""
 
-    root: bytes
-    base: int
-    index: int
-    length: int
-    proofs: int
     hashes: bytes
 
 
-class HashReject(Message, frozen=True, gc=False):
+class HashReject(_HashRange, frozen=True, gc=False):
     """The sender will not serve this hash request."""
-
-    root: bytes
-    base: int
-    index: int
-    length: int
-    proofs: int
 
 
 class Extended(Message, frozen=True, gc=False):
@@ -257,7 +248,7 @@ def ends_in_bytes(kind: type[Message]) -> bool:
 
 def _struct_format(kind: type[Message]) -> struct.Struct:
     numbers = len(kind.__struct_fields__) - ends_in_bytes(kind)
-    if kind in (HashRequest, Hashes, HashReject):
+    if issubclass(kind, _HashRange):
         return struct.Struct("!B32sIIII")
     size = {Port: "H", Extended: "B"}.get(kind, "I")
     return struct.Struct("!B" + size * numbers)

@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 from msgspec.structs import replace
 
 from p2pkit import core
-from p2pkit.core import Address, Edge, LocalProtocolError, Operation, Recent, Rng, Timer
+from p2pkit.core import Address, Edge, LocalProtocolError, Operation, Recent, Rng
 from p2pkit.systems.bittorrent.protocol import extensions
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.encryption import MAX_PADDING, PeerStream
@@ -99,7 +99,7 @@ class BitTorrent(core.Protocol):
         self._handshaking: dict[Address, int] = {}
         self.is_private = False  # if so, peers come only from its tracker (BEP 27)
         self._rounds = 0
-        self._timer: Timer | None = None
+        self._timer = core.NO_TIMER
 
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: BitTorrentConfig) -> int:
@@ -542,5 +542,4 @@ class BitTorrent(core.Protocol):
 
     def stop(self) -> None:
         """Cancel the timer; peers notice when the connections close."""
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()

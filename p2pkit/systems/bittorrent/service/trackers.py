@@ -7,13 +7,13 @@ import asyncio
 import socket
 import zlib
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import asynccontextmanager, closing, nullcontext, suppress
 from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
 from p2pkit.core import Address, Id, Operation, P2PError, TransportError, format_address
-from p2pkit.net.node import NetNode, datagram_socket
+from p2pkit.net.node import NetNode, datagram_socket, is_allowed_ip
 from p2pkit.protocols import Kademlia
 from p2pkit.systems.bittorrent.protocol import extensions
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
@@ -136,7 +136,7 @@ class Announcer:
 
     def _add_peers(self, peers: list[Address], reply: TrackerReply) -> None:
         outside = self.node.network.outside
-        near = [one for one in peers if outside or web_client.is_loopback(one[0])]
+        near = [one for one in peers if is_allowed_ip(one[0], outside=outside)]
         problem = reply.warning and f"warning: {reply.warning!r}"
         if len(near) < len(peers):
             problem = "it names peers outside this machine; pass --allow-outside"
@@ -170,11 +170,9 @@ class Announcer:
         length = reply.header("content-length")
         size = min(int(length[:18]) if length.isdecimal() else 1 << 60, MAX_REPLY_BYTES)
         body = b""
-        try:
+        with closing(reply.writer):
             while len(body) < size and (more := await reply.reader.read(1 << 16)):
                 body += more
-        finally:
-            reply.writer.close()
         try:
             if body.startswith(b"\x1f\x8b"):
                 body = zlib.decompressobj(31).decompress(body, MAX_REPLY_BYTES)

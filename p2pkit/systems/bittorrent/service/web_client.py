@@ -1,14 +1,14 @@
 """A small HTTP client for trackers and web seeds, limited to loopback by default."""
 
 import asyncio
-import ipaddress
 import os
 import re
 from typing import NamedTuple
 from urllib.parse import quote, urljoin, urlsplit
 
 from p2pkit.core import Address, P2PError, TransportError, format_address
-from p2pkit.net.node import NetNode
+from p2pkit.core.errors import close_on_error
+from p2pkit.net.node import NetNode, is_allowed_ip
 
 TIMEOUT_S, MAX_HEAD_BYTES, MAX_REDIRECTS = 15.0, 1 << 20, 5
 
@@ -52,18 +52,15 @@ async def get(url: str, node: NetNode, headers: str = "") -> Response:
             *place, ssl=scheme == "https" or None, limit=MAX_HEAD_BYTES,
             local_addr=(node.me.address[0], 0) if is_same else None,
         )  # fmt: skip
+        head = f"Host: {format_address(place)}\r\nUser-Agent: p2pkit\r\n{headers}"
         try:
-            head = f"Host: {format_address(place)}\r\nUser-Agent: p2pkit\r\n{headers}"
-            writer.write(f"GET {path} HTTP/1.0\r\n{head}\r\n".encode())
-            head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-            reply = Response(int(head.split(None, 2)[1]), head, reader, writer)
+            with close_on_error(writer):
+                writer.write(f"GET {path} HTTP/1.0\r\n{head}\r\n".encode())
+                head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
+                reply = Response(int(head.split(None, 2)[1]), head, reader, writer)
         except (ValueError, IndexError, EOFError, asyncio.LimitOverrunError) as error:
-            writer.close()
             reason = "the reply is not HTTP"
             raise TransportError(reason) from error
-        except BaseException:
-            writer.close()
-            raise
         if not (300 <= reply.status < 400 and reply.header("location")):
             return reply
         writer.close()
@@ -85,20 +82,12 @@ def split_url(
     if split.scheme not in schemes or not host:
         reason = f"not a valid {' or '.join(schemes)} URL"
         raise PermanentError(reason)
-    if not (outside or is_loopback(host)):
+    if not (outside or is_allowed_ip(host, outside=False)):
         reason = f"{host} is outside this machine; pass --allow-outside to contact it"
         raise PermanentError(reason)
     target = (split.path or "/") + (f"?{split.query}" if split.query else "")
     port = port or (443 if split.scheme == "https" else 80)
     return split.scheme, (host, port), quote(target, safe="/%:@!$&'()*+,;=~?")
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether a host is a numeric address of the loopback interface."""
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
 
 
 def describe_error(error: BaseException) -> tuple[str, bool]:

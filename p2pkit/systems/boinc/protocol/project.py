@@ -3,7 +3,6 @@
 Read next: ``server.py``, which serves it over HTTP.
 """
 
-from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
@@ -31,9 +30,8 @@ class Project:
         self.signing_key = SigningKey(secret)
         self.accounts = Accounts(db, secret, config.max_hosts)
         self.files = Files(db, config, secret)
-        self.counts = Counter[str]()  # errors, by reason
-        self.validator = Validator(db, config, machine, self.counts)
-        self.scheduler = self.validator.scheduler
+        self.validator = Validator(db, config, machine)
+        self.scheduler, self.counts = self.validator.scheduler, self.validator.counts
         self.refusals: list[Refusal] = []  # of the latest request
         self._was_starved = False
         for unit in db.units.values():

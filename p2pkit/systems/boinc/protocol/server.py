@@ -8,7 +8,7 @@ Source: Anderson 2020. Read next: ``accounts.py``, ``rpc.py``.
 import re
 from contextlib import suppress
 
-from p2pkit.core import Address, StreamContext, Timer
+from p2pkit.core import NO_TIMER, Address, StreamContext, Timer
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.boinc.protocol import rpc
 from p2pkit.systems.boinc.protocol.files import upload_error
@@ -60,8 +60,7 @@ class Server:
         self._idle[peer] = self.ctx.after(IDLE_S, lambda: self.ctx.close(peer))
 
     def cancel_timeout(self, peer: Address) -> None:
-        if peer in self._idle:
-            self._idle.pop(peer).cancel()
+        self._idle.pop(peer, NO_TIMER).cancel()
 
 
 def _route(project: Project, request: Request) -> Response:
@@ -87,10 +86,8 @@ def _route(project: Project, request: Request) -> Response:
             fields = {"name": project.name, "master_url": url, "min_passwd_length": 1}
             page = element("project_config", **fields)
         case [""]:
-            kind, page = "text/html", MASTER_PAGE.format(
-                name=project.name, url=url, left=project.db.open_units.total(),
-                units=len(project.db.units), hosts=len(project.db.hosts),
-            )  # fmt: skip
+            kind = "text/html"
+            page = MASTER_PAGE.format(name=project.name, url=url, **project.inspect())
         case _:
             return Response(404, b"This project has no such page.\n")
     return Response(200, page.encode(), (("Content-Type", kind),))

@@ -28,10 +28,9 @@ MAX_FAILURES = 3
 class Validator:
     """The result validator; `machine` recomputes a work unit for a spot check."""
 
-    def __init__(
-        self, db: Database, config: BoincConfig, machine: Machine, counts: Counter[str]
-    ) -> None:
-        self.db, self.config, self.machine, self.counts = db, config, machine, counts
+    def __init__(self, db: Database, config: BoincConfig, machine: Machine) -> None:
+        self.db, self.config, self.machine = db, config, machine
+        self.counts = Counter[str]()  # errors, by reason
         self.scheduler = Scheduler(db, config, self.review)
 
     def on_result(self, task: Task, claim: float) -> None:

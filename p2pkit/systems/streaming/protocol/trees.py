@@ -108,12 +108,10 @@ class Trees:
         """Send a chunk, once, to a neighbor that has asked for its stripe."""
         pushed = child.pushed.get(segment.number, 0)
         is_new = (child.map.lacking(segment.number) & ~pushed) >> index & 1
-        if is_new and self.is_child(child, index):
+        is_wanted = child.branches.wanted >> index % self.stripes & 1
+        if is_new and is_wanted:
             child.pushed.put(segment.number, pushed | 1 << index)
             self.relay.uplink.send(child, segment.chunk(index))
-
-    def is_child(self, peer: Peer, index: int) -> bool:
-        return bool(peer.branches.wanted >> index % self.stripes & 1)
 
     def map_for(self, peer: Address, ours: messages.BufferMap) -> messages.BufferMap:
         parents = enumerate(self.parents)
