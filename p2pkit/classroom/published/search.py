@@ -108,7 +108,7 @@ def rows(
         reason += f"not {variant!r} and {runs}"
         raise LabError(reason)
     ttls = [ttl] if isinstance(ttl, int) else list(ttl)
-    shares = [replication] if isinstance(replication, float) else list(replication)
+    shares = list(replication) if isinstance(replication, Iterable) else [replication]
     net = {"nodes": nodes, "degree": degree, "kind": kind or "random"}
     if variant in (None, "coverage"):
         yield from _coverage(seed, ttls, runs or 16, net)
