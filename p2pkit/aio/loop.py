@@ -244,6 +244,9 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
                 except Halt:
                     if not self.is_dead:
                         return
+                except KeyboardInterrupt as error:  # a stuck task must not end cleanup
+                    if not (self.is_dead and hasattr(error, "is_watchdog")):
+                        raise
                 except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001
                     self._callback_failed(error, handle=handle)
             handle = None  # it may hold the last reference to a task

@@ -471,6 +471,9 @@ class Trial:
                     if probe is not None:
                         probe(cluster.run)
                     played = self._play(cluster, case, book, mix, watched)
+                if guard.timed_out and not played.is_storm:  # after the last event
+                    stuck = self._runaway_verdict(watchdog.Stuck())
+                    played = played._replace(verdicts=(*played.verdicts, stuck))
             except (Storm, watchdog.Stuck, ClusterError) as error:
                 verdicts: tuple[Verdict, ...] = (judging.no_crash(cluster, error),)
                 if not isinstance(error, ClusterError):

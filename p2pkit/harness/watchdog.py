@@ -28,6 +28,12 @@ DEBUGGERS = "bdb", "pydevd"
 class Stuck(KeyboardInterrupt):  # which neither drivers nor asyncio tasks catch
     """A handler exceeded its time limit."""
 
+    is_watchdog = True  # for `p2pkit.aio`, which does not import the harness
+
+
+def _raise_stuck() -> None:
+    raise Stuck
+
 
 class Watchdog(threading.Thread):
     """Watches the runs of the thread that created it."""
@@ -54,6 +60,10 @@ class Watchdog(threading.Thread):
             if current and node:
                 self.stall = f"seed {current[0]}: {node} is at {place}"
                 if stuck_s >= current[2]:
+                    # The next event ends the run if a bare `except` hides the error.
+                    with suppress(AttributeError):  # the cluster is starting
+                        scheduler = current[1]._run.carrier.simulation.scheduler
+                        scheduler.call_at(scheduler.now_s, _raise_stuck)
                     self._interrupt(f"In seed {current[0]}, {node} is stuck at {place}")
 
     def _interrupt(self, message: str) -> None:

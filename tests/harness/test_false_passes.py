@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from copy import copy
 from types import SimpleNamespace
 
@@ -404,6 +405,42 @@ def test_a_stuck_handler_fails_with_its_seed_node_and_line(protocol):
         stuck(protocol).check([3, 4])
 
     assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+class CatchesEverything(Local):
+    def write(self, value):
+        with suppress(BaseException):
+            threading.Event().wait()
+
+
+@pytest.mark.slow
+def test_a_stuck_handler_ends_the_run_even_if_it_catches_the_interrupt():
+    trial = Trial(CatchesEverything, {"write": lambda _: 1}, [], max_handler_s=0.3)
+
+    played = trial.play(0)
+
+    assert [one.claim for one in played.wrong] == [judging.NOT_STUCK_CLAIM]
+    assert len(played.history) == 1
+
+
+@pytest.mark.slow
+def test_all_nodes_are_released_if_their_tasks_spin_when_cancelled():
+    folders = []
+
+    class Retries(SpinsInTask):
+        async def start(self, peers):
+            folders.append(self.folder)
+            self.task = asyncio.create_task(self._retry(asyncio.Future()))
+
+        async def _retry(self, future):
+            while True:
+                with suppress(asyncio.CancelledError):
+                    await future
+
+    trial = Trial(Retries, {"write": lambda _: 0}, [], nodes=2, max_handler_s=0.3)
+
+    assert [one.claim for one in trial.play(0).wrong] == [judging.NOT_STUCK_CLAIM]
+    assert [one.exists() for one in folders] == [False, False]
 
 
 @pytest.mark.slow
