@@ -90,11 +90,12 @@ def run_test(
     workload.has_outages |= bool(by_hand)
     stalls_s = [one - clients.began_s for one in network.stalls_s]
     is_quiet = network.backlog_s - clients.began_s < settled_s - options.recovery_s / 2
+    calm_s = inf if faults or by_hand else clients.until_s
     verdicts = verdicts or [
         Verdict(NO_CRASH_CLAIM, 1, 1),
         *_check_history(workload, calls, settled_s, is_quiet),
         *_check_availability(calls, options.availability, stalls_s),
-        *_check_answered(calls, clients.stray_hint, inf if faults else clients.until_s),
+        *_check_answered(calls, clients.stray_hint, calm_s),
         *_check_recovery(calls, [one for one in faults if one.at_s <= ended_s]),
     ]
     used = {*options.nodes, *(one.target for one in flights)}
@@ -207,7 +208,8 @@ def _check_answered(
 ) -> list[Verdict]:
     """Return an inconclusive verdict if some type of request never succeeded.
 
-    Likewise if the replies stopped in the first half of `calm_s` without faults.
+    Likewise for a node, and if either stopped in the first half of `calm_s`, the
+    duration of a run without faults.
     """
     # The result of a cas that was refused for the state it found is False.
     answered = {x.verb for x in calls if x.outcome == "ok" and x.result is not False}
@@ -217,21 +219,31 @@ def _check_answered(
                 hint = " Check that the node replies, and flushes stdout."
             detail = f"No {call.verb} succeeded. The first: {call}.{hint}"
             return [Verdict(judging.RESPONSIVE_CLAIM, 0, 0, detail)]
-    last_s = max((x.ended_s for x in calls if x.outcome != "unknown"), default=inf)
-    if last_s < calm_s / 2 < inf and calls[-1].outcome == "unknown":
-        detail = f"No call completed after {last_s:.1f} s. The last: {calls[-1]}."
+    sent = [one for one in calls if one.result not in (IS_DOWN, IS_STARTING)]
+    for node in sorted({one.node for one in sent}):
+        own = [one for one in sent if one.node == node]
+        done = [one for one in own if one.outcome != "unknown"]
+        last_s = max((one.ended_s for one in done), default=0.0)
+        is_dead = not done and len(own) > 1  # a fault may explain a single timeout
+        if is_dead or (last_s < calm_s / 2 < inf and own[-1] not in done):
+            detail = f"A node completed no call after {last_s:.1f} s: {own[-1]}."
+            return [Verdict(judging.RESPONSIVE_CLAIM, 0, 0, detail)]
+    late = judging.count_attempts(x for x in calls if x.began_s > calm_s / 2)
+    if detail := judging.describe_no_success(late, judging.MIN_ATTEMPTS):
+        detail = f"In the second half of the run: {detail}"
         return [Verdict(judging.RESPONSIVE_CLAIM, 0, 0, detail)]
     return []
 
 
 def _check_recovery(calls: Sequence[Call], faults: Sequence[Outage]) -> list[Verdict]:
-    """Return an inconclusive verdict if nothing succeeded once a fault had ended."""
+    """Return an inconclusive verdict if calls kept failing once a fault had ended."""
     since_s = min((one.ends_s for one in faults), default=inf)
     later = [one for one in calls if one.began_s > since_s]
-    if not faults or any(x.outcome == "ok" for x in later):
+    detail = judging.describe_no_success(judging.count_attempts(later), 0)
+    if not (faults and detail):
         return []
     detail = (
-        f"None of the {len(later):,} calls after the end of the first fault succeeded. "
+        f"After the end of the first fault: {detail} "
         "If the nodes need more time to recover, raise --time-limit."
     )
     return [Verdict(recovery.CLAIM, 0, 0, detail)]

@@ -10,6 +10,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from itertools import combinations, pairwise
+from math import inf
 from pathlib import Path
 from random import Random
 from time import monotonic
@@ -179,6 +180,37 @@ def test_a_system_that_hangs_without_a_fault_is_not_valid(ended_s, count):
 
     assert [one.outcome for one in found] == ["inconclusive"] * count
     assert not _check_answered(calls[:1], "", 10.0)
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "calm_s", "count"),
+    [
+        (["unknown"], 10.0, 1),
+        (["ok", "unknown"], 10.0, 1),
+        (["unknown", "ok"], 10.0, 0),
+        (["failed", "failed"], 10.0, 0),  # a follower may refuse every request
+        (["unknown", "unknown"], inf, 1),
+        (["ok", "unknown", "unknown"], inf, 0),
+    ],
+)
+def test_one_silent_node_is_not_valid(outcomes, calm_s, count):
+    calls = [Call(1, "txn", (), at, at + 1.0, x) for at, x in enumerate(outcomes)]
+    calls.append(Call(0, "txn", (), 9.0, 9.1, "ok"))
+
+    found = _check_answered(calls, "", calm_s)
+
+    assert [one.outcome for one in found] == ["inconclusive"] * count
+
+
+@pytest.mark.parametrize(("later", "count"), [("failed", 2), ("unknown", 2), ("ok", 0)])
+def test_a_request_type_that_stops_working_is_not_valid(later, count):
+    calls = [Call(0, "send", (), x, x, later if x else "ok") for x in range(30)]
+    calls.append(Call(0, "poll", (), 30.0, 30.0, "ok"))
+
+    found = _check_answered(calls, "", 30.0)
+    found += _check_recovery(calls, [Outage(0.5, "kill", (0,), 1.0)])
+
+    assert [one.outcome for one in found] == ["inconclusive"] * count
 
 
 @pytest.mark.parametrize(("last", "count"), [("unknown", 1), ("ok", 0)])
