@@ -91,12 +91,13 @@ def run_test(
     stalls_s = [one - clients.began_s for one in network.stalls_s]
     is_quiet = network.backlog_s - clients.began_s < settled_s - options.recovery_s / 2
     calm_s = inf if faults or by_hand else clients.until_s
+    applied = [one for one in faults if one.at_s <= ended_s]
     verdicts = verdicts or [
         Verdict(NO_CRASH_CLAIM, 1, 1),
         *_check_history(workload, calls, settled_s, is_quiet),
         *_check_availability(calls, options.availability, stalls_s),
         *_check_answered(calls, clients.stray_hint, calm_s),
-        *_check_recovery(calls, [one for one in faults if one.at_s <= ended_s]),
+        *_check_recovery(calls, applied, options.recovery_s),
     ]
     used = {*options.nodes, *(one.target for one in flights)}
     names = {address: name for address, name in names.items() if name in used}
@@ -235,18 +236,24 @@ def _check_answered(
     return []
 
 
-def _check_recovery(calls: Sequence[Call], faults: Sequence[Outage]) -> list[Verdict]:
-    """Return an inconclusive verdict if calls kept failing once a fault had ended."""
-    since_s = min((one.ends_s for one in faults), default=inf)
-    later = [one for one in calls if one.began_s > since_s]
-    detail = judging.describe_no_success(judging.count_attempts(later), 0)
-    if not (faults and detail):
-        return []
-    detail = (
-        f"After the end of the first fault: {detail} "
-        "If the nodes need more time to recover, raise --time-limit."
-    )
-    return [Verdict(recovery.CLAIM, 0, 0, detail)]
+def _check_recovery(
+    calls: Sequence[Call], faults: Sequence[Outage], recovery_s: float = inf
+) -> list[Verdict]:
+    """Return an inconclusive verdict if calls kept failing once a fault had ended.
+
+    A fault after the first counts if calls went on for `recovery_s` without another.
+    """
+    for number, since_s in enumerate(sorted(one.ends_s for one in faults)):
+        later = [one for one in calls if one.began_s > since_s]
+        last_s = max((one.began_s for one in later), default=since_s)
+        until_s = min([last_s, *(x.at_s for x in faults if x.ends_s > since_s)])
+        if number and until_s - since_s < recovery_s:
+            continue
+        if detail := judging.describe_no_success(judging.count_attempts(later), 0):
+            detail = f"After the fault that ended at {since_s:.1f} s: {detail} "
+            detail += "If the nodes need more time to recover, raise --time-limit."
+            return [Verdict(recovery.CLAIM, 0, 0, detail)]
+    return []
 
 
 def _new_folder(options: Options) -> Path:

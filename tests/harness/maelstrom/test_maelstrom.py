@@ -223,6 +223,20 @@ def test_a_system_that_is_silent_after_a_fault_is_not_valid(last, count):
     assert [one.outcome for one in found] == ["inconclusive"] * count
 
 
+@pytest.mark.parametrize(
+    ("calls_s", "third_s", "count"), [(30, 25, 1), (15, 25, 0), (30, 15, 0)]
+)
+def test_a_stall_after_a_later_fault_counts_given_time(calls_s, third_s, count):
+    outcomes = ["ok"] * 10 + ["unknown"] * (calls_s - 10)
+    calls = [Call(0, "read", (), at, at + 1.0, x) for at, x in enumerate(outcomes)]
+    spans = (0.5, 1), (10, 1), (third_s, 30 - third_s)
+    faults = [Outage(at_s, "kill", (0,), lasts_s) for at_s, lasts_s in spans]
+
+    found = _check_recovery(calls, faults, recovery_s=10)
+
+    assert [one.outcome for one in found] == ["inconclusive"] * count
+
+
 def test_a_stall_of_the_harness_is_not_blamed_on_the_node(run, monkeypatch):
     stalls_s = []
 
