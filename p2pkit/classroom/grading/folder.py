@@ -111,9 +111,10 @@ class GradesFolder:
         self._note_teams(chosen, pairs)
         known = {it.casefold() for it, _ in self.histories}
         for slug in sorted(graded) if self.register.roster is None else ():
-            for name in self.settings.lab(slug).extensions:
-                if name.casefold() not in known:
-                    self.notes.append(f"{slug}: the extension of {name} matches nobody")
+            named = [("extension", it) for it in self.settings.lab(slug).extensions]
+            named += [("override", it) for it, lab in self.overrides if lab == slug]
+            for kind, name in (it for it in named if it[1].casefold() not in known):
+                self.notes.append(f"{slug}: the {kind} of {name} matches nobody")
 
     def _note_teams(self, attempts: list[Attempt], pairs: dict[str, Pairs]) -> None:
         """Report the teams that depend on when their lab was first read."""

@@ -103,21 +103,17 @@ def overrides_in(
     needed = "needs the headings student, lab and any of " + ", ".join(COLUMNS[2:])
     tables, labs = [], {one.casefold() for one in slugs}
     sheets = tables_in(path)
-    formulas = _uncomputed(path) if is_workbook else []
+    unclear = [*_unclear_cells(path)] if is_workbook else []
     for sheet, rows in enumerate(sheets, start=1):
         where = f"{path}, sheet {sheet}" if is_workbook else str(path)
         headings = [{HEADINGS.get(plain_word(one)) for one in row} for row in rows]
         starts = (n for n, it in enumerate(headings) if {"student", "lab"} <= it)
         if (at := next(starts, None)) is not None:
             tables.append((where, rows, at))
-            for cell in (it for number, it in formulas if number == sheet):
+            for cell, why in unclear[sheet - 1] if is_workbook else ():
                 heading = "".join(rows[at][cell.column - 1 : cell.column])
-                if cell.row > at and HEADINGS.get(plain_word(heading)) != IGNORED:
-                    reason = (
-                        f"{where}, cell {cell.coordinate}: its formula has no stored "
-                        "value, or a placeholder; recalculate and save the workbook in "
-                        "a spreadsheet program, or enter the value"
-                    )
+                if cell.row > at + 1 and HEADINGS.get(plain_word(heading)) != IGNORED:
+                    reason = f"{where}, cell {cell.coordinate}: {why}"
                     raise LabError(reason)
         elif is_workbook and any(one.casefold() in labs for row in rows for one in row):
             reason = f"{where} names a lab, so it {needed}"
@@ -139,8 +135,8 @@ def overrides_in(
     return found
 
 
-def _uncomputed(path: Path) -> list[tuple[int, Any]]:
-    """Return the sheet's number and the cell of each formula that was not computed.
+def _unclear_cells(path: Path) -> Iterator[list[tuple[Any, str]]]:
+    """Yield each sheet's merged cells and uncomputed formulas, with their problems.
 
     Libraries store nothing or 0, and most ask for a calculation on opening.
     """
@@ -151,15 +147,20 @@ def _uncomputed(path: Path) -> list[tuple[int, Any]]:
     is_stale = re.search(rb"""fullCalcOnLoad=["'](1|true)""", book)
     placeholders = (None,) if b"calcPr" in book else (None, 0)
     values = read(io.BytesIO(data), data_only=True).worksheets
-    return [
-        (at + 1, cell)
-        for at, sheet in enumerate(read(io.BytesIO(data)).worksheets)
-        for row in sheet.iter_rows() for cell in row
-        if cell.data_type == "f" and (is_stale or (
-            (stored := values[at][cell.coordinate]).value in placeholders
-            and stored.data_type == "n"  # a computed empty text has another type
-        ))
-    ]  # fmt: skip
+    merged = "it is merged across rows; unmerge it, and enter the value in each row"
+    uncomputed = (
+        "its formula has no stored value, or a placeholder; recalculate and save the "
+        "workbook in a spreadsheet program, or enter the value"
+    )
+    for at, sheet in enumerate(read(io.BytesIO(data)).worksheets):
+        tall = [it.start_cell for it in sheet.merged_cells if it.max_row > it.min_row]
+        yield [(cell, merged) for cell in tall if cell.value is not None] + [
+            (cell, uncomputed) for row in sheet.iter_rows() for cell in row
+            if cell.data_type == "f" and (is_stale or (
+                (stored := values[at][cell.coordinate]).value in placeholders
+                and stored.data_type == "n"  # a computed empty text has another type
+            ))
+        ]  # fmt: skip
 
 
 def _rows(
@@ -182,8 +183,11 @@ def _rows(
             if cells.get("lab", "").lstrip("# ").casefold() not in labs:
                 continue
             problem = f"{row[0]!r} may be an id or a comment; remove the # or the row"
-        elif cells.get("") or any(row[len(columns) :]):
+        elif any(one and not any(columns[n : n + 1]) for n, one in enumerate(row)):
             problem = "it has more cells than headings; put a comment in quotes"
+        tails = "\n".join(one.partition("\n")[2] for one in row).casefold()
+        if labs.intersection(re.split(r'[" ]*[,;\t|\n][" ]*', tails)):
+            problem = "a cell seems to contain the next rows; close its quote"
         if problem:
             reason = f"{where}, row {number}: {problem}"
             raise LabError(reason)

@@ -178,17 +178,20 @@ class Register:
         It is empty if the worksheet lists no submission, and None if it cannot tell.
         """
         # The time is the uploader's, whoever gets the grade.
-        students = [*self._owner(label, slug)] or students
-        is_group = len(students) > 1 or self._groups_named(label, slug)
+        groups = self._groups_named(label, slug)
+        members = set[str]().union(*groups.values()) if self.has_groups(slug) else ()
+        students = [*(self._owner(label, slug) or members or students)]
+        is_group = len(students) > 1 or groups
         is_theirs = bool(self._numbered(label, slug) & {*students})
         if is_group:  # only a participant's number ties the roster to an assignment
             is_theirs = slug in self.sheets
         if label.platform != "moodle" or not is_theirs:
             return None
         table = slug if slug in self.sheets else ""
-        times = [self._times.get((table, one), "") for one in students]
-        missing = "" if "-" in times else None
-        return next((one for one in times if one not in ("", "-")), missing)
+        cells = {self._times.get((table, one), "") for one in students}
+        if times := cells - {"", "-"}:  # if they differ, one is another group's
+            return times.pop() if len(times) == 1 else None
+        return "" if "-" in cells else None
 
     def _numbered(self, label: Label, slug: str) -> set[str]:
         table = slug if slug in self.sheets else ""
