@@ -67,7 +67,7 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
     is_many = isinstance(given, Iterable) and not isinstance(given, (str, Mapping))
     found = tuple(given) if is_many else (given,)
     for claim in found:
-        if any(claim is one for one in PROPERTY_FACTORIES):
+        if any(inspect.unwrap(claim) is one for one in PROPERTY_FACTORIES):
             reason = f"{claim.__name__} makes a property: write {claim.__name__}(...)"
             raise LabError(reason)
         require(_is_unary(claim), f"{name} must be functions of the cluster", claim)

@@ -138,6 +138,10 @@ def no_crash(cluster: Cluster, error: BaseException | None = None) -> Verdict:
         if isinstance(one.event, Crashed):
             evidence = {"where": one.event.where, "at_s": one.at_s}
             return Verdict(claim, 0, 1, one.event.sentence(one.node), evidence)
+    for node in cluster.run.records if cluster.trace.let_go and not error else ():
+        if crash := node.crash:  # its record was dropped
+            evidence = {"where": crash.where}
+            return Verdict(claim, 0, 1, crash.sentence(node.name), evidence)
     if isinstance(error, NodeCrashed):
         failure = failure_of(error.__context__ or error, {})
         evidence = {"where": error.event.where, "at_s": 0.0, "failure": failure}

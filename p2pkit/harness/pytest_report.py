@@ -2,11 +2,15 @@
 
 import shlex
 from pathlib import Path
+from tempfile import mkdtemp
+from zlib import crc32
 
 import pytest
 
 from p2pkit.harness import evidence
 from p2pkit.harness.trial import Broken, Inconclusive
+
+_MAX_NAME_BYTES = 200  # most file systems allow 255
 
 
 def extend(
@@ -17,9 +21,13 @@ def extend(
     item.user_properties.append(("verdict", outcome))
     if error.played is not None:
         given = item.config.getoption("--evidence")
-        folder = Path(given) if given else item.config.cache.mkdir("p2pkit")
+        cache = getattr(item.config, "cache", None)  # absent with -p no:cacheprovider
+        folder = Path(given or (cache.mkdir("p2pkit") if cache else mkdtemp("-p2pkit")))
         folder.mkdir(parents=True, exist_ok=True)
         name = "".join(one if one.isalnum() else "_" for one in item.nodeid)
+        if "[" in item.nodeid:  # parameters may be long, or differ only in punctuation
+            short = name.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
+            name = f"{short}{crc32(item.nodeid.encode()):08x}"
         page = folder / f"{name}.html"
         known = vars(getattr(item, "module", item)).items()
         called = next((key for key, one in known if one is error.trial), None)

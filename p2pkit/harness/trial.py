@@ -27,6 +27,7 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.keywords import resolve, resolves_keywords, unambiguous
 from p2pkit.cluster.nemesis import ScheduleRunner, Step, follow
+from p2pkit.cluster.processes.pickling import Packer
 from p2pkit.cluster.run import Run
 from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
 from p2pkit.core.driver import infrequent_gc, seeded
@@ -539,6 +540,12 @@ class Trial:
         steps = _sort_steps([*case.steps, *added, *(aiming.steps if aiming else ())])
         if all(verdicts):
             verdicts += judging.unanswered(history, steps)
+            if dropped := cluster.trace.let_go:
+                detail = (
+                    f"Its first {dropped:,} events were dropped, and may have shown a "
+                    "crash or a violation. Use a shorter run, or emit fewer events."
+                )
+                verdicts.append(Verdict("the trace is complete", 0, 0, detail))
         hit = compress(self.aims, aiming.hits if aiming else ())
         ends_s = cluster.now() - began_s
         notes = [f"the run ended before '{x}'" for x in self.plan if x.at_s > ends_s]
@@ -755,7 +762,12 @@ class Trial:
             # A search that stops at a failure may need only a few seeds.
             is_long = not stops and took_s * len(seeds) > MIN_PARALLEL_S * done
             if workers > 1 and took_s >= MIN_PARALLEL_S / (10 if is_long else 1):
-                break
+                try:
+                    Packer().pack(self, first=True)
+                    break
+                except Exception as error:  # noqa: BLE001  # pickling may raise anything
+                    _say(f"The seeds run in one process: {error}")
+                    workers = 1
             yield self._run_seeds([seeds[done]])
             done += 1
         size = max(1, int(done * BATCH_S / max(monotonic() - began_s, BATCH_S)))

@@ -13,8 +13,16 @@ from types import SimpleNamespace
 import pytest
 
 from p2pkit.aio import AsyncioNode
-from p2pkit.core import LabError, LocalProtocolError, MsgpackCodec, Operation
+from p2pkit.core import (
+    ClusterError,
+    Joined,
+    LabError,
+    LocalProtocolError,
+    MsgpackCodec,
+    Operation,
+)
 from p2pkit.harness import (
+    Aim,
     Broken,
     Call,
     Case,
@@ -35,6 +43,7 @@ from p2pkit.harness.results import Both
 from p2pkit.harness.survey import FaultMix, ProtocolProfile
 from p2pkit.harness.zoo import BUGS as SAFEGUARDS
 from p2pkit.harness.zoo import without
+from p2pkit.observe import Trace
 from tests.harness import paxos, planted, raft, shared_log
 from tests.harness.test_search import BUGS, GrowingSet, growing
 from tests.harness.test_verdicts import CALLS, Local
@@ -920,3 +929,72 @@ def test_an_error_of_a_client_or_a_property_names_its_seed(calls, claims):
 )
 def test_a_failure_names_its_property_and_cause(claim, said):
     assert said in Trial(Local, CALLS, [claim]).play(0).wrong[0].line()
+
+
+class Noisy(Local):
+    def explode(self):
+        self.ctx.after(0, lambda: 1 / 0)
+
+    def chatter(self):
+        for _ in range(200):
+            self.ctx.emit(Joined(0))
+
+
+@pytest.mark.parametrize(
+    ("verb", "outcome"), [("explode", "fails"), ("read", "inconclusive")]
+)
+def test_events_that_the_trace_dropped_do_not_pass(monkeypatch, verb, outcome):
+    monkeypatch.setattr(Trace.__init__, "__defaults__", (100,))
+    plan = [Step(0.5, "call", (0, verb)), Step(1.0, "call", (1, "chatter"))]
+
+    assert Trial(Noisy, CALLS, [], plan=plan).play(0).outcome == outcome
+
+
+def evicts_oldest(cache, call):
+    if call.verb == "put":
+        return True, cache | {call.args[0]: 1}
+    return call.result == next(iter(cache)), cache
+
+
+def asserts_oldest(queue, call):
+    assert call.verb == "put" or call.result == queue[0]
+    return True, [*queue, *call.args]
+
+
+@pytest.mark.parametrize(
+    ("model", "outcomes"),
+    [
+        (Model({}, evicts_oldest), ["holds", "holds", "fails"]),
+        (Model([], asserts_oldest), ["holds", "holds", "fails"]),
+        (Model("a", lambda state, call: (state, True)), ["inconclusive"] * 3),
+    ],
+    ids=["dict order", "assert", "swapped pair"],
+)
+def test_a_model_is_judged_by_every_order_of_concurrent_calls(model, outcomes):
+    puts = [Call(0, "put", ("a",), 0, 1, "ok"), Call(1, "put", ("b",), 0, 2, "ok")]
+    histories = ([*puts, Call(0, "evict", (), 3, 4, "ok", key)] for key in "abc")
+
+    found = [linearizable(model)(SimpleNamespace(history=x)) for x in histories]
+
+    assert [one.outcome for one in found] == outcomes
+
+
+def test_a_trial_that_cannot_be_pickled_runs_in_one_process(monkeypatch, capsys):
+    monkeypatch.setattr("p2pkit.harness.trial.MIN_PARALLEL_S", 0)
+    lock = threading.Lock()
+
+    assert Trial(Local, CALLS, [lambda _: not lock.locked()]).seeds(3, processes=2)
+    assert capsys.readouterr().out.count("run in one process") == 1
+
+
+def test_eventually_does_not_hide_an_uncalled_property_factory():
+    with pytest.raises(LabError, match="converges makes a property"):
+        Trial(Local, CALLS, [eventually(converges)])
+
+
+@pytest.mark.slow
+def test_an_error_in_an_aim_ends_a_run_on_real_sockets():
+    plan = [Aim("kill", node=lambda state: state["role"])]
+
+    with pytest.raises(ClusterError, match="Aim raised KeyError"):
+        Trial(Local, CALLS, [], plan=plan, processes=1).play(0, "real")

@@ -87,3 +87,20 @@ def test_trial():
     [page] = (pytester.path / "pages").iterdir()
     assert "<h1>Inconclusive property: decided</h1>" in page.read_text()
     assert 'value="inconclusive"' in (pytester.path / "out.xml").read_text()
+
+
+def test_each_parameter_gets_its_report_also_without_a_cache(pytester, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(pytester.path))
+    pytester.makepyfile(
+        USER_TEST_SOURCE.partition("trial = ")[0]
+        + """
+@pytest.mark.parametrize("name", ["a<b", "a>b", "x" * 300])
+def test_trial(name):
+    Trial(Teller, {"tell": lambda rng: 4}, [], nodes=2, lasts_s=0.2).check(2)
+"""
+    )
+
+    result = pytester.runpytest_inprocess("-pno:cacheprovider", "-Wignore")
+
+    result.assert_outcomes(failed=3)
+    assert len({one.name for one in pytester.path.rglob("*.html")}) == 3

@@ -187,21 +187,38 @@ class Model(NamedTuple):
                 cost = len(guesses) + 2
                 action = action._replace(apply=lambda _: None, guess=guess, cost=cost)
             actions.append(action)
-        return search(actions, self.first, frozen(self.first))
+        witness = search(actions, self.first, self._key(self.first))
+        # Equal dicts may differ in their order, on which a cache's eviction depends.
+        # Telling them apart multiplies the states, so it only confirms a violation.
+        if witness and not isinstance(self, _OrderedModel) and _key_orders(self.first):
+            with suppress(Undecided):
+                return _OrderedModel(*self)._search(calls, unobserved)
+        return witness
+
+    def _key(self, state: Any) -> Hashable:
+        return frozen(state)
 
     def _apply(self, call: Call, state: Any) -> tuple[Any, Hashable] | None:
         if state is _ANY_STATE:
             return state, state
         # The search returns to this state, and `step` may change it in place.
-        found: Any = self.step(copied(state), call)
-        if not isinstance(found, (tuple, list)) or len(found) != 2:
+        try:
+            found: Any = self.step(copied(state), call)
+        except AssertionError:
+            if call.outcome != "ok":
+                raise  # for `_guess`
+            return None  # it rules out this order, not the history
+        is_pair = isinstance(found, (tuple, list)) and len(found) == 2
+        # A state in the first place would pass for True, whatever the result.
+        is_swapped = is_pair and type(found[1]) is bool and found[0]
+        if not is_pair or (is_swapped and bool not in (type(found[0]), type(state))):
             reason = (
                 f"The step function of a Model returned {shown(found)} for "
                 f"{call.said()}: return (whether the result is possible, next state)."
             )
             raise Undecided(reason)
         fits, after = found
-        return (after, frozen(after)) if fits else None
+        return (after, self._key(after)) if fits else None
 
     def _needs_result(self, call: Call, state: Any) -> bool:
         """Return whether `step` reads the result of a call in this state."""
@@ -278,6 +295,22 @@ class Model(NamedTuple):
                 unobserved[:] = calls[:1]
                 yield from states(observed)
         yield from found
+
+
+class _OrderedModel(Model):
+    """A model whose states also differ by the order of their dictionaries."""
+
+    def _key(self, state: Any) -> Hashable:
+        return frozen([state, _key_orders(state)])
+
+
+def _key_orders(state: Any) -> list[list[Any]]:
+    """Return the keys of each dictionary in a state or its attributes, in order."""
+    parts: list[Any] = [state, *getattr(state, "__dict__", {}).values()]
+    for one in parts:
+        if isinstance(one, dict | list | tuple):
+            parts += one.values() if isinstance(one, dict) else one
+    return [list(one) for one in parts if isinstance(one, dict)]
 
 
 class _Access(Interval, frozen=True):
