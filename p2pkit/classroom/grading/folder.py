@@ -97,6 +97,8 @@ class GradesFolder:
         if unknown := sorted(self.settings.attempts.keys() - ledger.attempts.keys()):
             self.notes.append(f"[attempts] names unknown ids: {', '.join(unknown)}")
         chosen = self._choose()
+        if unused := self.register.unused_rows((it.label, it.lab) for it in chosen):
+            self.notes.append(f"--names applies to no work for: {'; '.join(unused)}")
         for one in chosen:
             if not one.is_listed:  # so that removing its row undoes the assignment
                 ledger.put(one)

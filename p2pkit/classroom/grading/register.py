@@ -3,7 +3,7 @@
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from p2pkit.classroom.grading.platforms import Label
@@ -18,6 +18,7 @@ from p2pkit.classroom.lab_files.rosters import (
 )
 from p2pkit.classroom.lab_files.tables import (
     LATIN_PAGES,
+    WORKBOOK,
     plain_word,
     plain_words,
     tables_in,
@@ -166,6 +167,10 @@ class Register:
         if key not in self.names or key not in _row_keys(label):
             return ""
         return key if len(self.names[key]) > 1 or self.is_group(label, slug) else ""
+
+    def unused_rows(self, labels: Iterable[tuple[Label, str]]) -> list[str]:
+        """Return the keys in the table of names that apply to no label and lab."""
+        return sorted(self.names.keys() - {self._row(*one) for one in labels})
 
     def _row(self, label: Label, slug: str) -> str:
         keys = _row_keys(label)
@@ -320,7 +325,11 @@ def names_in(path: Path, roster: Roster | None = None) -> Names:
             words[0] in ID_HEADINGS or words[1] in ID_HEADINGS | OTHER_HEADINGS
         )
 
-    rows = max(tables_in(path), key=score, default=[])
+    rows = max(tables := tables_in(path), key=score, default=[])
+    is_workbook = path.read_bytes().startswith(WORKBOOK)
+    if is_workbook and sum(score(one)[0] > 0 for one in tables) > 1:
+        reason = f"{path} has names and ids on several sheets: put them all on one"
+        raise LabError(reason)
     headings = next(filter(is_heading, rows), [])
     is_swapped = bool(headings) and plain_word(headings[1]) not in ID_HEADINGS and (
         plain_word(headings[0]) in ID_HEADINGS

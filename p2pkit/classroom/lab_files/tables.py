@@ -173,8 +173,8 @@ def _displayed_text(cell: Any) -> str:
     value = cell.value
     if value is None:
         return ""
-    if isinstance(value, float) and value.is_integer():
-        value = int(value)
+    if isinstance(value, float):  # the General format hides rounding errors
+        value = int(value) if value.is_integer() else round(value, 10)
     digits = str(cell.number_format).strip('"')
     if isinstance(value, int | float) and "%" in digits:  # 80% is stored as 0.8
         return f"{100 * value:g}%"

@@ -7,11 +7,15 @@ from pathlib import Path
 
 import nbformat
 import pytest
+from openpyxl import Workbook
 
 from p2pkit.classroom.cli.course import Classroom
 from p2pkit.classroom.grading.batch import Batch
 from p2pkit.classroom.grading.exports import handout_zip
+from p2pkit.classroom.grading.register import names_in
 from p2pkit.classroom.grading.settings import settings_in
+from p2pkit.classroom.lab_files.tables import tables_in
+from p2pkit.core import LabError
 from tests.classroom.grading.platforms import DUE, Person, download_path, roster
 from tests.classroom.grading.terms import LABS, Term, notebook
 
@@ -175,3 +179,34 @@ def test_review_page_shows_an_answer_in_a_locked_question(term: Term) -> None:
 
     assert "Why? It wraps around." in term.read(f"review/{LAB}.html")
     assert "How?" not in term.read(f"review/{LAB}.html")
+
+
+@pytest.mark.parametrize(("lab", "owner"), [(LAB, "ben"), ("lab_one", "ada")])
+def test_reports_a_line_of_names_that_applies_to_no_work(term, lab, owner):
+    term.write("names.csv", f"{lab}/Ada Li,ben")
+
+    term.grade(set_up(term, "moodle"), "--names", "names.csv")
+
+    assert term.points() == {owner: 80}
+    assert ("applies to no work" in term.read("report.txt")) == (lab != LAB)
+
+
+def test_refuses_names_on_several_sheets(tmp_path):
+    book, path = Workbook(), tmp_path / "names.xlsx"
+    book.active.append(["Team A", "ada"])
+    book.create_sheet().append(["Ask about the teams"])
+    book.save(path)
+    assert [*names_in(path).values()] == [("ada",)]
+    book.create_sheet().append(["Team B", "ben"])
+    book.save(path)
+
+    with pytest.raises(LabError, match="several sheets"):
+        names_in(path)
+
+
+def test_a_computed_number_is_read_as_the_spreadsheet_shows_it(tmp_path):
+    book, path = Workbook(), tmp_path / "points.xlsx"
+    book.active.append([50 - 42.7, 100 - 99.9, 0.125])
+    book.save(path)
+
+    assert tables_in(path) == [[["7.3", "0.1", "0.125"]]]
