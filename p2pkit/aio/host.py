@@ -152,9 +152,7 @@ class Host:
         if outbox := self.outbox:
             self.outbox = []
             # Sort by peer, so that iterating a set of peers does not change the run.
-            if len(outbox) > 1:
-                outbox.sort(key=itemgetter(0))
-            for ip, message in outbox:
+            for ip, message in sorted(outbox, key=itemgetter(0)):
                 self._ctx.send(self.node_at(ip), message)
 
     def receive(self, sender: Address, message: Any) -> None:

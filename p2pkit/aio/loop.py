@@ -354,9 +354,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def _on_task_done(self, task: Any) -> None:
         del self.tasks[task]
-        if task._log_traceback:
-            self.expect_retrieval(task)
-        else:
+        self.expect_retrieval(task)
+        if not task._log_traceback:
             task._aio_owner = None  # or each task would keep all its ancestors alive
 
     def expect_retrieval(self, task: Any) -> None:

@@ -146,7 +146,7 @@ class AsyncioNode(Protocol):
     def on_lifecycle(self, state: str) -> None:
         """Release the tasks and the folder of a dead node."""
         if state == "dead":
-            self._aio.dispose()
+            self._aio.close()
 
     def save(self) -> bytes:
         """Return the state that survives a restart: by default, the `folder`."""

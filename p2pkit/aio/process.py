@@ -28,6 +28,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import done
 from p2pkit.core.driver import CLUSTER_FOLDER, LazyRng
+from p2pkit.core.errors import close_on_error
 
 MAKE_DISK: ContextVar[Callable[[Any], Any] | None] = ContextVar("disk", default=None)
 """Set by a trial with power failures: returns the `NodeLoop.disk` of a new process."""
@@ -62,7 +63,7 @@ class Process:
             self.folder = Path(tempfile.mkdtemp(prefix="p2pkit-node-", dir=parent))
         return self.folder
 
-    def dispose(self) -> None:
+    def close(self) -> None:
         """Release a dead node's tasks and folder."""
         if self.loop.disk:
             self.loop.disk.close()
@@ -133,13 +134,10 @@ class Process:
         loop.update_clock()
         if name == "restore":
             [self._restored] = args
-        if name in ("__init__", "restore"):
-            try:
+            return loop.enter(call)
+        if name == "__init__":
+            with close_on_error(self):  # the driver never gets this node
                 return loop.enter(call)
-            except BaseException:
-                if name == "__init__":  # the driver never gets this node
-                    self.dispose()
-                raise
         if not self._is_started:
             return self._before_start(name)
         if name == "neighbors":

@@ -71,7 +71,6 @@ class Reset(Segment, gc=False):
 
 
 _KINDS = (Datagram, Data, Syn, SynAck, Ack, Fin, Reset)
-_KIND_CODES: dict[Any, int] = {kind: number for number, kind in enumerate(_KINDS)}
 _UDP = struct.Struct("!4sBHH")
 _TCP = struct.Struct("!4sBHHIIQQ?")
 _CRC_BYTES = 4
@@ -87,7 +86,7 @@ class WireCodec:
     def __init__(self, name_of: Callable[[bytes], str | None] | None = None) -> None:
         self._name_of = name_of
         self._subclasses: dict[tuple[type, str], type] = {}
-        self._numbers = dict(_KIND_CODES)
+        self._numbers: dict[Any, int] = {kind: n for n, kind in enumerate(_KINDS)}
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self._name_of,)
@@ -111,7 +110,7 @@ class WireCodec:
             if (base, name) not in self._subclasses:
                 kind = msgspec.defstruct(name, [], bases=(base,), gc=False)
                 self._subclasses[base, name] = kind
-                self._numbers[kind] = _KIND_CODES[base]
+                self._numbers[kind] = self._numbers[base]
         return self._subclasses[base, name]
 
     def encode(self, message: Any) -> bytes:

@@ -508,7 +508,7 @@ def _cluster(
 
 def _find_contract(protocol: type[Any], name: str | None) -> Contract:
     """Return a protocol's contract, after validating what it declares."""
-    require(isinstance(protocol, type), "protocol must be a class", protocol)
+    arguments.require_protocol(protocol, (), ())
     contracts = describe(protocol).contracts
     require(bool(contracts), "the protocol's description needs contracts", protocol)
     some = [one for one in contracts if name in (None, one.name)]

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import Codec, LabError, Protocol
+from p2pkit.core.errors import os_errors_as
 from p2pkit.core.events import canonical
 from p2pkit.harness.overview import Overview
 from p2pkit.harness.page import render_page, section
@@ -118,11 +119,8 @@ def replay_command(file: Path, name: str, page: Path) -> str:
 
 def read(path: Path) -> Case:
     """Return the replay inputs embedded in a report, or raise `LabError`."""
-    try:
+    with os_errors_as(LabError, f"cannot read the report {path}"):
         text = Path(path).read_text(encoding="utf-8", errors="replace")
-    except OSError as error:
-        reason = f"cannot read the report {path}: {error.strerror}"
-        raise LabError(reason) from None
     _, found, rest = text.partition(BEGIN)
     if not found:
         reason = f"{path} contains no run to replay: give a report of p2pkit test"

@@ -82,7 +82,7 @@ class Overview(Chart):
 
     def _layers(self, diagram: list[str]) -> list[str]:
         below = [*self._faults(), *self._draw_roles(), *self._draw_highlights()]
-        above = [*self._draw_events(), *self._draw_violation(self._bottom)]
+        above = [*self._draw_events(), *self._draw_violation()]
         return [*below, *diagram, *above]
 
     def _draw_axis(self) -> list[str]:
@@ -185,10 +185,10 @@ class Overview(Chart):
                     yield text(left, y + below, label, 10, color=color)
                     break
 
-    def _draw_violation(self, bottom: float) -> Iterator[str]:
+    def _draw_violation(self) -> Iterator[str]:
         if self.timeline.broke_s < inf:
             x = self.x(self.timeline.broke_s)
-            yield stroke(((x, 18), (x, bottom)), RED, 1.5, "5 3")
+            yield stroke(((x, 18), (x, self._bottom)), RED, 1.5, "5 3")
             yield text(x, 14, "violation", 11, "end" if x > 80 else "start", RED)
 
     def calls(self) -> str:

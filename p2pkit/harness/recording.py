@@ -42,8 +42,6 @@ class Recording(Observer):
         self._cause: bytes | None = None
         self._began_s, self._budget = run.carrier.now(), MAX_CHARACTERS
         self.attach(messages=True, records=True, states=True)
-        for node in self.simulation.nodes.values():
-            self._record(node)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Remember the message, as the cause of what changes next."""
@@ -60,11 +58,9 @@ class Recording(Observer):
     def poll_state(self) -> None:
         """Record the nodes that have just acted."""
         super().poll_state()
-        for node in self.simulation.affected_nodes():
-            self._record(node)
         self._cause = None
 
-    def _record(self, node: Node) -> None:
+    def _compare(self, node: Node) -> None:
         known, before = self._latest.get(node.name, (None, {}))
         at_s = self.simulation.now() - self._began_s
         if node.state == "dead" and known is node.protocol:

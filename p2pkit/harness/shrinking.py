@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from p2pkit.cluster.nemesis import Step
 from p2pkit.harness.aiming import Aim
+from p2pkit.harness.recovery import end_s
 from p2pkit.harness.results import Case, Played
 from p2pkit.harness.search import Nemesis
 from p2pkit.harness.survey import FaultMix
@@ -108,8 +109,7 @@ class Shrinker:
         luck = [self.played.case.luck]
 
         def enough(steps: tuple[Step, ...]) -> bool:
-            times_s = (x.ends_s if x.lasts_s < inf else x.at_s for x in steps)
-            last_s, before = max(times_s, default=0.0), self.played
+            last_s, before = max(map(end_s, steps), default=0.0), self.played
             broke_s = inf if before.broke_s is None else before.broke_s - before.began_s
             short_s = min(broke_s, last_s) + settles_s / 4
             if not self.fails(luck, steps=steps, ends_s=short_s):

@@ -81,6 +81,8 @@ class Observer:
             self.simulation.on_record = self.emitted
         if states:
             self.simulation.scheduler.after_event = self.poll_state
+            for node in self.simulation.nodes.values():
+                self._compare(node)
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Observe a sent message."""
@@ -106,6 +108,11 @@ class Observer:
         """Inspect the nodes after a message, a timer or a step."""
         if self._next_hook is not None:
             self._next_hook()
+        for node in self.simulation.affected_nodes():
+            self._compare(node)
+
+    def _compare(self, node: Node) -> None:
+        """Compare a node's state with the one that was last seen."""
 
 
 class Signals(Observer):
@@ -126,9 +133,6 @@ class Signals(Observer):
             wanted is None or "emits" in verbs,
             wanted is None or bool(self._names),
         )
-        if wanted is None or self._names:
-            for node in self.simulation.nodes.values():
-                self._compare(node)
 
     def _report(self, signal: Any, name: str, peer: Address | None = None) -> None:
         if self._wanted is None or signal in self._wanted:
@@ -160,12 +164,6 @@ class Signals(Observer):
         """Report an event."""
         super().emitted(record)
         self._report(("emits", type(record.event).__name__, None), record.node)
-
-    def poll_state(self) -> None:
-        """Report changes of state."""
-        super().poll_state()
-        for node in self.simulation.affected_nodes():
-            self._compare(node)
 
     def _compare(self, node: Node) -> None:
         protocol = node.protocol

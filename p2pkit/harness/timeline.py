@@ -126,7 +126,7 @@ class Timeline:
         """Return whether a call is part of a counterexample."""
         if call.began_seq:  # their times may count from different origins
             return any(call.began_seq == one.began_seq for one in self.calls)
-        return any(call == one for one in self.calls)
+        return call in self.calls
 
     @cached_property
     def hops(self) -> list[Hop]:

@@ -32,6 +32,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.context import done
 from p2pkit.core.driver import NodeTimer, seeded
+from p2pkit.core.errors import close_on_error
 from p2pkit.harness.maelstrom import wire
 from p2pkit.harness.maelstrom.process import MAX_BUFFERED_BYTES, Process
 from p2pkit.harness.maelstrom.services import SERVICES
@@ -143,21 +144,16 @@ class Network:
 
     def __enter__(self) -> Self:
         self._selector = selectors.DefaultSelector()
-        try:
+        with close_on_error(self._selector), close_on_error(self.cluster):
             self.cluster.start()
-        except BaseException:
-            self.__exit__()
-            raise
         self._carrier.is_paced = True
         self._began_s = monotonic() - self.now()
         self._ticked_s = 0.0
         return self
 
     def __exit__(self, *error: object) -> None:
-        try:
+        with self._selector:
             self.cluster.close()
-        finally:
-            self._selector.close()
 
     @property
     def _carrier(self) -> Any:

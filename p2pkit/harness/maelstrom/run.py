@@ -5,7 +5,6 @@ from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from datetime import datetime
 from functools import partial
 from math import inf
-from operator import attrgetter
 from pathlib import Path
 
 from p2pkit.cluster import Cluster
@@ -28,7 +27,7 @@ from p2pkit.harness.maelstrom.process import find_program
 from p2pkit.harness.maelstrom.report import Result
 from p2pkit.harness.maelstrom.workloads import TIMEOUT_S, WORKLOADS, Workload
 from p2pkit.harness.results import Case, Played
-from p2pkit.harness.trial import relative_to
+from p2pkit.harness.trial import _sort_steps, relative_to
 from p2pkit.observe.calls import Call, Operations
 from p2pkit.observe.verdict import Verdict
 
@@ -101,9 +100,8 @@ def run_test(
     ]
     used = {*options.nodes, *(one.target for one in flights)}
     names = {address: name for address, name in names.items() if name in used}
-    steps = [one for one in (*faults, *by_hand) if one.at_s <= ended_s]
-    steps.sort(key=attrgetter("at_s"))
-    case = Case(options.seed, len(options.nodes), tuple(steps))
+    steps = _sort_steps(one for one in (*faults, *by_hand) if one.at_s <= ended_s)
+    case = Case(options.seed, len(options.nodes), steps)
     log = DeliveryLog("")
     played = Played(
         case, calls, cluster.trace, tuple(verdicts), log, names, counters, flights

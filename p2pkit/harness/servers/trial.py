@@ -11,6 +11,7 @@ from p2pkit.cluster.nemesis import Step
 from p2pkit.core import ControlLost, LabError
 from p2pkit.faults import Link
 from p2pkit.harness.aiming import Aim
+from p2pkit.harness.arguments import require
 from p2pkit.harness.results import Case, Played, Seeds
 from p2pkit.harness.search import Nemesis
 from p2pkit.harness.survey import FaultMix, ProtocolProfile
@@ -129,9 +130,8 @@ class ServerTrial(Trial):
         within_s: float = inf,
     ) -> Seeds:
         """Run seeds one after the other: parallel runs would disturb each other."""
-        if processes not in (None, 1):
-            reason = f"servers run one seed at a time: leave out processes={processes}"
-            raise LabError(reason)
+        wanted = "servers run one seed at a time, so processes must be 1"
+        require(processes in (None, 1), wanted, processes)
         self._failed_runs = {}
         return super().seeds(seeds, 1, stops=stops, within_s=within_s)
 
