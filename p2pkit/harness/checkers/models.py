@@ -37,6 +37,9 @@ Key = Callable[[Call], Hashable]
 MAX_GUESSES = 8
 """Maximum results of other calls that are tried for a call with an unknown outcome."""
 
+_MAX_ORDERED_STATES = 5_000
+"""Maximum states in which a violation is checked against the order of dictionaries."""
+
 _RESULT_ERRORS = TypeError, AttributeError, LookupError, ValueError, AssertionError
 """What a step function raises for a result that its method never returns."""
 
@@ -191,8 +194,10 @@ class Model(NamedTuple):
         # Equal dicts may differ in their order, on which a cache's eviction depends.
         # Telling them apart multiplies the states, so it only confirms a violation.
         if witness and not isinstance(self, _OrderedModel) and _key_orders(self.first):
+            ordered = _OrderedModel(*self)
+            ordered.states_left = _MAX_ORDERED_STATES
             with suppress(Undecided):
-                return _OrderedModel(*self)._search(calls, unobserved)
+                return ordered._search(calls, unobserved)
         return witness
 
     def _key(self, state: Any) -> Hashable:
@@ -300,7 +305,12 @@ class Model(NamedTuple):
 class _OrderedModel(Model):
     """A model whose states also differ by the order of their dictionaries."""
 
+    states_left: int
+
     def _key(self, state: Any) -> Hashable:
+        self.states_left -= 1
+        if self.states_left < 0:
+            raise Undecided
         return frozen([state, _key_orders(state)])
 
 
