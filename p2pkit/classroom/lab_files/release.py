@@ -58,17 +58,20 @@ def released(source: Any, student: str = "", secret: str = "") -> Any:
     """
     _require_id(student)
     notebook = deepcopy(source)
+    notebook.metadata.pop("widgets", None)  # saved widget state holds outputs too
     for cell in notebook.cells:
         _release(cell, student, ticket_of(student, secret))
+        for name in [*cell.get("attachments", ())]:
+            if f"attachment:{name}" not in unquote(cell.source):  # its text was removed
+                del cell.attachments[name]
     return notebook
 
 
 def personalized(source: Any, student: str, secret: str = "") -> Any:
     """Return a source notebook personalized for a student, with its solutions."""
     notebook = deepcopy(source)
-    for cell in notebook.cells:
-        if mark_of(cell) is not None:
-            cell.source = _add_ticket(cell.source, student, ticket_of(student, secret))
+    for cell, _ in marked(notebook):
+        cell.source = _add_ticket(cell.source, student, ticket_of(student, secret))
     return notebook
 
 
@@ -81,8 +84,11 @@ def release(
 ) -> list[Path]:
     """Write a student's notebooks for some labs, by default all; return the paths.
 
-    Raises `LabError` for an unknown lab, and as `released` does.
+    Raises `LabError` for an unknown lab or a folder of sources, and as `released` does.
     """
+    if into.resolve().is_relative_to((course.root / SOURCE_DIR).resolve()):
+        reason = f"cannot release into {into}: it holds the sources; use another folder"
+        raise LabError(reason)
     paths = []
     for slug in slugs or course.slugs:
         path = into / f"{slug}.ipynb"
@@ -122,8 +128,9 @@ def release_to_all(
 def copy_package(package: Path | None, folder: Path) -> None:
     """Copy a lab's package, if it has one, into the folder of its notebook."""
     if package is not None:
-        compiled = ignore_patterns("__pycache__")
-        copytree(package, folder / package.name, ignore=compiled, dirs_exist_ok=True)
+        # Checkpoints, backups and version control may hold a draft with the solution.
+        unwanted = ignore_patterns("__pycache__", ".*", "*~", "*.bak", "*.orig")
+        copytree(package, folder / package.name, ignore=unwanted, dirs_exist_ok=True)
 
 
 class Template:
@@ -170,9 +177,9 @@ def _release(cell: Any, student: str, ticket: str) -> None:
     cell.metadata.pop("execution", None)
     mark = mark_of(cell)
     if mark is None:
-        if hidden := next((one for one in MARKERS if one in cell.source), ""):
+        if found := _TEACHERS_ONLY.search(cell.source):
             reason = (
-                f"a cell with ### {hidden} has no metadata of nbgrader, so students "
+                f"a cell with {found[0]} has no metadata of nbgrader, so students "
                 f"would get all of it: {cell.source[:60]!r}"
             )
             raise LabError(reason)
@@ -191,9 +198,6 @@ def _release(cell: Any, student: str, ticket: str) -> None:
             f"cell {mark.grade_id} has a hidden case outside of ### {BEGIN} {HIDDEN}"
         )
         raise LabError(reason)
-    for name in [*cell.get("attachments", ())]:
-        if f"attachment:{name}" not in unquote(source):  # a picture of a removed part
-            del cell.attachments[name]
     cell.source = _add_ticket(source, student, ticket)
     mark = msgspec.structs.replace(mark, checksum=checksum_of(cell, mark))
     cell.metadata["nbgrader"] = mark.metadata()
@@ -219,6 +223,10 @@ BEGIN, END = "BEGIN", "END"
 MARKERS = [
     f"{edge} {what}" for what in (SOLUTION, HIDDEN, SCHEME) for edge in (BEGIN, END)
 ]
+
+_LOOSE_MARKER = r"(?i:(#|=|--) *(begin|end).?(solution|hidden.test|mark.scheme)s?\b)"
+_TEACHERS_ONLY = re.compile("|".join([*MARKERS, _LOOSE_MARKER, r"lab\.hidden(?=\()"]))
+"""What no unmarked cell may hold. A test for similarity would reject headings too."""
 
 TYPO_SIMILARITY = 0.8
 """Similarity, 0 to 1, from which a comment is a misspelled marker: 1 letter in 5."""
@@ -348,9 +356,9 @@ def _classify_lines(source: str, what: str) -> Iterator[tuple[str, str]]:
 def _require_no_typo(line: str) -> None:
     """Reject a misspelled marker, which would leak its region to students."""
     text = line.strip()
-    if not text.startswith(("#", "=")) or any(one in text for one in MARKERS):
+    if not text.startswith(("#", "=", "<!--")) or any(one in text for one in MARKERS):
         return
-    words = text.strip("#= ").upper()
+    words = text.strip("#=<!-> ").upper()
     meant = get_close_matches(words, MARKERS, 1, TYPO_SIMILARITY)
     if meant and words != SCHEME:  # that is an ordinary heading
         reason = f"{text!r} is no marker: write ### {meant[0]}"

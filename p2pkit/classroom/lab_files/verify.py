@@ -15,6 +15,7 @@ from concurrent.futures.process import BrokenProcessPool
 from contextlib import closing
 from copy import deepcopy
 from dataclasses import dataclass
+from itertools import filterfalse
 from pathlib import Path
 from typing import Any
 
@@ -27,9 +28,11 @@ from p2pkit.classroom.lab_files.mutants import (
     survivors,
 )
 from p2pkit.classroom.lab_files.release import (
+    SETUP_TAG,
     Course,
     HiddenCase,
     check_ids,
+    code_cell_of,
     export,
     hidden_cases,
     marked,
@@ -148,6 +151,30 @@ def require_unsolved(course: Course, chosen: Iterable[str]) -> None:
             advice = ". Its stub earns points: move the answer into ### BEGIN SOLUTION"
             reason = f"cannot release {slug}: {'; '.join(result.problems)}"
             raise LabError(reason + (advice if result.points else ""))
+        with as_lab_error(f"cannot release {slug}"), watched():
+            _require_no_solved_cell(course.source(slug), find(slug))
+
+
+def _require_no_solved_cell(source: Any, lab: Lab) -> None:
+    """Reject a released cell that passes a check once the other exercises are solved.
+
+    The stub's points miss it if the check has prerequisites or the cell no metadata.
+    """
+    for number, cell in enumerate(released(source).cells, 1):
+        if cell.cell_type != "code" or SETUP_TAG in cell.metadata.get("tags", ()):
+            continue
+        piece = code_cell_of(str(number), cell.source)
+        code = map(ast.unparse, filterfalse(_has_stub, ast.parse(piece.source).body))
+        given = names_in("\n".join(x for x in code if not x.endswith(" = None")))
+        for check in (one for one in lab if given.intersection(one.names[:1])):
+            namespace, case = _run(source)[0], lab.case(check.id, GENERIC_TICKET)
+            failed = run_in_process([piece], namespace)
+            if not failed and check.examine(LocalSubject(namespace), case).share == 1:
+                reason = (
+                    f"cannot release {lab.slug}: cell {number} solves {check.id}. "
+                    f"Move {check.names[0]} into ### BEGIN SOLUTION of a solution cell"
+                )
+                raise LabError(reason)
 
 
 def _run_unguarded(trial: Trial) -> TrialResult:
@@ -338,16 +365,14 @@ def _no_work_variants(source: Any) -> Iterator[tuple[str, str, Any]]:
             if isinstance(node, ast.ClassDef) and node.bases:
                 ways |= _empty_variants(node)
             for how, instead in ways.items():
-                notebook = deepcopy(source)
-                theirs = {mark.grade_id: one for one, mark in marked(notebook)}
                 tree = ast.parse(cell.source)
                 tree.body = [
                     instead if getattr(one, "name", "") == node.name else one
                     for one in tree.body
                 ]
-                ast.fix_missing_locations(tree)
-                theirs[mark.grade_id].source = ast.unparse(tree)
-                yield node.name, how, notebook
+                edit = CellEdit(mark.grade_id, ast.unparse(tree))
+                wrong = WrongAnswer(how, {}, (edit,))
+                yield node.name, how, apply_wrong_answer(source, wrong)
 
 
 def _has_stub(node: ast.AST) -> bool:
