@@ -17,7 +17,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from p2pkit.classroom.lab_files.release import export, marked, names_in
+from p2pkit.classroom.lab_files.release import _classify_lines, export, marked, names_in
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import Lab, as_lab_error
@@ -68,7 +68,8 @@ def mutants_of(source: Any) -> Iterator[Mutant]:
     for cell, mark in marked(source):
         if not mark.solution or cell.cell_type != "code" or _has_answer(cell.source):
             continue
-        tree, lines = ast.parse(cell.source), _solution_lines(cell.source)
+        tree, regions = ast.parse(cell.source), _classify_lines(cell.source, "SOLUTION")
+        lines = {number for number, (_, at) in enumerate(regions, 1) if at == "inside"}
         for where, function in _functions(tree):
             for old, new in _mutations(function):
                 if getattr(old, "lineno", 0) not in lines:
@@ -84,16 +85,6 @@ def mutants_of(source: Any) -> Iterator[Mutant]:
 
 def _has_answer(source: str) -> bool:
     return any(name.startswith("answer") for name in names_in(source))
-
-
-def _solution_lines(source: str) -> set[int]:
-    lines, is_inside = set(), False
-    for number, line in enumerate(source.splitlines(), 1):
-        if "BEGIN SOLUTION" in line or "END SOLUTION" in line:
-            is_inside = "BEGIN" in line
-        elif is_inside:
-            lines.add(number)
-    return lines
 
 
 def _functions(

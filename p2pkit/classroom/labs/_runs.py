@@ -29,8 +29,9 @@ def play_each(
 
 
 def success_rate(
-    case: Case, attempt: Callable[[int], T], succeeded: Callable[[T], bool], odds: float
-) -> tuple[Rate, list[T]]:
+    case: Case, attempt: Callable[[int], T], succeeded: Callable[[T], bool],
+    odds: float = 0.5,  # the minimum success probability of an attempt
+) -> tuple[Rate, list[T]]:  # fmt: skip
     """Try a case's seeds as `try_often` does; return the rate and each result."""
     results: list[T] = []
 

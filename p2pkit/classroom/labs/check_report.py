@@ -237,8 +237,7 @@ def _overlay(one: Overlay) -> str:
         graph.add_node(name, id=number, role=group, state="alive", address="")
     graph.add_edges_from(one.links, kind="link")
     groups = sorted(set(one.nodes.values()))
-    place = {group: number for number, group in enumerate(groups)}
-    shades = {name: place[group] for name, group in one.nodes.items()}
+    shades = {name: groups.index(group) for name, group in one.nodes.items()}
     drawn = compose(graph, None, "circle", shades)
     fills = {one.nodes[dot.name]: dot.fill for dot in drawn.dots}
     # Shapes and shades identify the groups; the ramp's numbers would mean nothing.

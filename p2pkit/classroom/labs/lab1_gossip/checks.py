@@ -714,9 +714,6 @@ def _missing_over_time(run: Run) -> tuple[tuple[float, float], ...]:
 LOSSY_S = 20.0
 """Deadline for all nodes to receive the rumor: 20 repair periods."""
 
-MIN_SUCCESS = 0.5
-"""Minimum success probability of a run, estimated from a sample of eight."""
-
 SOCKET_NODES = 8
 
 SOCKETS_S = 5.0
@@ -756,7 +753,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     def play(seed: int) -> Run:
         return play_whole(repair, _scenario(case, seed, case["loss"]), _all_informed)
 
-    rate, runs = success_rate(case, play, _all_informed, MIN_SUCCESS)
+    rate, runs = success_rate(case, play, _all_informed)
     finding = ask(
         f"with {case['loss']:.0%} packet loss every node receives the rumor",
         rate.is_enough,

@@ -615,9 +615,6 @@ def _walk(graph: Any, asker: int, max_steps: int, rng: Rng) -> list[int]:
 
 # Checks 4.1 to 4.4: determinism, packet loss, crashes, and real sockets.
 
-MIN_SUCCESS = 0.5
-"""Minimum success probability of a search, estimated from the runs."""
-
 GRID_SIDE, SOCKETS_S = 4, 4.0
 
 
@@ -642,7 +639,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
     play = partial(_search, subject.protocol("Ring", SPEC), case, copies=4, link=link)
-    rate, searches = success_rate(case, play, _found, MIN_SUCCESS)
+    rate, searches = success_rate(case, play, _found)
     finding = ask(
         f"with {case['loss']:.0%} packet loss, an expanding ring finds a title with "
         "four replicas",

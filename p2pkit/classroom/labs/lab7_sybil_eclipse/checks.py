@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-import msgspec
-
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, as_number, check, essential, exact, near
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
@@ -875,7 +873,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     )  # fmt: skip
     again = same_again(guarded, scenario, run)
     if not works.holds:
-        again = msgspec.structs.replace(again, share=0.0, measured="too few reads")
+        again = Finding(again.claim, 0.0, again.expected, "too few reads", again.hint)
     return Verdict((works, again), case.seed, run.last_events())
 
 
@@ -926,20 +924,14 @@ def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
     """Return a short scenario: two values are published, and three nodes read."""
     town = with_chosen_ids(honest_network(SOCKET_NODES, case.seed), LIARS, case.seed)
     rng = seeded(case.seed, "sockets")
-    through: tuple[int, ...] = (0, 1, 2)
-    joins = dict.fromkeys(range(1, SOCKET_NODES), through[:1])
-    joins |= dict.fromkeys(town.intruders, through)
+    joins: dict[int, tuple[int, ...]] = dict.fromkeys(range(1, SOCKET_NODES), (0,))
+    joins |= dict.fromkeys(town.intruders, (0, 1, 2))
     publisher, *readers = rng.sample(range(SOCKET_NODES), 4)
     acts = target_calls(town, 0.0)
-    acts += [
-        Act(PUBLISH_AT_S, publisher, "publish", (one,))
-        for one in (town.value, OTHER_VALUE)
-    ]
-    acts += [
-        Act(READ_AT_S, reader, "read", (key_of(one),))
-        for reader in readers
-        for one in (town.value, OTHER_VALUE)
-    ]
+    values = town.value, OTHER_VALUE
+    acts += [Act(PUBLISH_AT_S, publisher, "publish", (one,)) for one in values]
+    for reader in readers:
+        acts += [Act(READ_AT_S, reader, "read", (key_of(one),)) for one in values]
     starts_s = {one: 0.05 * one for one in range(SOCKET_NODES)}
     starts_s |= {one: 0.6 + 0.05 * (one - SOCKET_NODES) for one in town.intruders}
     others = dict.fromkeys(range(SOCKET_NODES), trusted(Keeper))

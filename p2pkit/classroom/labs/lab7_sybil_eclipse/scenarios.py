@@ -50,7 +50,7 @@ class Mute(Keeper):
         """Discard the value."""
 
 
-class ContactForger(Keeper):
+class ContactForger(Mute):
     """An attacker that behaves until `turns_s`, then returns nonexistent peers.
 
     The invented contacts pass every rule: each has the id bound to its address and a
@@ -63,13 +63,10 @@ class ContactForger(Keeper):
     def on_find(self, asker: Contact, find: wire.Find) -> None:
         """Reply with invented contacts close to the key."""
         if self.ctx.now() < self.turns_s:
-            super().on_find(asker, find)
+            Keeper.on_find(self, asker, find)
             return
         peers = self._fake_contacts(find.key)
         self.ctx.send(asker.address, wire.Found(find.tid, self.ctx.me.id, peers))
-
-    def on_store(self, asker: Contact, store: wire.Store) -> None:
-        """Discard the value."""
 
     def _fake_contacts(self, key: int) -> tuple[Contact, ...]:
         first, second, *_ = self.ctx.me.address[0].split(".")
@@ -320,10 +317,8 @@ def with_labels(run: Run, town: Town) -> Run:
 
 
 def _joins(town: Town, rng: Rng) -> dict[int, tuple[int, ...]]:
-    joins = {
-        one: tuple(rng.sample(range(one), min(one, BOOTSTRAP_PEERS)))
-        for one in range(1, town.honest)
+    # Each node bootstraps through honest nodes that started before it.
+    return {
+        one: tuple(rng.sample(range(min(one, town.honest)), min(one, BOOTSTRAP_PEERS)))
+        for one in range(1, len(town.ids))
     }
-    for one in town.intruders:
-        joins[one] = tuple(rng.sample(range(town.honest), BOOTSTRAP_PEERS))
-    return joins

@@ -445,9 +445,6 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
 
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
-MIN_SUCCESS = 0.5
-"""Minimum success probability of a run, estimated from a sample of runs."""
-
 SOCKET_NODES, SOCKETS_S = 8, 8.0
 
 
@@ -478,7 +475,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     def play(seed: int) -> Run:
         return play_whole(trader, swarm(case, seed).but(link=link), is_complete)
 
-    rate, runs = success_rate(case, play, is_complete, MIN_SUCCESS)
+    rate, runs = success_rate(case, play, is_complete)
     finding = ask(
         f"with {case['loss']:.0%} of all messages lost all get the file",
         rate.is_enough,
