@@ -195,7 +195,7 @@ def near(subject: Subject, case: Case, name: str, truth: float, what: str) -> Ve
     answer = number_of(subject, name)
     finding = ask(
         f"`{name}`: which share is {what}",
-        answer is not None and abs(answer - truth) <= HALF_PERCENT,
+        answer is not None and abs(answer - truth) <= HALF_PERCENT + ROUNDING,
         "a share between 0 and 1, within 0.005", _answer_text(answer),
         "is it a share, such as 0.25, and not 25?",
     )  # fmt: skip

@@ -158,3 +158,11 @@ def test_last_section_can_run_twice_and_without_libtorrent(
             pass  # the first program has released its port
 
     assert capsys.readouterr().out.count("libtorrent is not installed") == 2
+
+
+def test_view_gives_the_students_node_its_own_state(notebook: dict[str, Any]) -> None:
+    frames = notebook["lab"].run().playback().frames().take()
+
+    looks = {name: look for frame in frames for name, look in frame.looks.items()}
+
+    assert looks["n00"].color == "runs the lookups"

@@ -415,6 +415,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     bed, published, _ = _serve(subject, Case(case.parameters, case["seed"]))
     run, key = bed.run, [*published][-1]
     run.roles[bed.node.name] = "your node"
+    run.label(bed.node.name, "runs the lookups", "orange")
     for one in bed.peers:
         run.label(one.name, "other nodes", "gray")
     for sent in bed.sent():

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
-from p2pkit.classroom.labs.check import Case, check, essential
+from p2pkit.classroom.labs.check import Case, as_number, check, essential
 from p2pkit.classroom.labs.lab6_bandwidth.frames import (
     BuiltFrame,
     capture,
@@ -272,10 +272,8 @@ def decodes_bencode(subject: Subject, case: Case) -> Verdict:
         "nested values, to any depth": [bencode(one) for one in whole],
         "every datagram of a DHT": payloads,
     }  # fmt: skip
-    findings = tuple(
-        apart(claim, partial(_check_decoded, subject, claim, data))
-        for claim, data in rows.items()
-    )
+    arguments = {claim: (data,) for claim, data in rows.items()}
+    findings = _each_apart(partial(_check_decoded, subject), arguments)
     return Verdict(essential(findings, 3), case.seed)
 
 
@@ -542,8 +540,6 @@ LOSSY_S = 20.0
 reference solution took at most 3.8 s in 150 runs with 20 % packet loss, and 11.8 s with
 30 %."""
 
-MIN_SUCCESS = 0.5
-
 SOCKET_NODES, SOCKETS_S = 8, 6.0
 
 
@@ -557,16 +553,15 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
     arrived = [one is not None for one in delays_s]
     late = [one is None or one > DEADLINE_S for one in delays_s]
     honest = [_holds_newest(run) for run in runs]
-    all_there = all(arrived)
     findings = (
         Finding(
-            "every value reaches every station", 1.0 if all_there else 0.0,
+            "every value reaches every station", float(all(arrived)),
             f"{len(arrived):,} arrivals in {len(runs)} runs",
             f"{sum(arrived):,}", "to which peers do you send an update?", 2.0,
         ),
         Finding(
             f"and within {DEADLINE_S:g} s, where nothing is lost",
-            1.0 if all_there and not any(late) else 0.0,
+            float(not any(late)),
             "all of them", f"{late.count(False):,} of {len(late):,}",
             "forward an update at once to all neighbors except the sender",
         ),
@@ -660,7 +655,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         scenario = scenario_of(case, seed).but(link=link, lasts_s=LAST_S + LOSSY_S)
         return play_whole(thrifty, scenario, _is_complete)
 
-    rate, runs = success_rate(case, play, _is_complete, MIN_SUCCESS)
+    rate, runs = success_rate(case, play, _is_complete)
     finding = ask(
         f"with {case['loss']:.0%} packet loss every station gets every latest value",
         rate.is_enough, f"{rate.needed} of {rate.planned} runs", rate,
@@ -793,7 +788,7 @@ def overhead(subject: Subject, case: Case) -> Verdict:
     totals = _layer_totals(capture(case["dht_nodes"], case["seed"]))
     truth = 1 - totals["payload"] / totals.total()
     answer: Any = subject.value("answer_1")
-    near = type(answer) in (int, float) and abs(answer - truth) <= 0.002
+    near = (share := as_number(answer)) is not None and abs(share - truth) <= 0.002
     finding = ask(
         "answer_1: which share of all bytes is not payload", near,
         "a share between 0 and 1, right to two thousandths", _answer_text(answer),
@@ -853,7 +848,7 @@ def _check_exact(
     subject: Subject, case: Case, name: str, truth: object, what: str, hint: str
 ) -> Verdict:
     answer = subject.value(name)
-    right = type(answer) is type(truth) and answer == truth
+    right = (answer if isinstance(answer, str) else as_number(answer)) == truth
     finding = ask(
         f"{name}: {what}", right, "that of your own capture", _answer_text(answer), hint
     )

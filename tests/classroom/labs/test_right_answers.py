@@ -1,0 +1,53 @@
+"""A right answer counts in each form that the lab's text allows."""
+
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from p2pkit.classroom.lab_files import Course, export
+from p2pkit.classroom.lab_files.release import run_in_process
+from p2pkit.classroom.labs import LabSession, find
+from p2pkit.classroom.labs.check import near
+from p2pkit.harness import LocalSubject
+
+COURSE = Course(Path(__file__).parents[3] / "labs")
+
+
+def solved(slug: str) -> tuple[dict[str, Any], LabSession]:
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    assert run_in_process(export(COURSE.source(slug)), names) == []
+    return names, LabSession(find(slug), names)
+
+
+@pytest.mark.parametrize(("answer", "share"), [(0.12, 1), (0.13, 1), (0.131, 0)])
+def test_share_may_be_rounded_to_two_decimals(answer: float, share: int) -> None:
+    case = find("lab2_search").case("5.3", "generic")
+
+    assert near(LocalSubject({"x": answer}), case, "x", 0.125, "").share == share
+
+
+@pytest.mark.parametrize("number", [1, 4])
+def test_bandwidth_answers_may_come_from_numpy(number: int) -> None:
+    names, lab = solved("lab6_bandwidth")
+    names[f"answer_{number}"] = np.float64(names[f"answer_{number}"])
+
+    assert lab.check(f"6.{number}") == find("lab6_bandwidth")[f"6.{number}"].points
+
+
+def test_merkle_verifier_may_reject_the_copy_of_a_last_node() -> None:
+    names, lab = solved("lab10_chain")
+
+    def check_proof(node: bytes, index: int, path: list[bytes], root: bytes) -> bool:
+        for sibling in path:
+            index, is_right = divmod(index, 2)
+            if is_right and node == sibling:
+                return False
+            pair = (sibling, node) if is_right else (node, sibling)
+            node = names["pair_hash"](*pair)
+        return (node, index) == (root, 0)
+
+    names["check_proof"] = check_proof
+
+    assert lab.check("1.2") == 12
