@@ -135,6 +135,9 @@ def update(folder: Path, files: Mapping[str, bytes]) -> list[str]:
         if is_notebook and (folder / name).exists() and not (folder / moved).exists():
             for root in (folder, record):
                 os.renames(root / name, root / moved)  # also removes emptied folders
+            logs = [re.sub(r"[^/]+$", r".\g<0>.work", one) for one in (name, moved)]
+            if (folder / logs[0]).exists() and not (folder / logs[1]).exists():
+                os.renames(folder / logs[0], folder / logs[1])  # the reader's guesses
             written[moved] = written.pop(name)
     outdated = []
     for name in sorted({*written, *files}):

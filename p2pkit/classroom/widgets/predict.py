@@ -253,7 +253,8 @@ def check_answer(answer: Any, expected: Any, *, tolerance: float = 0) -> None:
             for one in (answer, expected)
         )
         mark = _mark(given, wanted, _limits(expected, tolerance))
-        said = f"Your answer, {answer}, is {mark}."
+        shown = f"{answer:.10g}" if isinstance(answer, float) else answer
+        said = f"Your answer, {shown}, is {mark}."
     print(said)  # noqa: T201
 
 

@@ -10,6 +10,7 @@ import pandas as pd
 import pytest
 
 from p2pkit.classroom import Explore, Predict, Score, check_answer, each
+from p2pkit.classroom.lectures.course import update
 from p2pkit.classroom.pictures.diagrams import fields
 from p2pkit.classroom.widgets import output
 
@@ -69,7 +70,7 @@ def test_rejects_an_invalid_tolerance(tolerance):
     ("answer", "expected", "tolerance", "said"),
     [
         (..., 3, 0, "No answer yet"),
-        (0.1 + 0.2, 0.3, 0, "is right"),
+        (0.1 + 0.2, 0.3, 0, "Your answer, 0.3, is right"),
         (np.int64(12), 10, 1, "is close"),
         (159, 160, 0, "is wrong"),
         (float("nan"), 1, 1, "is wrong"),
@@ -135,6 +136,17 @@ def test_work_that_a_notebook_brings_along_wins_over_the_log(tmp_path, start_ker
     save(tmp_path / "a.ipynb", brought)
 
     assert start_kernel() == {"slider": [2]}
+
+
+def test_unsaved_work_moves_with_a_renumbered_lecture(tmp_path, start_kernel):
+    update(tmp_path, {"2_old/06_chord.ipynb": b"{}"})
+    start_kernel("2_old/06_chord.ipynb")
+    output.store("slider", [2])
+
+    update(tmp_path, {"3_new/07_chord.ipynb": b"{}"})
+
+    assert start_kernel("3_new/07_chord.ipynb") == {"slider": [2]}
+    assert not (tmp_path / "2_old").exists()
 
 
 def test_a_cut_off_record_spoils_no_other(tmp_path, start_kernel):
