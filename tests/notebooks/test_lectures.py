@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import ast
+import dis
 import json
 import re
 from itertools import pairwise
 from pathlib import Path
+from types import CodeType
 
 import pytest
 from IPython.core.inputtransformer2 import TransformerManager
@@ -45,6 +47,15 @@ def calling(lecture: Path, name: str) -> list:
 
 def syntax(cell) -> ast.Module:
     return ast.parse(TransformerManager().transform_cell(cell.source))
+
+
+def operands(code: CodeType, *operations: str, nested: bool = False) -> set[str]:
+    """Return the names on which compiled code performs these bytecode operations."""
+    found = {one.argval for one in dis.Bytecode(code) if one.opname in operations}
+    for one in code.co_consts:
+        if nested and isinstance(one, CodeType):
+            found |= operands(one, *operations, nested=True)
+    return found
 
 
 def test_lecture_opens_with_subject_question_goals_prerequisites_and_time(lecture):
@@ -162,6 +173,16 @@ def test_lecture_cells_do_not_depend_on_names_defined_in_check_cells(lecture):
         assert not any(isinstance(one, ast.Assert) for one in nodes), cell.source
 
     assert any(map(is_check, cells(lecture, "code")))
+
+
+def test_no_cell_reassigns_a_name_that_an_earlier_cell_needs(lecture):
+    """A reader who goes back to a cell finds its inputs under the same names."""
+    needed = set()
+    for cell in (one for one in cells(lecture, "code") if not is_check(one)):
+        code = compile(syntax(cell), lecture.name, "exec")
+        bound = operands(code, "STORE_NAME", "STORE_GLOBAL")
+        assert not bound & needed, cell.source
+        needed |= operands(code, "LOAD_NAME", "LOAD_GLOBAL", nested=True) - bound
 
 
 def test_no_lecture_cell_outputs_a_bare_tuple(lecture):
