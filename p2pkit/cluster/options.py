@@ -43,6 +43,7 @@ from p2pkit.core import (
     format_address,
     parse_address,
     topologies,
+    validate,
 )
 from p2pkit.core.libraries import notebook_shell
 from p2pkit.faults import Link, NetworkModel, Rule
@@ -139,7 +140,9 @@ def make_options(
     where: Network = _require_choice("network", network, "host", "private")
     if where == "private":
         _require_private(runs_on, bootstrap, launcher)
-    _require_launcher(launcher)
+    is_one = isinstance(launcher, DaskLauncher | None) or hasattr(launcher, "launch")
+    wanted = 'launcher is one such as DaskLauncher("tcp://scheduler:8786")'
+    validate(is_one, wanted, launcher, ClusterError)
     return Options(
         nodes=nodes,
         processes=processes,
@@ -266,9 +269,8 @@ def require_rules(rules: Iterable[Rule] | Rule) -> tuple[Rule, ...]:
 
 def require_link(link: Any) -> None:
     """Raise `ClusterError` unless `link` is a `Link`, or None for the default."""
-    if link is not None and not isinstance(link, Link):
-        reason = f"link is a Link, such as Link(loss=0.1), not {brief(link)}"
-        raise ClusterError(reason)
+    wanted = "link is a Link, such as Link(loss=0.1)"
+    validate(link is None or isinstance(link, Link), wanted, link, ClusterError)
 
 
 def require_condition(condition: Any) -> None:
@@ -293,16 +295,6 @@ def is_met(result: Any) -> bool:
         )
         raise ClusterError(reason)
     return bool(result)
-
-
-def _require_launcher(launcher: Any) -> None:
-    is_one = isinstance(launcher, DaskLauncher) or hasattr(launcher, "launch")
-    if launcher is not None and not is_one:
-        reason = (
-            'launcher is one such as DaskLauncher("tcp://scheduler:8786"), not '
-            f"{brief(launcher)}"
-        )
-        raise ClusterError(reason)
 
 
 def _require_private(carrier: str, bootstrap: Sequence[Any], launcher: Any) -> None:
@@ -341,10 +333,9 @@ def _addresses(bootstrap: Any) -> tuple[Address, ...]:
 
 
 def _folder(path: Any) -> Path | None:
-    if path is None or isinstance(path, (str, os.PathLike)):
-        return None if path is None else Path(path).absolute()  # survives %cd
-    reason = f"run_folder is the path of a folder, not {brief(path)}"
-    raise ClusterError(reason)
+    is_path = isinstance(path, str | os.PathLike | None)
+    validate(is_path, "run_folder is the path of a folder", path, ClusterError)
+    return None if path is None else Path(path).absolute()  # survives %cd
 
 
 def require_seconds(what: str, value: Any, usual: float | None = None) -> float:
@@ -358,9 +349,8 @@ def require_seconds(what: str, value: Any, usual: float | None = None) -> float:
         number = float(value)
     except (TypeError, ValueError):
         number = nan
-    if not 0.0 <= number < inf:
-        reason = f"{what} is a number of seconds, such as 2.5, not {brief(value)}"
-        raise ClusterError(reason)
+    wanted = f"{what} is a number of seconds, such as 2.5"
+    validate(0.0 <= number < inf, wanted, value, ClusterError)
     return number
 
 
@@ -375,9 +365,8 @@ def require_int(what: str, value: Any) -> int:
 
 def _require_port(port: Any, kind: AddressMode, nodes: int) -> int:
     number = require_int("port", port)
-    if not 0 <= number <= MAX_PORT:
-        reason = f"a port is from 0 to {MAX_PORT}, not {number}"
-        raise ClusterError(reason)
+    wanted = f"a port is from 0 to {MAX_PORT}"
+    validate(0 <= number <= MAX_PORT, wanted, number, ClusterError)
     if kind == "shared" and number + nodes - 1 > MAX_PORT:
         reason = (
             f"{nodes:,} nodes that share an address need consecutive ports "
@@ -389,9 +378,8 @@ def _require_port(port: Any, kind: AddressMode, nodes: int) -> int:
 
 
 def _require_choice(what: str, value: str, *allowed: str) -> Any:
-    if value not in allowed:
-        reason = f"{what} is one of {', '.join(allowed)}, not {brief(value)}"
-        raise ClusterError(reason)
+    wanted = f"{what} is one of {', '.join(allowed)}"
+    validate(value in allowed, wanted, value, ClusterError)
     return value
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from p2pkit.cluster.packets.attackers import add_attackers
-from p2pkit.core import LocalProtocolError, P2PError, RequestTimeout, brief
+from p2pkit.core import NO_TIMER, LocalProtocolError, P2PError, RequestTimeout, brief
 from p2pkit.core.description import (
     Attack,
     Call,
@@ -47,14 +47,13 @@ class ScriptRunner:
     ) -> None:
         self._run, self._stage, self._script, self._on_end = run, stage, script, on_end
         self._options, self._cause = options, cause
-        self._timer: Any = None
+        self._timer = NO_TIMER
         self._step = 0  # callbacks from an earlier step must not resume the script
 
     def resume(self, result: Callable[[], Any] = lambda: None) -> None:
         """Run the script until it next waits, sending it the value of `result`."""
         self._step += 1
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timer.cancel()
         try:
             try:
                 value = result()

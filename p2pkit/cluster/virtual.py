@@ -349,22 +349,38 @@ class FairRLock:
                 self._hand_off()
 
 
-class DeliveryCounter:
+class ChainedTap:
+    """A tap that forwards every call to the next one, if there is one."""
+
+    sends = hears = True
+    _next_tap: Tap | None
+
+    def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
+        """Observe a sent message."""
+        if self._next_tap is not None and self._next_tap.sends:
+            self._next_tap.sent(node, to, message, data)
+
+    def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
+        """Observe a received message, before its node handles it."""
+        if self._next_tap is not None and self._next_tap.hears:
+            self._next_tap.heard(node, sender, message, data)
+
+    def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
+        """Observe a lost message."""
+        if self._next_tap is not None:
+            self._next_tap.lost(node, peer, data, reason)
+
+
+class DeliveryCounter(ChainedTap):
     """A tap that finishes an operation after a number of messages has arrived.
 
     `messages`: the number to wait for. `behind`: the tap to forward all calls to.
     `left`: the number remaining. `ended`: finishes when that reaches zero.
     """
 
-    sends = hears = True
-
     def __init__(self, messages: int, behind: Tap | None) -> None:
         self.left, self._next_tap = messages, behind
         self.ended: Operation[None] = Operation("step")
-
-    def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        if self._next_tap is not None and self._next_tap.sends:
-            self._next_tap.sent(node, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         if self._next_tap is not None and self._next_tap.hears:
@@ -372,7 +388,3 @@ class DeliveryCounter:
         self.left -= 1
         if not self.left:
             self.ended.finish(None)
-
-    def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        if self._next_tap is not None:
-            self._next_tap.lost(node, peer, data, reason)

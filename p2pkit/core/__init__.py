@@ -25,6 +25,7 @@ from p2pkit.core.message import (  # isort: skip
     Codec, Framing, LengthPrefix, Message, MsgpackCodec, Settings,
 )  # fmt: skip
 from p2pkit.core.context import NO_TIMER as NO_TIMER  # internal
+from p2pkit.core.errors import validate as validate  # internal
 from p2pkit.core.requests import Requests
 
 __all__ = [

@@ -107,6 +107,15 @@ def brief(value: Any) -> str:
         return f"<{type(value).__name__} too large to show>"
 
 
+def validate(
+    holds: object, wanted: str, given: Any, kind: type[Exception] = LocalProtocolError
+) -> None:
+    """Raise `kind` with the expected and the given value, unless `holds` is true."""
+    if not holds:
+        reason = f"{wanted}, not {brief(given)}"
+        raise kind(reason)
+
+
 @contextmanager
 def close_on_error(resource: Any) -> Iterator[None]:
     """Close a resource if the block fails; otherwise leave it open."""

@@ -11,6 +11,7 @@ from itertools import combinations
 from math import isqrt, log, log1p
 
 from p2pkit._aliases import getattr_for
+from p2pkit.core.errors import validate
 
 Links = list[tuple[int, int]]
 
@@ -78,9 +79,7 @@ def erdos_renyi(n: int, odds: float, seed: int | str) -> Links:
     .. [2] V. Batagelj, U. Brandes, "Efficient generation of large random networks",
        Phys. Rev. E 71 (2005): one random draw per link instead of per pair.
     """
-    if not 0 <= odds <= 1:
-        message = f"odds must be a probability from 0 to 1, not {odds}"
-        raise ValueError(message)
+    validate(0 <= odds <= 1, "odds must be a probability from 0 to 1", odds, ValueError)
     rng = random.Random(f"{seed}/erdos-renyi")
     return sorted(map(_pair_at_index, _sample_pairs(_check_size(n), odds, rng)))
 
@@ -168,9 +167,8 @@ def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
     >>> len(pairs)
     197
     """
-    if not 1 <= links < _check_size(n):
-        message = f"a newcomer makes at least 1 link and fewer than {n}, not {links}"
-        raise ValueError(message)
+    wanted = f"a newcomer makes at least 1 link and fewer than {n}"
+    validate(1 <= links < _check_size(n), wanted, links, ValueError)
     rng = random.Random(f"{seed}/barabasi-albert")
     made = complete(links + 1)
     ends = [end for link in made for end in link]  # each node appears once per link

@@ -19,7 +19,7 @@ from typing import Annotated, NamedTuple, Protocol
 from msgspec import Meta
 
 from p2pkit._aliases import getattr_for
-from p2pkit.core import LocalProtocolError, Rng, Settings, brief
+from p2pkit.core import LocalProtocolError, Rng, Settings, brief, validate
 
 Seconds = Annotated[float, Meta(gt=0.0)]
 KILL, RESTART, ARRIVE = "kill", "restart", "arrive"
@@ -167,9 +167,7 @@ class _Time(Settings, frozen=True, tag=True):
     mean_s: Seconds
 
     def __post_init__(self) -> None:
-        if not self.mean_s > 0:
-            reason = f"mean_s is a time of more than 0 s, not {self.mean_s}"
-            raise LocalProtocolError(reason)
+        validate(self.mean_s > 0, "mean_s is a time of more than 0 s", self.mean_s)
 
 
 class Always(_Time, frozen=True, tag=True):

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pkit.core import Address, LocalProtocolError, brief
+from p2pkit.core import Address, LocalProtocolError, brief, validate
 from p2pkit.faults.link import MAX_LATENCY_S, Packet, Verdict
 
 QUEUE_BYTES = 65_536
@@ -140,9 +140,8 @@ def _parse_rows(name: str, value: Any) -> tuple[tuple[float, ...], ...]:
 def _parse_rates(name: str, value: Any) -> tuple[float, ...]:
     rates = _as_tuple(value) or (value,)
     for rate in rates:
-        if not (isinstance(rate, Real) and float(rate) > 0):
-            reason = f"{name} is a number above 0, or a list of them, not {brief(rate)}"
-            raise LocalProtocolError(reason)
+        wanted = f"{name} is a number above 0, or a list of them"
+        validate(isinstance(rate, Real) and float(rate) > 0, wanted, rate)
     return tuple(map(float, rates))
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.core import Address, LocalProtocolError, brief
+from p2pkit.core import Address, LocalProtocolError, brief, validate
 from p2pkit.faults.link import (
     MAX_LATENCY_S,
     Chance,
@@ -381,9 +381,7 @@ def _address_set(addresses: Addresses) -> AddressSet:
 def _require_addresses(addresses: Iterable[Address]) -> frozenset[Address]:
     found: frozenset[Any] = frozenset(addresses)
     wrong = [x for x in found if not (isinstance(x, tuple) and isinstance(x[0], str))]
-    if wrong:
-        reason = f"a rule takes a list such as [cluster[0].address], not {brief(wrong)}"
-        raise LocalProtocolError(reason)
+    validate(not wrong, "a rule takes a list such as [cluster[0].address]", wrong)
     return found
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.cluster.nemesis import FAULTS, Fault, Step
-from p2pkit.core import ClusterError, Rng, brief
+from p2pkit.core import ClusterError, Rng, validate
 
 MIN_DURATION_RATIO = 0.01
 """The shortest fault as a fraction of the longest; durations are log-uniform."""
@@ -66,9 +66,8 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
             else:
                 wanted = "an integer of at least 0"
                 is_right = isinstance(value, Integral) and int(value) >= 0
-            if not is_right:
-                reason = f"{name} of a Chaos must be {wanted}, not {brief(value)}"
-                raise ClusterError(reason)
+            wanted = f"{name} of a Chaos must be {wanted}"
+            validate(is_right, wanted, value, ClusterError)
         stops = [x for x in FAULTS if FAULTS[x].stops_node and getattr(self, x)]
         if stops and not self.at_once:
             reason = (
@@ -101,9 +100,8 @@ def _draw(fault: Fault, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:
     some = fault.nodes
     if some is None:  # a proper subset, so that others remain
         some = rng.randrange(1, max(2, len(nodes)))
-    if some > len(nodes):
-        reason = f"a fault of one link needs 2 nodes or more, not {len(nodes)}"
-        raise ClusterError(reason)
+    wanted = "a fault of one link needs 2 nodes or more"
+    validate(some <= len(nodes), wanted, len(nodes), ClusterError)
     who = rng.sample(nodes, some)  # the order is the direction of a link
     if fault.nodes is None:
         who.sort()

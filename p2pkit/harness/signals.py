@@ -9,6 +9,7 @@ from enum import Enum
 from typing import Any, NamedTuple, cast
 
 from p2pkit.cluster.run import Run
+from p2pkit.cluster.virtual import ChainedTap
 from p2pkit.core import Address, Node, Record
 from p2pkit.harness.states import has_own_inspect, state_of
 from p2pkit.sim import Simulation
@@ -62,10 +63,8 @@ def simulation_of(run: Run) -> Simulation:
     return cast("Simulation", carrier.simulation)
 
 
-class Observer:
+class Observer(ChainedTap):
     """Base class for chained observers of a virtual run's messages and events."""
-
-    sends = hears = True
 
     def __init__(self, run: Run) -> None:
         self.run, self.simulation = run, simulation_of(run)
@@ -83,21 +82,6 @@ class Observer:
             self.simulation.scheduler.after_event = self.poll_state
             for node in self.simulation.nodes.values():
                 self._compare(node)
-
-    def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        """Observe a sent message."""
-        if self._next_tap is not None and self._next_tap.sends:
-            self._next_tap.sent(node, to, message, data)
-
-    def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        """Observe a received message, before its node handles it."""
-        if self._next_tap is not None and self._next_tap.hears:
-            self._next_tap.heard(node, sender, message, data)
-
-    def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        """Observe a lost message."""
-        if self._next_tap is not None:
-            self._next_tap.lost(node, peer, data, reason)
 
     def emitted(self, record: Record) -> None:
         """Observe an emitted event."""

@@ -281,13 +281,11 @@ class DatagramNode(NetNode):
 class DatagramContext(NetContext):
     """The `Context` of a datagram protocol on UDP."""
 
-    __slots__ = ("_encode", "_faults", "_gate", "_sent")
+    __slots__ = ("_faults", "_gate")
 
     def __init__(self, node: DatagramNode, codec: Codec) -> None:
-        super().__init__(node)
-        self._encode = codec.encode
+        super().__init__(node, codec)
         self._faults = node.network.faults
-        self._sent = node.sent
         self._gate = node.network.gate
 
     def send(self, to: Address, message: Any) -> None:

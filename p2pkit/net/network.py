@@ -23,7 +23,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
-from p2pkit.core.driver import OnRecord, framing_of, seeded
+from p2pkit.core.driver import OnRecord, seeded
 from p2pkit.faults import Plan
 from p2pkit.net import streams
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
@@ -329,12 +329,12 @@ def _sockets(carrier: str, listen: Address) -> tuple[socket.socket, ...]:
 def _make_node(
     network: Network, name: str, kind: Any, me: Contact, socks: Sequence[socket.socket]
 ) -> tuple[NetNode, NetContext]:
-    codec, framing = kind.codec, framing_of(kind)
+    codec = kind.codec
     if kind.carrier == "both":
-        both = streams.DualNode(network, name, me, (socks[0], socks[1]), codec, framing)
+        both = streams.DualNode(network, name, me, (socks[0], socks[1]), kind)
         return both, streams.DualContext(both, codec)
     if kind.carrier == "stream":
-        stream_node = streams.StreamNode(network, name, me, socks[0], codec, framing)
+        stream_node = streams.StreamNode(network, name, me, socks[0], kind)
         return stream_node, streams.StreamContext(stream_node, codec)
     node = DatagramNode(network, name, me, socks[0], codec)
     return node, DatagramContext(node, codec)

@@ -22,6 +22,7 @@ import msgspec
 from p2pkit.core import Address, Contact, Event, Node, TransportError, format_address
 from p2pkit.core.driver import RECEIVE_BUFFER_BYTES, NodeTimer, Socket
 from p2pkit.core.errors import close_on_error
+from p2pkit.core.message import Codec
 from p2pkit.faults import Packet, Verdict
 
 if TYPE_CHECKING:
@@ -104,10 +105,11 @@ class NetNode(Node):
 class NetContext:
     """The part of `Context` that UDP and TCP share."""
 
-    __slots__ = ("_network", "_node", "me", "rng")
+    __slots__ = ("_encode", "_network", "_node", "_sent", "me", "rng")
 
-    def __init__(self, node: NetNode) -> None:
+    def __init__(self, node: NetNode, codec: Codec) -> None:
         self.me, self.rng = node.me, node.rng
+        self._encode, self._sent = codec.encode, node.sent
         self._network, self._node = node.network, node
 
     @property

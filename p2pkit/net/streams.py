@@ -16,12 +16,11 @@ from p2pkit.core import (
     Codec,
     Contact,
     FrameTooLarge,
-    Framing,
     NodeState,
     RemoteProtocolError,
     TransportError,
 )
-from p2pkit.core.driver import MAX_STREAMS, WRITE_QUEUE_BYTES
+from p2pkit.core.driver import MAX_STREAMS, WRITE_QUEUE_BYTES, framing_of
 from p2pkit.core.errors import close_on_error
 from p2pkit.faults.retransmission import Retransmitter
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
@@ -59,16 +58,11 @@ class StreamNode(NetNode):
     )  # fmt: skip
 
     def __init__(
-        self,
-        network: Network,
-        name: str,
-        me: Contact,
-        sock: socket.socket,
-        codec: Codec,
-        framing: Framing,
+        self, network: Network, name: str, me: Contact, sock: socket.socket, kind: Any
     ) -> None:
         super().__init__(network, name, me, sock)
-        self._codec, self.framing = codec, framing
+        self._codec: Codec = kind.codec
+        self.framing = framing_of(kind)
         self.streams: dict[Address, NetStream] = {}
         self._connecting: set[Address] = set()
         self._connect_causes: dict[Address, int] = {}
@@ -291,13 +285,8 @@ class StreamNode(NetNode):
 class StreamContext(NetContext):
     """The `Context` of a stream protocol on TCP."""
 
-    __slots__ = ("_encode", "_sent")
+    __slots__ = ()
     _node: StreamNode
-
-    def __init__(self, node: StreamNode, codec: Codec) -> None:
-        super().__init__(node)
-        self._encode = codec.encode
-        self._sent = node.sent
 
     def send(self, to: Address, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
@@ -592,10 +581,8 @@ class StreamHalf(StreamNode):
 
     __slots__ = ()
 
-    def __init__(
-        self, owner: DatagramNode, sock: socket.socket, codec: Codec, framing: Framing
-    ) -> None:
-        super().__init__(owner.network, owner.name, owner.me, sock, codec, framing)
+    def __init__(self, owner: DatagramNode, sock: socket.socket, kind: Any) -> None:
+        super().__init__(owner.network, owner.name, owner.me, sock, kind)
         self._owner = owner
         self._counters = owner.counters
         self.sent, self.received = owner.sent, owner.received
@@ -623,11 +610,10 @@ class DualNode(DatagramNode):
         name: str,
         me: Contact,
         socks: tuple[socket.socket, socket.socket],
-        codec: Codec,
-        framing: Framing,
+        kind: Any,
     ) -> None:
-        super().__init__(network, name, me, socks[0], codec)
-        self.half = StreamHalf(self, socks[1], codec, framing)
+        super().__init__(network, name, me, socks[0], kind.codec)
+        self.half = StreamHalf(self, socks[1], kind)
 
     def open(self) -> None:
         """Start receiving; called once the protocol is attached."""

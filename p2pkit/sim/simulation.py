@@ -19,7 +19,6 @@ from p2pkit.core import (
     Contact,
     Event,
     FrameTooLarge,
-    Framing,
     LocalProtocolError,
     Node,
     NodeState,
@@ -137,8 +136,7 @@ class Simulation:
         class is an attacker and this simulation is not confined.
         """
         require_confined(protocol_class, self.confined)
-        listening = self._listeners(protocol_class.carrier)
-        address = _claim_address(self, name, listen, listening)
+        address = _claim_address(self, name, listen, protocol_class.carrier)
         config = protocol_class.Config() if config is None else config
         if node_id is None:
             rng = LazyRng(self.seed, _identity or name, "id")
@@ -150,7 +148,7 @@ class Simulation:
         node.run(protocol_class(context, config))
         if saved is not None:
             node.protocol.restore(saved)
-        for listeners in listening:
+        for listeners in self._listeners(protocol_class.carrier):
             listeners[address] = node
         if name in self.nodes:
             self._past_kinds.update(self.nodes[name].counters.sent)
@@ -461,10 +459,7 @@ class Scheduler:
 
 
 def _claim_address(
-    sim: Simulation,
-    name: str,
-    listen: Address,
-    listening: tuple[dict[Address, Any], ...],
+    sim: Simulation, name: str, listen: Address, carrier: str
 ) -> Address:
     known = sim.nodes.get(name)
     if known is not None and known.state is not NodeState.DEAD:
@@ -472,7 +467,7 @@ def _claim_address(
         raise TransportError(reason)
     if listen[1] == 0:
         return sim.free_address(listen[0])
-    for listeners in listening:
+    for listeners in sim._listeners(carrier):
         if listen in listeners:
             reason = (
                 f"{format_address(listen)} is taken by {listeners[listen].name}: "
@@ -485,12 +480,12 @@ def _claim_address(
 def _make_node(
     sim: Simulation, name: str, kind: Any, me: Contact
 ) -> tuple[SimNode, SimContext]:
-    encode, decode = kind.codec.encode, kind.codec.decode
+    encode = kind.codec.encode
     if kind.carrier in ("stream", "both"):
-        on_streams = SimStreamNode(sim, name, me, decode, framing_of(kind))
+        on_streams = SimStreamNode(sim, name, me, kind)
         context_class = SimDualContext if kind.carrier == "both" else SimStreamContext
         return on_streams, context_class(on_streams, encode)
-    node = SimNode(sim, name, me, decode)
+    node = SimNode(sim, name, me, kind)
     return node, SimContext(node, encode)
 
 
@@ -506,12 +501,10 @@ class SimNode(Node):
         "sim",
     )  # fmt: skip
 
-    def __init__(
-        self, sim: Simulation, name: str, me: Contact, decode: Callable[[bytes], Any]
-    ) -> None:
+    def __init__(self, sim: Simulation, name: str, me: Contact, kind: Any) -> None:
         super().__init__(sim, name, me)
         self.sim = sim
-        self.decode = decode
+        self.decode: Callable[[bytes], Any] = kind.codec.decode
         self.on_message: Callable[[Address, Any], None] = lambda sender, message: None
         self.is_listening = True
         self._held: list[tuple[Address, bytes]] = []
@@ -809,16 +802,9 @@ class SimStreamNode(SimNode):
         "streams",
     )
 
-    def __init__(
-        self,
-        sim: Simulation,
-        name: str,
-        me: Contact,
-        decode: Callable[[bytes], Any],
-        framing: Framing,
-    ) -> None:
-        super().__init__(sim, name, me, decode)
-        self.framing = framing
+    def __init__(self, sim: Simulation, name: str, me: Contact, kind: Any) -> None:
+        super().__init__(sim, name, me, kind)
+        self.framing = framing_of(kind)
         self.streams: dict[Address, StreamEnd] = {}
         self.connecting: set[Address] = set()
         self._connect_causes: dict[Address, int] = {}
@@ -892,13 +878,9 @@ class SimStreamNode(SimNode):
         at_s = scheduler.now_s + (back_s or 0.0)
         internet, own = self.sim.faults.internet, self.me.address[0]
         host = internet.stream_source(own, to[0]) if internet else own
-        if (
-            listener is None
-            or host is None
-            or back_s is None
-            or len(listener.streams) >= MAX_STREAMS
-        ):
-            if listener is not None and len(listener.streams) >= MAX_STREAMS:
+        is_full = listener is not None and len(listener.streams) >= MAX_STREAMS
+        if listener is None or host is None or back_s is None or is_full:
+            if listener is not None and is_full:
                 listener.count_drop("too many streams")
             refused = partial(self._on_refused, to)
             scheduler.call_at(at_s, partial(self.run_or_defer, refused))

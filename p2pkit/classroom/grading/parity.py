@@ -44,6 +44,9 @@ class CellEffects:
     changed: frozenset[str] = frozenset()
 
 
+Effects = Mapping[int, CellEffects]  # by the number of the cell in the history
+
+
 @dataclass
 class Observer:
     """Records what each cell of a kernel changes, by its number in the history."""
@@ -80,10 +83,7 @@ def observer_of(shell: Any, names: Mapping[str, Any]) -> Observer:
 
 
 def warning(
-    check: Check,
-    history: Sequence[str],
-    seen: Mapping[int, CellEffects],
-    libraries: Sequence[str] = (),
+    check: Check, history: Sequence[str], seen: Effects, libraries: Sequence[str] = ()
 ) -> str:
     """Return why the grader may give fewer points than a check just did, or "".
 
@@ -107,7 +107,7 @@ def warning(
     found = (
         _not_python(names, broken, kept),
         _unavailable(names[0], kept, libraries) if names else iter(()),
-        _missed_changes(names, kept, sources, seen),
+        _missed_changes(check, kept, sources, seen),
         _changed_later(check, kept, sources, seen),
         _slow_warnings(check, program.cells_of(kept), sources, seen),
     )
@@ -155,13 +155,10 @@ def _unavailable(
 
 
 def _missed_changes(
-    names: Sequence[str],
-    kept: Sequence[Statement],
-    sources: Mapping[int, str],
-    seen: Mapping[int, CellEffects],
+    check: Check, kept: Sequence[Statement], sources: Mapping[int, str], seen: Effects
 ) -> Iterator[str]:
     """Yield the observed changes of needed names that the slice does not explain."""
-    used = set(names).union(*(one.reads_later for one in kept))
+    used = set(check.answers or check.names).union(*(one.reads_later for one in kept))
     for name in sorted(used):
         bound = max((one.cell for one in kept if name in one.binds), default=0)
         explained = {one.cell for one in kept if one.writes & {name, ANY}}
@@ -178,10 +175,7 @@ def _missed_changes(
 
 
 def _changed_later(
-    check: Check,
-    kept: Sequence[Statement],
-    sources: Mapping[int, str],
-    seen: Mapping[int, CellEffects],
+    check: Check, kept: Sequence[Statement], sources: Mapping[int, str], seen: Effects
 ) -> Iterator[str]:
     """Yield the names that another cell redefined after the check's own cell ran."""
     call = re.compile(rf"""\blab\.check\(\s*["']{re.escape(check.id)}["']""")
@@ -199,10 +193,7 @@ def _changed_later(
 
 
 def _slow_warnings(
-    check: Check,
-    cells: Sequence[int],
-    sources: Mapping[int, str],
-    seen: Mapping[int, CellEffects],
+    check: Check, cells: Sequence[int], sources: Mapping[int, str], seen: Effects
 ) -> Iterator[str]:
     limit_s = MAX_ANSWER_S if check.answers else MAX_CELL_S
     for number in cells:

@@ -86,16 +86,12 @@ class Zygote:
     """The server that forks and reaps sandboxed children."""
 
     def __init__(
-        self,
-        control: socket.socket,
-        trust: bool,
-        knows_checks: bool = True,
-        closed: Sequence[str] = (),
+        self, control: socket.socket, trust: bool, shared: SharedState
     ) -> None:
         self.control = control
         stream = wire.Descriptor(CONTROL_FD)
         self.channel = wire.Channel(stream, wire.MAX_REQUEST_BYTES)  # for children
-        self.shared = SharedState(knows_checks, closed)
+        self.shared = shared
         self.isolation = Isolation(trust)
         self.cells: list[tuple[Cell, Sequence[CodeType]]] = []
         self.pids: dict[int, int] = {}  # by the child's number
@@ -213,7 +209,7 @@ def main(
     os.close(null)
     control = socket.socket(fileno=CONTROL_FD)
     try:
-        Zygote(control, trust, knows_checks, closed).run()
+        Zygote(control, trust, SharedState(knows_checks, closed)).run()
     except Exception:
         control.sendall(CRASH_MARKER + traceback.format_exc().encode())
         raise

@@ -27,8 +27,8 @@ from p2pkit.core import (
     CaptureError,
     ClusterError,
     TransportError,
-    brief,
     format_address,
+    validate,
 )
 from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.net.node import WireCount
@@ -471,14 +471,12 @@ def open_source(wanted: CaptureSpec, name: str) -> Source:
     Raises `CaptureError` if the source is unknown or not permitted.
     """
     if wanted.run.fleet is not None:
-        if name not in ("auto", "tap"):
-            reason = f"over many machines source is auto or tap, not {brief(name)}"
-            raise CaptureError(reason)
+        wanted = "over many machines source is auto or tap"
+        validate(name in ("auto", "tap"), wanted, name, CaptureError)
         return RemoteTapSource(wanted, wanted.run.fleet)
     if name != "auto":
-        if name not in SOURCES:
-            reason = f"source is one of auto, {', '.join(SOURCES)}, not {brief(name)}"
-            raise CaptureError(reason)
+        wanted = f"source is one of auto, {', '.join(SOURCES)}"
+        validate(name in SOURCES, wanted, name, CaptureError)
         return SOURCES[name](wanted)
     refusals = []
     for make in SOURCES.values():

@@ -18,6 +18,7 @@ from typing import Any, Self
 from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
+from p2pkit.core.errors import os_errors_as
 
 SUPERVISOR_TIMEOUT_S = 10.0
 """Timeout for the supervisor to fork or open a socket; it needs milliseconds."""
@@ -41,11 +42,8 @@ class ProgramManager:
         if len(self._running) >= MAX_PROGRAMS:
             reason = f"{MAX_PROGRAMS} programs run in this cluster already: end some"
             raise ClusterError(reason)
-        try:
+        with os_errors_as(SpawnFailed, f"no process can be started for {argv[0]}"):
             channel, output = self._launcher.spawn().result(SUPERVISOR_TIMEOUT_S)
-        except OSError as error:
-            reason = f"no process can be started for {argv[0]}: {error.strerror}"
-            raise SpawnFailed(reason) from error
         env = os.environ if env is None else env
         spawned = SpawnedProgram(channel, output, argv, env, cwd)
         self._running.append(spawned)

@@ -9,7 +9,7 @@ import msgspec
 
 from p2pkit.cluster.options import Options, require_int
 from p2pkit.cluster.processes.addresses import MAX_PORT, NETS, Addresses
-from p2pkit.core import Address, ClusterError, brief
+from p2pkit.core import Address, ClusterError, brief, validate
 from p2pkit.faults.nat import KINDS, MAPPING_TIMEOUT_S, Home
 
 if TYPE_CHECKING:
@@ -94,17 +94,15 @@ class Layout(Addresses):
 
     def _add(self, router: Router, size: int) -> None:
         kind = str(router.kind).lower().replace(" ", "-").replace("_", "-")
-        if kind not in KINDS:
-            reason = f"a router is one of {', '.join(KINDS)}, not {brief(router.kind)}"
-            raise ClusterError(reason)
+        wanted = f"a router is one of {', '.join(KINDS)}"
+        validate(kind in KINDS, wanted, router.kind, ClusterError)
         if not 1 <= require_int("a router's timeout_s", router.timeout_s) <= 86_400:
             reason = f"a router's timeout_s is 1 to 86,400, not {router.timeout_s}"
             raise ClusterError(reason)
         nodes = _indexes(router.nodes, size)
         most = min(MAX_NODES_PER_NAT, MAX_PORT + 1 - (self.port or 0))
-        if not 1 <= len(nodes) <= most:
-            reason = f"a router has 1 to {most} nodes behind it, not {len(nodes)}"
-            raise ClusterError(reason)
+        wanted = f"a router has 1 to {most} nodes behind it"
+        validate(1 <= len(nodes) <= most, wanted, len(nodes), ClusterError)
         outside, port = self.of(nodes[0])
         net = "10.{}.{}".format(*divmod(nodes[0], NETS))
         inside = tuple((f"{net}.{2 + i}", port + i) for i in range(len(nodes)))

@@ -25,6 +25,7 @@ import msgspec
 from p2pkit.cluster.processes import private
 from p2pkit.core import ClusterError, P2PError, TransportError
 from p2pkit.core.driver import command
+from p2pkit.core.errors import os_errors_as
 from p2pkit.faults.nat import Home
 
 CURRENT_NAMESPACE = "/proc/thread-self/ns/net"
@@ -114,13 +115,11 @@ def why_no_routers() -> str:
 def in_namespace(namespace: str) -> Iterator[None]:
     """Switch this thread to a network namespace inside the ``with`` block."""
     with ExitStack() as stack:
-        try:
+        what = "the network behind a router cannot be entered"
+        with os_errors_as(TransportError, what):
             back = stack.enter_context(open(CURRENT_NAMESPACE, "rb"))
             with open(namespace, "rb") as there:
                 private.call_libc("setns", there.fileno(), private.CLONE_NEWNET)
-        except OSError as error:
-            reason = f"the network behind a router cannot be entered: {error.strerror}"
-            raise TransportError(reason) from error
         stack.callback(private.call_libc, "setns", back.fileno(), private.CLONE_NEWNET)
         yield
 

@@ -30,6 +30,7 @@ from p2pkit.core import (
     RemoteProtocolError,
     Rng,
     format_address,
+    validate,
 )
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.protocols.kademlia import hardened, values
@@ -167,9 +168,7 @@ class Kademlia(Protocol):
 
     def announce(self, infohash: Id, port: int = 0) -> Operation[int]:
         """Announce us as a torrent's peer; resolves to how many nodes stored that."""
-        if not 0 <= port <= 0xFFFF:
-            reason = f"a port is a number from 0 (ours) to 65535, not {port}"
-            raise LocalProtocolError(reason)
+        validate(0 <= port <= 65535, "a port is a number from 0 (ours) to 65535", port)
         operation: Operation[int] = self._begin("announce", key_of(infohash))
         port = port or self.ctx.me.address[1]
         self.torrents.announce(operation.target, port, operation)

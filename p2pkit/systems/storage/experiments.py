@@ -11,7 +11,7 @@ import numpy as np
 
 from p2pkit.classroom.experiments import data_frame, settled_cluster
 from p2pkit.cluster import Cluster
-from p2pkit.core import Id, LabError
+from p2pkit.core import Id, LabError, validate
 from p2pkit.core.driver import seeded
 from p2pkit.protocols import Storage
 from p2pkit.systems.storage.fragments import fragments_left, placement
@@ -36,9 +36,7 @@ def unavailability(k: int, n: int, down: float) -> float:
     [0.99, 0.9999940757, 0.9999999987]
     """
     require_code(k, n)
-    if not 0 <= down <= 1:
-        reason = f"down is a share of the nodes from 0 to 1, not {down}"
-        raise LabError(reason)
+    validate(0 <= down <= 1, "down is a share of the nodes from 0 to 1", down, LabError)
     return sum(comb(n, up) * (1 - down) ** up * down ** (n - up) for up in range(k))
 
 

@@ -11,7 +11,7 @@ from zlib import crc32
 
 from msgspec import Meta, Struct
 
-from p2pkit.core import Event, LocalProtocolError
+from p2pkit.core import Event, validate
 from p2pkit.systems.storage.protocol import members
 from p2pkit.systems.storage.protocol.reed_solomon import require_code
 
@@ -126,12 +126,7 @@ class StorageConfig(members.MemberConfig, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         k, n = self.k, self.n
         require_code(k, n)
-        if self.w is not None and not k <= self.w <= n:
-            reason = f"w is from k={k} to n={n} fragments, not {self.w}"
-            raise LocalProtocolError(reason)
-        if self.repair_at and not k <= self.repair_at < n:
-            reason = (
-                f"repair_at is at least k={k} and less than n={n}, or 0 for no repair, "
-                f"not {self.repair_at}"
-            )
-            raise LocalProtocolError(reason)
+        wanted = f"w is from k={k} to n={n} fragments"
+        validate(self.w is None or k <= self.w <= n, wanted, self.w)
+        wanted = f"repair_at is at least k={k} and less than n={n}, or 0 for no repair"
+        validate(not self.repair_at or k <= self.repair_at < n, wanted, self.repair_at)
