@@ -502,7 +502,9 @@ class ScheduleRunner:
             self._call()
         except NodeCrashed as error:  # in `save` or `restore`: a bug in the protocol
             self._run.record_crash(error.node, error.event)
-        except (P2PError, TimeoutError) as error:
+        except Exception as error:  # on sockets, it would only end the timer's thread
+            if self._run.is_virtual and not isinstance(error, P2PError | TimeoutError):
+                raise
             if not self._run.watching.is_closed:
                 self._run.failed_step = self._run.failed_step or error
         self._schedule_next(self._clock)

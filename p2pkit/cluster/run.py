@@ -45,6 +45,7 @@ from p2pkit.core import (
     Crashed,
     CrashWarning,
     NoSocketLeft,
+    P2PError,
     Record,
     RequestTimeout,
     Rng,
@@ -633,7 +634,8 @@ class Run:
         if (error := self.failed_step) is not None:
             self.failed_step = None
             notes = getattr(error, "__notes__", ())
-            reason = "\n".join([f"a scheduled step failed: {error}", *notes])
+            cause = error if isinstance(error, P2PError) else repr(error)
+            reason = "\n".join([f"a scheduled step failed: {cause}", *notes])
             raise ClusterError(reason) from error
 
     def _mark_reported(self, error: Exception) -> None:

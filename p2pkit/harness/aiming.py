@@ -19,7 +19,7 @@ from p2pkit.cluster.nemesis import (
     require_support,
 )
 from p2pkit.cluster.run import Run
-from p2pkit.core import Event, LabError, Rng, brief
+from p2pkit.core import Event, LabError, Rng
 from p2pkit.harness.arguments import is_integer, is_number, require
 from p2pkit.harness.signals import Signal, Signals, simulation_of
 from p2pkit.harness.states import state_of
@@ -244,16 +244,9 @@ class Injector:
             state = state_of(simulation_of(self.run).nodes[record.name].protocol)
         else:
             state = self.run.details(record)
-        if not callable(wanted):
-            return all(name in state and state[name] == wanted[name] for name in wanted)
-        try:
+        if callable(wanted):
             return bool(wanted(state))
-        except Exception as error:
-            if self.run.is_virtual:
-                raise
-            # Any other error would only end the timer's thread.
-            reason = f"the node function of an Aim raised {error!r} for {brief(state)}"
-            raise LabError(reason) from error
+        return all(name in state and state[name] == wanted[name] for name in wanted)
 
     def _arguments(self, aim: Aim, victim: int, peer: int | None) -> tuple[Any, ...]:
         fault, rng = FAULTS[aim.do], self.rng
