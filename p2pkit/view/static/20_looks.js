@@ -204,7 +204,9 @@ class Looks {
     if (this.roles.includes(ATTACKER)) {
       const honest = [...scene.edges.values()].filter(([source]) => !scene.isAttacker(source));
       const poisoned = honest.filter((edge) => scene.isPoisoned(edge)).length;
-      if (poisoned) rows.push(["line", this.colors.attacker, `poisoned entries: ${poisoned} of ${honest.length}`]);
+      const isTraffic = scene.kinds().every((kind) => kind === "talked");
+      const label = isTraffic ? "talked to an attacker" : `poisoned entries: ${poisoned} of ${honest.length}`;
+      if (poisoned) rows.push(["line", this.colors.attacker, label]);
     }
     for (const label of Object.keys(this.messages).filter((one) => this.seen.has(one))) {
       const { shape, color } = this.message(label);
