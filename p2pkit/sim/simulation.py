@@ -492,14 +492,7 @@ def _make_node(
 class SimNode(Node):
     """One node in virtual time."""
 
-    __slots__ = (
-        "_held",
-        "_held_bytes",
-        "decode",
-        "is_listening",
-        "on_message",
-        "sim",
-    )  # fmt: skip
+    __slots__ = ("_held", "_held_bytes", "decode", "is_listening", "on_message", "sim")
 
     def __init__(self, sim: Simulation, name: str, me: Contact, kind: Any) -> None:
         super().__init__(sim, name, me)
@@ -653,16 +646,8 @@ class StreamEnd:
     """One node's end of a stream."""
 
     __slots__ = (
-        "due_s",
-        "framing",
-        "inbox",
-        "is_open",
-        "max_unsplit_bytes",
-        "node",
-        "other",
-        "peer",
-        "retransmitter",
-        "unread_bytes",
+        "due_s", "framing", "inbox", "is_open", "max_unsplit_bytes", "node", "other",
+        "peer", "retransmitter", "unread_bytes",
     )  # fmt: skip
 
     def __init__(self, node: SimStreamNode, peer: Address) -> None:
@@ -793,14 +778,9 @@ class SimStreamNode(SimNode):
     """One node whose protocol runs on streams, in virtual time."""
 
     __slots__ = (
-        "_connect_causes",
-        "_held_calls",
-        "connecting",
-        "framing",
-        "is_reading",
-        "on_stream_message",
-        "streams",
-    )
+        "_connect_causes", "_held_calls", "connecting", "framing", "is_reading",
+        "on_stream_message", "streams",
+    )  # fmt: skip
 
     def __init__(self, sim: Simulation, name: str, me: Contact, kind: Any) -> None:
         super().__init__(sim, name, me, kind)

@@ -271,10 +271,8 @@ def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
 
 
 @check(
-    "4.1",
-    "sketch is a short block locator that finds any fork",
-    points=16, kind="cost",
-    names=("sketch",), height=5_000,
+    "4.1", "sketch is a short block locator that finds any fork", points=16,
+    kind="cost", names=("sketch",), height=5_000,
 )  # fmt: skip
 def builds_locator(subject: Subject, case: Case) -> Verdict:
     top = case["height"] + case.seed % 100

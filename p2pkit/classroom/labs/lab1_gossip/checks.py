@@ -50,10 +50,8 @@ TOO_MANY_REACHED = (
 
 
 @check(
-    "1.1",
-    "Push forwards a new rumor to `fanout` random peers, and reports it",
-    points=7,
-    kind="one peer", names=("Push",),
+    "1.1", "Push forwards a new rumor to `fanout` random peers, and reports it",
+    points=7, kind="one peer", names=("Push",),
 )  # fmt: skip
 def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     push, fanout = subject.protocol("Push", SPEC), case["fanout"]
@@ -275,10 +273,8 @@ COST_BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
 
 
 @check(
-    "2.1",
-    "Monger sends to one peer per round, and answers duplicates with Known",
-    points=7,
-    kind="one peer", names=("Monger",),
+    "2.1", "Monger sends to one peer per round, and answers duplicates with Known",
+    points=7, kind="one peer", names=("Monger",),
 )  # fmt: skip
 def sends_each_round(subject: Subject, case: Case) -> Verdict:
     node = _new_node(subject, "Monger", case)
@@ -524,10 +520,8 @@ IDLE_BANDS = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
 
 
 @check(
-    "3.1",
-    "Repair does push-pull anti-entropy: it compares, sends and requests",
-    points=7,
-    kind="one peer", names=("Repair", "Monger"),
+    "3.1", "Repair does push-pull anti-entropy: it compares, sends and requests",
+    points=7, kind="one peer", names=("Repair", "Monger"),
 )  # fmt: skip
 def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     node = _new_node(subject, "Repair", case)

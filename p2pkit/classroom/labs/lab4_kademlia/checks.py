@@ -717,9 +717,8 @@ def expected_requests(nodes: int, k: int, alpha: int) -> float:
 
 
 @check(
-    "4.2", "values are found despite packet loss and crashes", points=12,
-    kind="lossy", names=KADEMLIA_DEPS, needs=("3.1", "4.1"), runs=3, loss=0.1, dead=0.2,
-    enough=0.93,
+    "4.2", "values are found despite packet loss and crashes", points=12, kind="lossy",
+    names=KADEMLIA_DEPS, needs=("3.1", "4.1"), runs=3, loss=0.1, dead=0.2, enough=0.93,
 )  # fmt: skip
 def survives_faults(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)

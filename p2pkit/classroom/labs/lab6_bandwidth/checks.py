@@ -813,12 +813,9 @@ def heaviest_kind(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "6.3",
-    "Which address sends the most bytes?",
-    points=2,
-    kind="question",
+    "6.3", "Which address sends the most bytes?", points=2, kind="question",
     names=("answer_3",),
-)
+)  # fmt: skip
 def top_talker(subject: Subject, case: Case) -> Verdict:
     spent: Counter[str] = Counter()
     for frame, parts in dht_frames(case["dht_nodes"], case["seed"]):

@@ -77,10 +77,8 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "1.2",
-    "`price` predicts how many tries a Sybil id takes",
-    points=3, kind="simulated",
-    names=("price",),
+    "1.2", "`price` predicts how many tries a Sybil id takes", points=3,
+    kind="simulated", names=("price",),
 )  # fmt: skip
 def predicts_tries(subject: Subject, case: Case) -> Verdict:
     findings = (
@@ -185,10 +183,8 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "2.2",
-    "`Liar` follows the protocol otherwise, so it stays in routing tables",
-    points=4,
-    kind="one peer", names=("Liar",), needs=("2.1",),
+    "2.2", "`Liar` follows the protocol otherwise, so it stays in routing tables",
+    points=4, kind="one peer", names=("Liar",), needs=("2.1",),
 )  # fmt: skip
 def follows_protocol(subject: Subject, case: Case) -> Verdict:
     liar, _, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
@@ -652,10 +648,8 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "5.2",
-    "`Guarded` withstands attackers that follow the admission rules",
-    points=8, kind="lossy",
-    names=GUARDED_DEPS, needs=("5.1",), runs=3, sleepers=30,
+    "5.2", "`Guarded` withstands attackers that follow the admission rules", points=8,
+    kind="lossy", names=GUARDED_DEPS, needs=("5.1",), runs=3, sleepers=30,
 )  # fmt: skip
 def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)

@@ -338,10 +338,8 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
 
 
 @check(
-    "3.1",
-    "Banker grants each host of the quorum the lowest claim among them",
-    points=8,
-    kind="one peer", names=BANKER_DEPS, needs=("1.1",),
+    "3.1", "Banker grants each host of the quorum the lowest claim among them",
+    points=8, kind="one peer", names=BANKER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Banker", case), case["quorum"]
