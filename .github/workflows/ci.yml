@@ -16,14 +16,25 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - id: oldest
+        uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - id: newest
+        uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
       # Also for the containers of `make docker-test`: they run without Docker's
       # AppArmor profile, so Ubuntu's restriction applies to them.
       - name: Allow user namespaces, which private networks need
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Run make test and make test-all, and build the site
+        env:
+          PYTHON: ${{ steps.oldest.outputs.python-path }}
+          P2PKIT_NEWEST_PYTHON: ${{ steps.newest.outputs.python-path }}
         run: |
           sudo git config --system --add safe.directory "$PWD"
-          sudo .ci/run
+          sudo --preserve-env=PYTHON,P2PKIT_NEWEST_PYTHON .ci/run
       - uses: actions/upload-pages-artifact@v3
         with:
           path: site

@@ -1,0 +1,62 @@
+"""The smoke tests pass with the lowest and the newest versions of the dependencies.
+
+`P2PKIT_NEWEST_PYTHON` names the interpreter for the newest ones; `.ci/run` sets it.
+"""
+
+import os
+import shutil
+import sys
+
+import pytest
+
+from tests.package.environments import check_demo, run, run_readme_example
+from tests.repository import tree
+
+pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
+
+PYTHONS = {
+    "lowest-direct": (
+        sys.executable if sys.version_info < (3, 12) else shutil.which("python3.11")
+    ),
+    "highest": os.environ.get("P2PKIT_NEWEST_PYTHON", sys.executable),
+}
+TEST_TOOLS = "hypothesis", "psutil", "pytest-timeout", "pytest-xdist"
+
+
+@pytest.fixture(scope="module", params=PYTHONS)
+def programs(request, uv, wheel, tmp_path_factory):
+    """The `bin` folder of an environment with the extra `student`, without pins."""
+    if not (python := PYTHONS[request.param]):
+        pytest.skip("Python 3.11 is not installed")
+    folder = tmp_path_factory.mktemp(request.param)
+    uv("venv", "--python", python, folder)
+    install = "pip", "install", "--python", folder / "bin/python"
+    wanted = "-r", "pyproject.toml", "--extra=student"
+    uv(*install, f"--resolution={request.param}", *wanted)
+    uv(*install, wheel, *TEST_TOOLS)  # keeps the versions that are installed
+    return folder / "bin"
+
+
+def test_smoke_tests_pass(programs):
+    # Unpinned libraries warn about each other; only warnings in our code are errors.
+    options = "-o filterwarnings=error:::p2pkit.*"
+    smoke = "make", "--assume-old=env", "smoke", f"BIN={programs}"
+
+    assert " passed" in run(*smoke, cwd=tree.ROOT, PYTEST_ADDOPTS=options)
+
+
+def test_readme_example_and_demo_run(programs, tmp_path):
+    assert "hello" in run_readme_example(programs, tmp_path)
+    check_demo(programs, tmp_path)
+
+
+@pytest.mark.parametrize("command", ["", "node", "test", "grade", "labs release"])
+def test_commands_show_their_help(programs, command):
+    assert "Usage" in run(programs / "p2pkit", *command.split(), "--help")
+
+
+def test_first_lecture_runs(programs, tmp_path):
+    lecture = shutil.copy(min(tree.ROOT.glob("notebooks/*.ipynb")), tmp_path)
+    nbval = "--nbval-lax", "--nbval-current-env"
+
+    run(programs / "pytest", *nbval, lecture, cwd=tmp_path)
