@@ -185,6 +185,16 @@ def test_no_cell_reassigns_a_name_that_an_earlier_cell_needs(lecture):
         needed |= operands(code, "LOAD_NAME", "LOAD_GLOBAL", nested=True) - bound
 
 
+def test_predictions_read_only_the_trace_of_a_cluster_that_gets_closed(lecture):
+    """After *Start over*, a reader runs these cells again."""
+    code = "\n".join(one.source for one in cells(lecture, "code") if not is_check(one))
+    closed = set(re.findall(r"(\w+)\.close\(\)", code))
+
+    for cell in calling(lecture, "Predict"):
+        nodes = ast.walk(ast.parse(re.sub(r"\w+\.trace\b", "trace", cell.source)))
+        assert not closed & {one.id for one in nodes if isinstance(one, ast.Name)}
+
+
 def test_no_lecture_cell_outputs_a_bare_tuple(lecture):
     for cell in cells(lecture, "code"):
         for last in syntax(cell).body[-1:]:
