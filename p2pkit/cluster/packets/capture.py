@@ -471,12 +471,12 @@ def open_source(wanted: CaptureSpec, name: str) -> Source:
     Raises `CaptureError` if the source is unknown or not permitted.
     """
     if wanted.run.fleet is not None:
-        wanted = "over many machines source is auto or tap"
-        validate(name in ("auto", "tap"), wanted, name, CaptureError)
+        expected = "over many machines source is auto or tap"
+        validate(name in ("auto", "tap"), expected, name, CaptureError)
         return RemoteTapSource(wanted, wanted.run.fleet)
     if name != "auto":
-        wanted = f"source is one of auto, {', '.join(SOURCES)}"
-        validate(name in SOURCES, wanted, name, CaptureError)
+        expected = f"source is one of auto, {', '.join(SOURCES)}"
+        validate(name in SOURCES, expected, name, CaptureError)
         return SOURCES[name](wanted)
     refusals = []
     for make in SOURCES.values():
