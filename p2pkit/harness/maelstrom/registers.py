@@ -40,6 +40,7 @@ def linearizable(calls: Sequence[Call]) -> Verdict:
     every = unique + [one for one in calls if _key(one) in repeating]
     kept = {one.began_seq for one in every}
     unchecked = sum(x.outcome == "ok" and x.began_seq not in kept for x in calls)
+    found = Verdict(PROPERTY, 0, 0)
     # A stale read has a shorter proof than the search gives, and needs no search.
     for what, claim, some in (
         ("A read misses a write that had taken effect:", _LAST_WRITE, unique),

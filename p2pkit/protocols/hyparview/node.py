@@ -333,7 +333,8 @@ class Views:
     """
 
     def __init__(self, node: HyParView) -> None:
-        self.ctx, self.config, self.links = node.ctx, node.config, node.links
+        self.ctx, self.links = node.ctx, node.links
+        self.config: HyParViewConfig = node.config
         # Dicts, not sets: iteration order affects messages and must be deterministic.
         self.active: dict[Address, None] = {}
         self.passive: dict[Address, None] = {}
