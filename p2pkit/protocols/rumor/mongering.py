@@ -13,6 +13,7 @@ from typing import Any, ClassVar
 from p2pkit.core import (
     Address,
     Context,
+    Dropped,
     Message,
     MsgpackCodec,
     Operation,
@@ -122,6 +123,7 @@ class Rumor(Rounds):
 
     def _on_ask(self, sender: Address) -> None:
         if self.asks >= self.config.max_asks:
+            self.ctx.emit(Dropped("a pull request", "raise max_asks"))
             raise RemoteProtocolError("too many questions in one round")
         self.asks += 1
         self._send_hot(sender, self.round)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pkit import Cluster
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.rumor import Cooled, Learned, Rumor, RumorConfig, rumor_id
 from p2pkit.protocols.rumor.messages import Tell
@@ -325,3 +326,15 @@ def test_node_with_empty_view_answers_pulls_and_then_stops(site):
 
     assert recipients(one) == [A]
     assert one.ctx.events[-1] == Cooled(ID)
+
+
+@pytest.mark.parametrize(("max_asks", "warns"), [(3, True), (16, False)])
+def test_a_hub_that_refuses_pull_requests_warns(max_asks, warns, caplog):
+    star = [(0, leaf) for leaf in range(1, 8)]
+    settings = {"mode": "pull", "max_asks": max_asks, "topology": star}
+
+    with Cluster(Rumor, 8, carrier="virtual", **settings) as cluster:
+        cluster[0].publish(NEWS)
+        cluster.advance(5)
+
+    assert ("raise max_asks" in caplog.text) == warns
