@@ -87,6 +87,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     to = {peer: sum(one.to == peer for one in sent) for peer in node.neighbors}
     silent, others = node.neighbors[3], node.neighbors[:3] + node.neighbors[4:]
     first = harness.down
+    node.wait(config.silence_s)  # this member never receives a heartbeat
     fresh = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
     times: list[tuple[float, list[Address]]] = []
     for _ in range(24):
@@ -114,11 +115,13 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "only the member that times out is declared dead, once",
-            late == [silent], f"Down({silent[0]})", f"{[one[0] for one in late]}",
+            late == [silent] and len(harness.down) == FAKE_PEERS,
+            f"Down({silent[0]}); all {FAKE_PEERS} in time if none ever sends a beat",
+            f"{[one[0] for one in late]}; {len(harness.down)} if none sends a beat",
             "check every member's silence in each period", 2.0,
         ),
     )  # fmt: skip
-    required = (0,) if silent in late else (0, 2)
+    required = (0,) if set(late) == {silent} else (0, 2)
     return Verdict(essential(findings, *required), case.seed, fresh.node.last_events())
 
 
@@ -265,8 +268,8 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             "store the requester and its tag under the tag of your ping", 2.0,
         ),
         ask(
-            "an answer is passed on once", bool(replies) and not any(again),
-            "no message",
+            "an answer is passed on once", any(replies) and not any(again),
+            "an Ack for the first answer, and no message for its duplicate",
             "; ".join(listed(one, node) for one in again), "forget it when it has come",
         ),
     )  # fmt: skip
@@ -324,12 +327,14 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
     node, config = harness.node, harness.config
+    for peer in node.neighbors:  # each has refuted a suspicion before
+        node.hear(peer, wire.Ack(999, (wire.News(peer, "alive", 1),)))
     ping = harness.probe()
     updates: list[wire.News] = []
     for _ in range(round(1.5 * config.period_s / STEP_S)):
         updates += [news for one in node.wait(STEP_S)
                  for news in getattr(one.message, "news", ())]  # fmt: skip
-    suspicion = wire.News(ping.to, "suspect", 0) if ping else None
+    suspicion = wire.News(ping.to, "suspect", 1) if ping else None
     early = list(harness.down)
     node.wait(config.suspicion_s)
     is_delayed = not early and bool(harness.down)
@@ -337,7 +342,7 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
         Finding(
             "an unresponsive member is suspected first, and the suspicion is spread",
             1.0 if suspicion in updates and not early else is_delayed / 2,
-            "News(about, 'suspect', 0), no Down yet",
+            "News(about, 'suspect', 1) for a member known as alive 1, no Down yet",
             f"{len(updates)} updates, {len(early)} declared dead",
             "a failed probe is a suspicion, with the incarnation that you know",
             2.0,
@@ -389,22 +394,24 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     """Check how a member applies updates that it receives about other members."""
     harness = Harness(swim, case)
     node, config = harness.node, harness.config
-    sender, saved, lost = node.neighbors[0], node.neighbors[1], node.neighbors[2]
-    updates = (wire.News(saved, "suspect", 0), wire.News(lost, "suspect", 0))
+    sender, saved, lost, twice, reported = node.neighbors[:5]
+    updates = tuple(wire.News(one, "suspect", 0) for one in (saved, lost, twice))
     node.hear(sender, wire.Ack(999, updates))
     node.hear(sender, wire.Ack(999, (wire.News(lost, "alive", 0),)))  # no refutation
-    node.hear(sender, wire.Ack(999, (wire.News(saved, "alive", 1),)))
-    for _ in range(round((config.suspicion_s + 0.5) / STEP_S)):
+    for peer in (saved, twice):
+        node.hear(sender, wire.Ack(999, (wire.News(peer, "alive", 1),)))
+    for step in range(steps := round((config.suspicion_s + 0.5) / STEP_S)):
+        if step == steps // 2:  # the first suspicion's timer must not end this one
+            node.hear(sender, wire.Ack(999, (wire.News(twice, "suspect", 1),)))
         for one in without_updates(node.wait(STEP_S)):
             if isinstance(one.message, wire.Ping):
                 node.hear(one.to, wire.Ack(one.message.tag))
-    reported = node.neighbors[4]
     node.hear(sender, wire.Ack(999, (wire.News(reported, "dead", 0),)))
     return [
         ask(
             "a higher incarnation ends a suspicion, the same one does not",
-            lost in harness.down and saved not in harness.down,
-            "only the suspect without a refutation is declared dead",
+            lost in harness.down and {saved, twice}.isdisjoint(harness.down),
+            "only the unrefuted suspect is dead; a new suspicion gets its full time",
             f"{[node.name_of(one) for one in harness.down]}",
             "when the time is over, look whether the belief is still the same", 2.0,
         ),

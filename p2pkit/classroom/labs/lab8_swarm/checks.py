@@ -154,15 +154,15 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
     liar = node.hear(6, Slot())
     asked = [one.message for one in first + second]
     among_equals = _first_requests(subject, case)
+    is_common = bool(among_equals & {Ask(0), Ask(5)})
     left = [] if Ask(0) in asked else [Ask(0)]  # of neighbor 2's pieces
     is_asking = bool(first)
     findings = (
         ask(
             "it is the one that the fewest neighbors have",
-            [one.message for one in first] == [Ask(3)] and Ask(0) not in among_equals,
+            [one.message for one in first] == [Ask(3)] and not is_common,
             f"Ask(3), which one neighbor has; no common piece in {TRIES} more tries",
-            listed(first, node)
-            + ("; a common piece in another try" if Ask(0) in among_equals else ""),
+            listed(first, node) + ("; a common piece in a try" if is_common else ""),
             "count for each piece how many neighbors have it", 2.0,
         ),
         ask(
@@ -199,12 +199,13 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
 
 
 def _first_requests(subject: Subject, case: Case) -> set[Ask]:
-    """Return what new peers request when pieces 1 to 4 are rarer than piece 0."""
+    """Return what new peers request when pieces 1 to 4 are rarer than 0 and 5."""
     asked = set()
     for seed in seeds_of(case.seed, TRIES):
         node, _ = _new_peer(subject, "Picker", case, seed)
-        node.hear(1, Have((0,)))
-        node.hear(0, Have(tuple(range(5))))
+        node.hear(1, Have((0, 5)))
+        for neighbor in (0, 2):  # even the rarest pieces have two copies
+            node.hear(neighbor, Have(tuple(range(6))))
         asked |= {one.message for one in node.hear(0, Slot())}
     return asked
 
@@ -318,12 +319,13 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
     """Check which neighbors a peer unchokes in each choking round."""
     node, file = _new_peer(subject, "Trader", case)
     node.ask("share", [(0, file[0])])
-    node.hear(NEIGHBORS - 1, Have(tuple(range(len(file)))))  # needs nothing
+    seeder = node.neighbors[-1]  # uploads the most, but needs nothing
+    node.hear(seeder, Have(tuple(range(len(file)))))
     givers = set(node.neighbors[1 : case["slots"]])
     coming, given = list(range(2, len(file))), list[set[Address]]()
     node.hear(case["slots"], Piece(1, file[1]))  # also uploads, but less
     for _ in range(TURNS):
-        for giver in sorted(givers):
+        for giver in (seeder, seeder, *sorted(givers)):
             if coming:
                 number = coming.pop()
                 node.hear(giver, Piece(number, file[number]))
@@ -335,7 +337,7 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
     others = set(node.neighbors[:-1]) - givers
     findings = (
         ask(
-            f"the {len(givers)} best uploaders are unchoked in every turn",
+            f"the {len(givers)} best interested uploaders are unchoked in every turn",
             is_fair, f"they have a slot in each of {len(later)} turns",
             f"in {sum(givers <= turn for turn in later)} of them",
             "rank the interested neighbors by their recent uploads", 3.0,

@@ -1,0 +1,57 @@
+"""A solution that breaks one rule of a lab's text loses points at that rule's check."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from p2pkit.classroom.lab_files import Course, marked
+from p2pkit.classroom.labs import LabSession, find
+
+COURSE = Course(Path(__file__).parents[3] / "labs")
+
+
+def points(slug: str, cells: str, check_id: str, old: str, new: str) -> set[float]:
+    """Return what five students earn at a check after one edit of the solution."""
+    code = {mark.grade_id: cell.source for cell, mark in marked(COURSE.source(slug))}
+    source = "\n".join(code[one] for one in cells.split())
+    assert source.count(old) == 1
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    exec(source.replace(old, new), names)
+    return {LabSession(find(slug), names, ticket=x).check(check_id) for x in "abcde"}
+
+
+@pytest.mark.parametrize(
+    ("check_id", "old", "new", "expected"),
+    [
+        ("1.1", "self.heard_s[sender] = self.ctx.now()", "pass", 0),
+        ("1.1", "get(peer, 0.0)", "get(peer, self.ctx.now())", 2.5),
+        ("1.1", "> self.config.silence_s", "> 2 * self.config.silence_s", 2.5),
+        ("1.1", "get(peer, 0.0)", "setdefault(peer, self.ctx.now())", 5),  # correct
+        ("2.2", "self.say(asker, Ack(tag))", "pass", 2.4),
+        ("3.2", "self.belief(peer).incarnation", "0", 0),
+        ("3.2", "elif overrides(", 'elif news.state != "alive" and overrides(', 4.9),
+        ("3.2", ") == news:", ').state == "suspect":', 5.6),
+        ("3.2", ") == news:", ").incarnation == news.incarnation:", 7),  # correct
+    ],
+)
+def test_failure_detector(check_id: str, old: str, new: str, expected: float) -> None:
+    cells = "setup heartbeat prober overrides swim"
+
+    assert points("lab5_failure_detection", cells, check_id, old, new) == {expected}
+
+
+@pytest.mark.parametrize(
+    ("check_id", "old", "new", "expected"),
+    [
+        ("2.1", "copies[x] == fewest", "x == max(fit)", 0),
+        ("2.1", "copies[x] == fewest]", "copies[x] == 1] or fit", 0),
+        ("2.1", "copies[x] == fewest", "copies[x] <= fewest", 10),  # correct
+        ("3.1", "best[:earned]", "sorted(self.view, key=self.got.get)[-earned:]", 0),
+        ("3.1", "self.ctx.rng.choice(rest)", "sorted(rest)[self.turn % len(rest)]", 10),
+    ],
+)
+def test_swarm(check_id: str, old: str, new: str, expected: float) -> None:
+    cells = "setup taker picker trader"
+
+    assert points("lab8_swarm", cells, check_id, old, new) == {expected}
