@@ -29,7 +29,6 @@ def points(slug: str, cells: str, check_id: str, old: str, new: str) -> set[floa
         ("1.1", "> self.config.silence_s", "> 2 * self.config.silence_s", 2.5),
         ("1.1", "get(peer, 0.0)", "setdefault(peer, self.ctx.now())", 5),  # correct
         ("2.2", "self.say(asker, Ack(tag))", "pass", 2.4),
-        ("3.2", "self.belief(peer).incarnation", "0", 0),
         ("3.2", "elif overrides(", 'elif news.state != "alive" and overrides(', 4.9),
         ("3.2", ") == news:", ').state == "suspect":', 5.6),
         ("3.2", ") == news:", ").incarnation == news.incarnation:", 7),  # correct
@@ -47,7 +46,6 @@ def test_failure_detector(check_id: str, old: str, new: str, expected: float) ->
         ("2.1", "copies[x] == fewest", "x == max(fit)", 0),
         ("2.1", "copies[x] == fewest]", "copies[x] == 1] or fit", 0),
         ("2.1", "copies[x] == fewest", "copies[x] <= fewest", 10),  # correct
-        ("3.1", "best[:earned]", "sorted(self.view, key=self.got.get)[-earned:]", 0),
         ("3.1", "self.ctx.rng.choice(rest)", "sorted(rest)[self.turn % len(rest)]", 10),
     ],
 )

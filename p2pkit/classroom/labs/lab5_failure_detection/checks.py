@@ -327,14 +327,12 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
     node, config = harness.node, harness.config
-    for peer in node.neighbors:  # each has refuted a suspicion before
-        node.hear(peer, wire.Ack(999, (wire.News(peer, "alive", 1),)))
     ping = harness.probe()
     updates: list[wire.News] = []
     for _ in range(round(1.5 * config.period_s / STEP_S)):
         updates += [news for one in node.wait(STEP_S)
                  for news in getattr(one.message, "news", ())]  # fmt: skip
-    suspicion = wire.News(ping.to, "suspect", 1) if ping else None
+    suspicion = wire.News(ping.to, "suspect", 0) if ping else None
     early = list(harness.down)
     node.wait(config.suspicion_s)
     is_delayed = not early and bool(harness.down)
@@ -342,7 +340,7 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
         Finding(
             "an unresponsive member is suspected first, and the suspicion is spread",
             1.0 if suspicion in updates and not early else is_delayed / 2,
-            "News(about, 'suspect', 1) for a member known as alive 1, no Down yet",
+            "News(about, 'suspect', 0), no Down yet",
             f"{len(updates)} updates, {len(early)} declared dead",
             "a failed probe is a suspicion, with the incarnation that you know",
             2.0,

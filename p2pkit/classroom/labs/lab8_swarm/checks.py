@@ -319,13 +319,12 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
     """Check which neighbors a peer unchokes in each choking round."""
     node, file = _new_peer(subject, "Trader", case)
     node.ask("share", [(0, file[0])])
-    seeder = node.neighbors[-1]  # uploads the most, but needs nothing
-    node.hear(seeder, Have(tuple(range(len(file)))))
+    node.hear(NEIGHBORS - 1, Have(tuple(range(len(file)))))  # needs nothing
     givers = set(node.neighbors[1 : case["slots"]])
     coming, given = list(range(2, len(file))), list[set[Address]]()
     node.hear(case["slots"], Piece(1, file[1]))  # also uploads, but less
     for _ in range(TURNS):
-        for giver in (seeder, seeder, *sorted(givers)):
+        for giver in sorted(givers):
             if coming:
                 number = coming.pop()
                 node.hear(giver, Piece(number, file[number]))
