@@ -548,8 +548,8 @@ def private_folder() -> Path:
     The path of a Unix socket is limited to 107 bytes.
     """
     base = os.path.abspath(tempfile.gettempdir())
-    # ZeroMQ endpoints must be UTF-8, and not every file name is.
-    fits = len(os.fsencode(base)) <= 60 and base.isprintable()
+    # ZeroMQ endpoints must be UTF-8, and not every file name is. Windows has no /tmp.
+    fits = (len(base) <= 60 and base.isascii()) or sys.platform == "win32"
     prefix = f"p2pkit-{os.getpid()}-"
     return Path(tempfile.mkdtemp(prefix=prefix, dir=base if fits else "/tmp"))
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 import logging
+import signal
 import socket
 import sys
 import warnings
@@ -352,7 +353,7 @@ class Run:
     def pause(self, node: NodeRecord) -> None:
         """Pause a node: it handles no messages or timers."""
         node.require("alive")
-        if self._has_own_process(node):
+        if self._has_own_process(node) and hasattr(signal, "SIGSTOP"):  # not on Windows
             # A stopped process cannot reply, so fetch its state first.
             node.disk = self.hosts.request(node.host, "save", node.name)
             seen = self._snapshot_of(node)
@@ -368,7 +369,7 @@ class Run:
     def resume(self, node: NodeRecord) -> None:
         """Resume a paused node."""
         node.require("paused")
-        if self._has_own_process(node):
+        if self._has_own_process(node) and hasattr(signal, "SIGCONT"):
             self.carrier.signal(node.host, "resume")
             node.paused_snapshot = node.final_wire = None
         else:

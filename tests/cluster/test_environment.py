@@ -12,6 +12,9 @@ from textwrap import dedent
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.cluster.options import private_folder
+from p2pkit.cluster.processes.programs import start_program
+from p2pkit.core import SpawnFailed
 from tests.support.pinger import Pinger
 
 pytestmark = pytest.mark.sockets
@@ -175,3 +178,59 @@ def test_cluster_starts_with_a_long_multibyte_temp_path(monkeypatch):
 
         with Cluster(Pinger, 1, 1) as cluster:
             assert cluster[0].state == "alive"
+
+
+def test_control_socket_has_the_same_path_in_every_locale(monkeypatch):
+    with tempfile.TemporaryDirectory("\xe9", dir="/tmp") as home:
+        monkeypatch.setattr(tempfile, "tempdir", home)
+        (folder := private_folder()).rmdir()
+
+    assert str(folder).isascii()
+
+
+def test_windows_keeps_a_long_temp_path(monkeypatch, tmp_path):
+    (home := tmp_path / ("x" * 70)).mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(home))
+    monkeypatch.setattr(sys, "platform", "win32")
+
+    assert private_folder().parent == home
+
+
+def test_windows_refuses_external_programs_with_advice(monkeypatch):
+    monkeypatch.setattr(sys, "platform", "win32")
+
+    with pytest.raises(SpawnFailed, match="use WSL"):
+        start_program([sys.executable, "-V"], {}, ".")
+
+
+@pytest.mark.slow
+def test_modules_import_and_nodes_pause_without_unix_names(tmp_path):
+    code = """
+        import asyncio, importlib, os, pkgutil, select, signal, sys
+        import p2pkit
+        for module, names in {
+            signal: "SIGKILL SIGSTOP SIGCONT SIGCHLD SIGHUP SIGALRM SIGPROF setitimer",
+            os: "fork killpg setsid WNOHANG pread pwrite sched_getaffinity",
+            select: "poll POLLIN POLLOUT",
+        }.items():
+            for name in names.split():
+                vars(module).pop(name, None)
+        sys.modules.update(fcntl=None, resource=None)
+        for _, name, _ in pkgutil.walk_packages(p2pkit.__path__, "p2pkit."):
+            try:
+                name.endswith("__main__") or importlib.import_module(name)
+            except ImportError as error:  # libraries still take this system for Unix
+                trace = error.__traceback__
+                while trace.tb_next:
+                    trace = trace.tb_next
+                if trace.tb_frame.f_globals["__name__"].startswith("p2pkit"):
+                    raise
+        signal.SIGKILL = 9  # for the Unix version of Popen.kill
+        with p2pkit.Cluster(p2pkit.protocols.Kademlia, 2, 2) as cluster:
+            key = cluster.wait_ready()[0].put(b"works")
+            cluster.pause(1)
+            print(cluster[1].state)
+            cluster.resume(1)
+            print(cluster[1].get(key))
+    """
+    assert run(tmp_path, code) == ["paused", "b'works'"]

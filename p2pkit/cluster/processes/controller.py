@@ -7,6 +7,7 @@ through a queue and wait for a `Future`, so Ctrl-C interrupts only the wait.
 import itertools
 import pickle
 import socket
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -122,7 +123,7 @@ class Controller:
             raise ClusterError(reason) from error
 
     def _listen(self) -> str:
-        if self.fleet is None and zmq.has("ipc"):
+        if self.fleet is None and zmq.has("ipc") and sys.platform != "win32":
             self._router.bind(endpoint := f"ipc://{self._folder / 'control'}")
             return endpoint
         if self.fleet is None:

@@ -187,13 +187,13 @@ def run_keeper(channel: socket.socket, output: int, supervisor: int = 0) -> None
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36  # <linux/prctl.h>
 
 
-def die_with_parent(parent: int, number: int = signal.SIGKILL) -> None:
+def die_with_parent(parent: int, number: int | None = None) -> None:
     """Request this signal when `parent` dies, even if this process is stopped.
 
-    Exits immediately if `parent` has already died.
+    The default is SIGKILL. Exits immediately if `parent` has already died.
     """
     if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number or signal.SIGKILL)
     if os.getppid() != parent:
         os._exit(0)
 

@@ -278,6 +278,9 @@ def start_program(
     pipes, and its `lines` are those of stderr only. With `log`, it appends them to that
     file instead.
     """
+    if sys.platform == "win32":
+        reason = f"cannot start {argv[0]} on Windows: use WSL or a Linux container"
+        raise SpawnFailed(reason)
     if log is None:
         output, written = os.pipe()
     else:
