@@ -126,7 +126,8 @@ def is_allowed(name: str) -> bool:
 
 def load_allowed(names: Sequence[str]) -> None:
     """Import those of `names` that are allowed, while files can still be read."""
-    more = ["numpy.random"] if "numpy" in names else []  # numpy loads it lazily
+    lazy = ("fft", "ma", "polynomial", "random")  # `median` and `unique` import `ma`
+    more = [f"numpy.{one}" for one in lazy] if "numpy" in names else []
     for name in filter(is_allowed, [*names, *more]):
         with suppress(ImportError):  # reported later, at the student's import statement
             importlib.import_module(name)

@@ -15,7 +15,7 @@ along with the fork command.
 from __future__ import annotations
 
 import gc
-import importlib
+import importlib.util
 import os
 import pickle
 import signal
@@ -37,7 +37,10 @@ from p2pkit.classroom.sandbox.child import (
 )
 from p2pkit.classroom.sandbox.isolation import Isolation, die_with_parent
 
-LAZY_MODULES = ("_strptime", "encodings.ascii", "encodings.latin_1", "encodings.utf_16")
+LAZY_MODULES = (
+    "_strptime", "array", "encodings.ascii", "encodings.latin_1", "encodings.utf_16",
+    "_colorize",  # not in every version
+)  # fmt: skip
 """Modules that the standard library imports lazily, on first use."""
 
 EXIT_GRACE_S = 0.05
@@ -197,7 +200,7 @@ def main(
         second = os.dup(second)
     os.dup2(0, CONTROL_FD)
     null = os.open(os.devnull, os.O_RDWR)
-    for name in LAZY_MODULES:
+    for name in filter(importlib.util.find_spec, LAZY_MODULES):
         importlib.import_module(name)
     guards.load_allowed(preload)
     knows_checks = os.fork() == 0

@@ -12,7 +12,13 @@ import pytest
 
 from p2pkit.classroom.grading import confine
 from p2pkit.classroom.sandbox import isolation
-from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable, require_isolation
+from p2pkit.classroom.sandbox.child import Cell
+from p2pkit.classroom.sandbox.sandbox import (
+    Sandbox,
+    SandboxSubject,
+    SandboxUnavailable,
+    require_isolation,
+)
 from tests.support.sandbox import needs_sandbox
 
 IN_A_CONTAINER = """
@@ -103,3 +109,18 @@ def test_availability_check_works_without_the_resource_module() -> None:
         isolation.why_no_seccomp() != run.stdout.strip()
         or platform.system() == "Windows"
     )
+
+
+@needs_sandbox
+@pytest.mark.parametrize(
+    ("module", "code", "expected"),
+    [
+        ("numpy", "float(numpy.median(numpy.unique([1.0, 2.0, 2.0])))", 1.5),
+        ("difflib", "list(difflib.unified_diff(['a'], ['b']))[-1]", "+b"),
+    ],
+)
+def test_allowed_libraries_find_their_lazy_imports(module, code, expected):
+    with Sandbox([module]) as sandbox:
+        sandbox.load([Cell(1, "a cell", f"import {module}\nanswer = {code}")])
+
+        assert SandboxSubject(sandbox).value("answer") == expected
