@@ -341,7 +341,9 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         context = {"message": "Exception in callback", "exception": error}
         self.call_exception_handler(context | more)
 
-    def _accept_connection2(self, factory: Any, sock: Any, *rest: Any) -> Any:
+    def _accept_connection2(
+        self, factory: Any, sock: Any, *rest: Any, **kwargs: Any
+    ) -> Any:
         def make_protocol() -> Any:
             try:
                 return factory()
@@ -350,7 +352,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
                 self._callback_failed(error)
                 raise
 
-        return super()._accept_connection2(make_protocol, sock, *rest)  # type: ignore[misc]
+        return super()._accept_connection2(make_protocol, sock, *rest, **kwargs)  # type: ignore[misc]
 
     def _on_task_done(self, task: Any) -> None:
         del self.tasks[task]
@@ -476,11 +478,13 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             raise os_error(errno.EBADF)
         return self.host.sockets[fd]
 
-    def _watch(self, direction: int, fd: Any, callback: Any, *args: Any) -> Any:
+    def _watch(
+        self, direction: int, fd: Any, callback: Any, *args: Any, context: Any = None
+    ) -> Any:
         sock = self.socket_of(fd)
         if (before := sock.handles[direction]) is not None:
             before.cancel()
-        sock.handles[direction] = handle = NodeHandle(0.0, callback, args, None)
+        sock.handles[direction] = handle = NodeHandle(0.0, callback, args, context)
         if sock.is_ready(direction):
             self.woken[sock] = None
         return handle

@@ -60,3 +60,13 @@ def test_first_lecture_runs(programs, tmp_path):
     nbval = "--nbval-lax", "--nbval-current-env"
 
     run(programs / "pytest", *nbval, lecture, cwd=tmp_path)
+
+
+def test_code_that_depends_on_python_internals_works(programs):
+    tests = (
+        "tests/aio/test_differential.py",
+        "tests/classroom/sandbox/test_other_machines.py",
+    )
+    options = "-o", "filterwarnings=error:::p2pkit.*"
+
+    run(programs / "pytest", *options, *tests, cwd=tree.ROOT)
