@@ -103,5 +103,6 @@ def _wait(seconds: float | None) -> None:
 def _print_summary(packets: Packets) -> None:
     path, note = packets.path, metadata_path(packets.path)
     say(f"{len(packets):,} packets in {path}, their balance in {note}")
-    say(f"wireshark {path} opens it; and in Python:")
-    say(f'from p2pkit.observe.capture import Packets; Packets.open("{path}")')
+    quoted = f'"{path}"' if " " in str(path) else path  # for any system's shell
+    say(f"wireshark {quoted} opens it; and in Python:")
+    say(f"from p2pkit.observe.capture import Packets; Packets.open({str(path)!r})")

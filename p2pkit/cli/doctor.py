@@ -137,6 +137,8 @@ def tshark() -> ProbeResult:
 def package(name: str, extra: str, purpose: str) -> ProbeResult:
     """Check whether an optional package is installed; if not, name its extra."""
     if find_spec(name) is None:
+        if extra in ("clients", "fast"):  # pip skips these silently on some platforms
+            purpose += " (optional; not built for every platform and Python)"
         return "missing", "not installed", f"For {purpose}: {install_line(extra)}"
     try:
         return "ok", metadata.version(name), ""

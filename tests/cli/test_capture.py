@@ -144,3 +144,23 @@ def test_capturing_by_port_fails_clearly_without_privileges(ordinary_user, out):
         "p2pkit: packet socket refused: Operation not permitted. Capturing a running"
     )
     assert not (ordinary_user.home / "a.pcapng").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "source"), [(r"C\Users\Ada L", "tap"), ("not UTF-8 \udce9", "ring")]
+)
+def test_captures_to_an_unusual_path_and_quotes_it(tmp_path, name, source):
+    if source == "ring":
+        packet_socket().close()
+    out = tmp_path / f"{name}.pcapng"
+
+    run = p2pkit(
+        "capture", "kademlia", "put", "hello", "--nodes", "2", "--out", str(out),
+        "--source", source, errors="replace",
+    )  # fmt: skip
+
+    assert (run.returncode, run.stderr) == (0, "")
+    *_, shell, python = run.stdout.splitlines()
+    assert shell.startswith(f'wireshark "{tmp_path}')
+    subprocess.run([sys.executable, "-c", f"{python}.balance"], check=True)

@@ -41,3 +41,10 @@ def test_packet_sockets_are_probed_on_host_and_private_networks(monkeypatch):
 
     assert outside[:2] == ("limited", "Operation not permitted")
     assert inside[0] == "limited"
+
+
+@pytest.mark.parametrize("name", ["libtorrent", "uvloop"])
+def test_advice_says_that_pip_may_skip_a_package(monkeypatch, name):
+    monkeypatch.setattr(doctor, "find_spec", lambda _: None)
+
+    assert "not built for every platform" in doctor.CHECKS[name]()[2]

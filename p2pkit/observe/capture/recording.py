@@ -307,7 +307,8 @@ def main() -> None:
     control = socket.socket(fileno=os.dup(0))
     line = _read_line(control) or sys.exit(0)
     try:
-        Recorder(control, msgspec.json.decode(line, type=RecorderConfig)).run()
+        # msgspec's parser rejects the surrogates in a path that is not UTF-8.
+        Recorder(control, msgspec.convert(json.loads(line), RecorderConfig)).run()
     except OSError as error:
         _reply(control, {"failed": f"{error.strerror or error}"})
 
