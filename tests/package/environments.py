@@ -10,7 +10,7 @@ from tests.repository import tree
 
 CONSTRAINTS = tree.ROOT / "constraints.txt"
 # Without what points to this checkout; a git hook, for one, sets the GIT_ variables.
-INHERITED = ("PYTHON", "PYTEST", "GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE")
+INHERITED = ("PYTHON", "PYTEST", "MAKE", "GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE")
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith(INHERITED)}
 
 
