@@ -6,6 +6,7 @@ import enum
 import gc
 import logging
 import random
+import signal
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -530,6 +531,14 @@ _STARTUP_CODE = (
     "import sys, typing; sys.path.insert(0, {root!r}); import p2pkit; "
     "sys.path.append(sys.path.pop(0)); from {module} import main; main()"
 )
+
+
+def signal_name(number: int) -> str:
+    """Return a name such as ``SIGKILL``, for a message."""
+    try:
+        return signal.Signals(number).name
+    except ValueError:  # most of the realtime signals have no name
+        return f"signal {number}"
 
 
 def command(module: str) -> list[str]:

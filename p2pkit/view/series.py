@@ -6,16 +6,13 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate, pairwise
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from p2pkit.core import Counters, LocalProtocolError, Record
-from p2pkit.observe.frames import Film
+from p2pkit.observe.frames import Film, MessageTransit
 from p2pkit.observe.paths import hops_of, news_of
 from p2pkit.view.layout import overlay_of
 from p2pkit.view.picture import MEASURES, measure_nodes
-
-if TYPE_CHECKING:
-    from p2pkit.observe.frames import MessageTransit
 
 DEFAULT_BINS = 50
 """Default number of time bins in a curve."""

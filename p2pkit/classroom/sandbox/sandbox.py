@@ -25,6 +25,7 @@ from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAccount
 from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
 from p2pkit.core.context import StreamContext
+from p2pkit.core.driver import signal_name
 from p2pkit.harness.scenario import ProtocolSpec
 from p2pkit.harness.subject import (
     Examined,
@@ -338,7 +339,7 @@ class ChildConnection:
             self.was_fatal = True
             return f"used more than {limit_s} s of processor time: {ENDLESS_HINT}"
         if death.signal and not death.was_ours:
-            return f"was ended by {_signal_name(death.signal)}"
+            return f"was ended by {signal_name(death.signal)}"
         return why or f"ended itself with status {death.status}"
 
     def _validate(self, answer: wire.Answer) -> None:
@@ -359,13 +360,6 @@ class ChildConnection:
         self.sandbox.add_notice(self.dead)
         self.sandbox.account.on_death(self.dead, self.was_fatal)
         raise StudentError(self.dead)
-
-
-def _signal_name(number: int) -> str:
-    try:
-        return signal.Signals(number).name
-    except ValueError:  # most of the realtime signals have no name
-        return f"signal {number}"
 
 
 class ZygoteClient:

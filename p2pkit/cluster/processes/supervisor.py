@@ -30,7 +30,7 @@ import msgspec
 from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.private import NetworkRefused, enter_private_network
 from p2pkit.cluster.processes.wire import HostStartup
-from p2pkit.core.driver import CLUSTER_FOLDER
+from p2pkit.core.driver import CLUSTER_FOLDER, signal_name
 from p2pkit.net.node import open_socket
 
 PARENT_POLL_S = 1.0
@@ -199,10 +199,7 @@ def _pipe() -> Iterator[tuple[int, int]]:
 def _describe_exit(code: int) -> str:
     if code >= 0:
         return f"it ended with exit status {code}"
-    try:
-        return f"it was ended by {signal.Signals(-code).name}"
-    except ValueError:  # most of the realtime signals have no name
-        return f"it was ended by signal {-code}"
+    return f"it was ended by {signal_name(-code)}"
 
 
 FILE_LIMITS = (65_536, 10_240)

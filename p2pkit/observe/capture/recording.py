@@ -28,7 +28,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import Address, CaptureError, format_address, parse_address
-from p2pkit.core.driver import command
+from p2pkit.core.driver import command, signal_name
 from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.census import FlowTable, Names, PacketCounts
@@ -172,7 +172,7 @@ class Recording:
 
     def _exit_error(self) -> _RecorderDied:
         code = self._process.wait()
-        how = f"was ended by {signal.Signals(-code).name}" if code < 0 else "has ended"
+        how = f"was ended by {signal_name(-code)}" if code < 0 else "has ended"
         return _RecorderDied(f"the recorder process {how}")
 
 

@@ -14,13 +14,7 @@ from collections.abc import Iterable, Iterator
 from hashlib import sha1
 from typing import NamedTuple
 
-from p2pkit.core import (
-    Dropped,
-    LocalProtocolError,
-    RemoteProtocolError,
-    Timer,
-    brief,
-)
+from p2pkit.core import Dropped, LocalProtocolError, RemoteProtocolError, Timer, brief
 from p2pkit.protocols.gnutella import messages
 from p2pkit.protocols.gnutella.links import Link, Links
 from p2pkit.protocols.gnutella.wire import PLAIN_TRAILER, read_results, write_results
