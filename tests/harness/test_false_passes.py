@@ -996,5 +996,5 @@ def test_eventually_does_not_hide_an_uncalled_property_factory():
 def test_an_error_in_an_aim_ends_a_run_on_real_sockets():
     plan = [Aim("kill", node=lambda state: state["role"])]
 
-    with pytest.raises(ClusterError, match="step failed: KeyError..role"):
+    with pytest.raises(ClusterError, match=r"step failed: KeyError..role"):
         Trial(Local, CALLS, [], plan=plan, processes=1).play(0, "real")
