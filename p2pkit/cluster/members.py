@@ -21,7 +21,8 @@ class NodeRecord:
         self, index: int, name: str, host: int, kind: int, on_state: Callable[..., None]
     ) -> None:
         self.index, self.name, self.host, self.kind = index, name, host, kind
-        self.id = self.restarts = 0
+        self.id = self.restarts = self.pauses = 0
+        self.clock_rates: dict[object, float] = {}  # by active fault, oldest first
         self.generation = 0  # how often churn has replaced it with a new node
         self.counters = Counters()  # as last read; they outlive its process
         # For captures: the wire counts of its process when it was paused or killed,

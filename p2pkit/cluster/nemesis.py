@@ -261,7 +261,8 @@ def _kill(run: Run, node: int, keep_state: bool = True) -> EndFault | None:
     if record.state == "dead":
         return None
     run.kill(record)
-    return partial(run.rejoin, record, run.rng, keep_state)
+    record.disk, restarts = record.disk if keep_state else None, record.restarts
+    return lambda: run.rejoin(record, run.rng) if record.restarts == restarts else None
 
 
 _wipe = partial(_kill, keep_state=False)
@@ -293,18 +294,21 @@ def _pause(run: Run, node: int) -> EndFault | None:
     if record.state != "alive":
         return None
     run.pause(record)
-    return lambda: run.resume(record) if record.state == "paused" else None
+    ours = "paused", record.pauses  # a later pause has its own end
+    return lambda: run.resume(record) if (record.state, record.pauses) == ours else None
 
 
 def _skew_clock(run: Run, node: int, pace: float) -> EndFault:
-    record = run.record_of(node)
+    record, key = run.record_of(node), object()
 
-    def set_rate(pace: float) -> None:
+    def set_rate(ended: object = None) -> None:
+        record.clock_rates.pop(ended, None)
         if run.carrier.is_up(record.host):  # a new process has a new clock
-            run.set_clock_rate(record, pace)
+            run.set_clock_rate(record, [1.0, *record.clock_rates.values()][-1])
 
-    set_rate(pace)
-    return partial(set_rate, 1.0)
+    record.clock_rates[key] = pace
+    set_rate()
+    return partial(set_rate, key)
 
 
 def _step_clock(run: Run, node: int, by_s: float) -> EndFault:

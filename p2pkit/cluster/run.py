@@ -363,7 +363,7 @@ class Run:
             )
         else:
             self.hosts.request(node.host, "pause", node.name)
-        node.state = "paused"
+        node.state, node.pauses = "paused", node.pauses + 1
         self.frame_builder.begin_note(node.name, f"{node.name} paused")
 
     def resume(self, node: NodeRecord) -> None:

@@ -4,6 +4,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import FAULTS, Step
 from p2pkit.core import Event, Protocol
@@ -32,17 +34,41 @@ class Exposure(NamedTuple):
     notes: tuple[str, ...] = ()  # caveats, each to follow "in 3 seeds, "
 
 
+def _effective(faults: Iterable[Step], nodes: int) -> list[Step]:
+    """Drop the faults that had no effect, and shorten those that a later one ended."""
+    found, latest = list[Step](), dict[int, int]()  # each node's last outage in `found`
+    for one in faults:
+        if FAULTS[one.do].nodes is None and len(set(one.nodes)) == nodes:
+            continue  # no node is on the other side
+        if one.do == "restart" or FAULTS[one.do].stops_node:
+            at = latest.get(one.args[0])
+            if at is not None and (old := found[at]).ends_s > one.at_s:
+                # A restart ends a crash, a crash ends a pause, and a tear may be due.
+                ends = old.do != "pause" if one.do == "restart" else old.do == "pause"
+                if old.do != "tear" and (not ends or one.do == "pause"):
+                    continue
+                found[at] = replace(old, lasts_s=one.at_s - old.at_s)
+            latest |= {} if one.do == "restart" else {one.args[0]: len(found)}
+        found.append(one)
+    return found
+
+
+def _aim_names(aims: Iterable[Aim]) -> list[str]:
+    """Return a distinct name for each aim: those that read alike are numbered."""
+    names = list(map(str, aims))
+    return [x + f" (aim {n})" * (names.count(x) > 1) for n, x in enumerate(names, 1)]
+
+
 def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exposure:
     """Measure the faults of a run that ended at `ends_s`."""
-    restarts = [one for one in faults if one.do == "restart"]
     down: dict[int, float] = {}  # until when each node is down
     outage_s, max_down = 0.0, 0
     for one in faults:
         until_s = min(one.ends_s, ends_s)
         if stops_node := FAULTS[one.do].stops_node:
-            later = (x for x in restarts if x.nodes == one.nodes and x.at_s >= one.at_s)
-            down[one.args[0]] = until_s = min([until_s, *(x.at_s for x in later)])
-            max_down = max(max_down, sum(x >= one.at_s for x in down.values()))
+            down = {n: x for n, x in down.items() if x > one.at_s}
+            down[one.args[0]] = until_s
+            max_down = max(max_down, len(down))
         if stops_node or one.do.startswith(("cut", "mute", "sever")):
             outage_s = max(outage_s, until_s - one.at_s)
     kills = "kill", "wipe", "power", "tear"
@@ -83,7 +109,7 @@ def describe_too_little(
 
 
 def reached(
-    cluster: Cluster, faults: Iterable[Step], hit: Iterable[Aim]
+    cluster: Cluster, faults: Iterable[Step], hit: Iterable[str]
 ) -> CoverageSet:
     """Return one run's coverage; `hit` lists the targeted faults that fired."""
     run = cluster.run
@@ -91,7 +117,7 @@ def reached(
     found = {("events", type(one.event).__name__) for one in run.trace}
     found |= {("messages", name) for name in sent}
     found |= {("faults", one.do) for one in faults}
-    return frozenset(found | {("aims", str(one)) for one in hit})
+    return frozenset(found | {("aims", name) for name in hit})
 
 
 def count(
@@ -102,7 +128,7 @@ def count(
     messages = getattr(getattr(protocol, "codec", None), "types", ())
     counts.update({("events", name): 0 for name in _events_of(protocol)})
     counts.update({("messages", one.__name__): 0 for one in messages})
-    counts.update({("aims", str(one)): 0 for one in aims})
+    counts.update({("aims", name): 0 for name in _aim_names(aims)})
     found = {
         group: {name: n for (its, name), n in sorted(counts.items()) if its == group}
         for group in GROUPS

@@ -98,7 +98,7 @@ class _Durability:
 
     def cut_power(self, run: Run, node: int, *, at_sync: bool) -> EndFault:
         """Fail the power now or in one of the next syncs; return what restores it."""
-        record, has_failed = run.record_of(node), False
+        record, restarts = run.record_of(node), -1  # its count when the power fails
         self.note_names()
         if self._unsupported:
             reason = f"cannot simulate a power failure, because {self._unsupported}"
@@ -110,11 +110,11 @@ class _Durability:
         due = self._syncs + 1 + min(skips, self._syncs)
 
         def power_off(saved: bytes, losses: list[WriteLost]) -> None:
-            nonlocal has_failed
+            nonlocal restarts
             for one in losses:
                 simulation_of(run).nodes[record.name].emit(one)
             run.kill(record)
-            record.disk, has_failed = saved, True
+            record.disk, restarts = saved, record.restarts
 
         def on_sync() -> None:
             if self._syncs == due:
@@ -125,7 +125,7 @@ class _Durability:
         def end() -> None:
             if self._on_sync is on_sync:
                 self._on_sync = None
-            if has_failed and record.state == "dead":
+            if record.restarts == restarts and record.state == "dead":
                 run.rejoin(record, run.rng)
 
         if at_sync:

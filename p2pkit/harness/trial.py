@@ -546,12 +546,13 @@ class Trial:
                     "crash or a violation. Use a shorter run, or emit fewer events."
                 )
                 verdicts.append(Verdict("the trace is complete", 0, 0, detail))
-        hit = compress(self.aims, aiming.hits if aiming else ())
+        hit = compress(coverage._aim_names(self.aims), aiming.hits if aiming else ())
         ends_s = cluster.now() - began_s
         notes = [f"the run ended before '{x}'" for x in self.plan if x.at_s > ends_s]
         faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
         torn = _TORN.get(cluster.run, ())
         struck = [one for one in faults if one.do != "tear" or one.args[0] in torn]
+        struck = coverage._effective(struck, len(cluster.run.records))
         reached, counters = coverage.reached(cluster, struck, hit), cluster.counters
         is_whole = all(one.state == "alive" for one in cluster.run.records)
         probe = self._prober(cluster, case, clients, invariants, notes)
@@ -944,6 +945,8 @@ def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
         or coverage.describe_missed_aim(reached)
         or coverage.describe_too_little(*runs, trial._min_killed(len(done)))
     )
+    if done and not attempts and trial.calls:  # a client may choose to make none
+        never = "The workload made no call: raise rate_hz or lasts_s."
     tried = {x.seed: None if never and x.holds else x.holds for x in done}
     reason = never or next((one.reason for one in done if one.reason), "")
     limits = coverage.describe_limits(*runs) if done else ""

@@ -1,0 +1,109 @@
+"""Overlapping faults keep their effects, and a pass counts only those that struck."""
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import Message, MsgpackCodec, Protocol
+from p2pkit.harness import Aim, Step, Trial
+from tests.harness import planted
+
+
+class Unused(Message, frozen=True):
+    pass
+
+
+class Cell(Protocol):
+    codec = MsgpackCodec(Unused)
+    value = b"empty"
+
+    def receive(self, sender, message):
+        pass
+
+    def write(self, value):
+        self.value = value
+
+    def read(self):
+        return self.value
+
+    def clock(self):
+        return self.ctx.now()
+
+    save, restore = read, write
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(Cell, 3, carrier="virtual") as cluster:
+        yield cluster
+
+
+def one_seed(*plan, **options):
+    return Trial(Cell, {"read": None}, [], plan=plan, **options).seeds(1)
+
+
+@pytest.mark.parametrize("do", ["kill", "wipe", "pause"])
+def test_the_end_of_a_fault_does_not_end_a_later_one(cluster, do):
+    cluster.at(0, do, 0, lasts_s=3)
+    cluster.at(2, do, 0, lasts_s=10)
+    cluster.advance(1)
+    (cluster.resume if do == "pause" else cluster.restart)(0)
+    cluster.advance(10)
+    assert cluster[0].state == ("paused" if do == "pause" else "dead")
+    cluster.advance(2)
+    assert cluster[0].state == "alive"
+
+
+def test_the_end_of_a_power_failure_does_not_end_a_later_kill():
+    with Cluster(planted.LogWithoutSync, 1, carrier="virtual") as cluster:
+        cluster.at(0, "power", 0, lasts_s=3)
+        cluster.at(1, "restart", 0)
+        cluster.at(2, "kill", 0)
+        cluster.advance(5)
+        assert cluster[0].state == "dead"
+
+
+@pytest.mark.parametrize(("do", "value"), [("kill", b"kept"), ("wipe", b"empty")])
+def test_a_restart_step_does_not_bring_back_a_wiped_disk(cluster, do, value):
+    cluster[0].write(b"kept")
+    cluster.at(0, do, 0)
+    cluster.at(1, "restart", 0)
+    cluster.advance(2)
+    assert cluster[0].read() == value
+
+
+def test_the_latest_clock_rate_in_effect_applies(cluster):
+    cluster.at(0, "clock", 0, 2.0, lasts_s=4)
+    cluster.at(1, "clock", 0, 3.0, lasts_s=1)
+    cluster.at(3, "clock", 0, 0.5, lasts_s=2)
+    for rate in 2, 3, 2, 0.5, 0.5, 1:
+        before_s = cluster[0].clock()
+        cluster.advance(1)
+        assert cluster[0].clock() - before_s == pytest.approx(rate)
+
+
+@pytest.mark.parametrize(
+    ("plan", "faults"),
+    [
+        ([(0.5, "kill", (0,), 0.25), (0.6, "wipe", (0,), 3)], ["kill"]),
+        ([(0.5, "pause", (0,), 0.25), (0.6, "pause", (0,), 3)], ["pause"]),
+        ([(0.5, "pause", (0,), 3), (0.75, "kill", (0,), 0)], ["kill", "pause"]),
+        ([(0.5, "kill", (0,), 0.25), (0.75, "kill", (1,), 0.25)], ["kill"]),
+        ([(0.5, "kill", (0,), 0.25), (0.5, "cut", (0, 1, 2), 3)], ["kill"]),
+    ],
+)
+def test_a_pass_counts_only_the_outages_that_happened(plan, faults):
+    found = one_seed(*(Step(*one) for one in plan))
+    assert "an outage of more than 0.25 s; 2 nodes down at once" in found.limits
+    assert list(found.reached["faults"]) == faults
+
+
+def test_an_aim_that_hits_does_not_hide_a_similar_one_that_misses():
+    hits = Aim("kill", node=lambda _: True, lasts_s=0.1)
+    found = one_seed(hits, Aim("kill", node=lambda _: False, lasts_s=0.1))
+    assert found.outcome == "inconclusive"
+    assert "'kill <lambda> (aim 2)' never hit" in found.reason
+
+
+def test_a_workload_that_makes_no_call_is_inconclusive():
+    assert one_seed(rate_hz=1e-6).outcome == "inconclusive"
+    assert Trial(Cell, lambda _: (yield from ()), []).seeds(1).outcome == "holds"
