@@ -207,12 +207,15 @@ class Timeline:
             ):  # fmt: skip
                 runs.append([])
             runs[-1].append(one)
-        exact = [it for it in copies if it.is_exact]
+        timed = [it for it in copies if it.is_exact or any(
+            one.when and 0 <= it.date - unix_time(one.when, self.settings) < 60
+            for one in it.seen
+        )]  # fmt: skip
         end = max(it.time.latest for it in copies)  # an upload at this time is the last
         last = Interval(end, end)
         for run in sorted(runs, key=lambda run: last in (it.time for it in run)):
-            # A new date may be that of a repacked file, until an exact time follows.
-            is_ordered = any(it in run or run[-1].precedes(it) for it in exact)
+            # A new date may be that of a repacked file, until a worksheet confirms one.
+            is_ordered = any(it in run or run[-1].precedes(it) for it in timed)
             follows = frozenset(
                 (it[0].attempt.id, it[0].date) for it in runs
                 if is_ordered and it is not run and it[-1].precedes(run[-1])
@@ -224,7 +227,7 @@ class Timeline:
         """Return the copies of some files, in the order of their dates and times."""
         groups, copies = defaultdict(list), list[_Copy]()
         for index, attempt in enumerate(attempts):
-            for one in attempt.sightings:
+            for one in self._as_zipped(attempt.sightings):
                 date = unix_time(one.dated, self.settings)
                 at = unix_time(one.when, self.settings)
                 groups[date if date > NO_DATE_S else 0.0, index].append((at, one))
@@ -249,6 +252,22 @@ class Timeline:
             copies.append(_Copy(*key, attempt, seen, max(sures), time, bool(exact)))
         return copies
 
+    def _as_zipped(self, seen: Sequence[Sighting]) -> Iterator[Sighting]:
+        """Yield sightings, with an unpacked file replaced by its zip entry if known.
+
+        Their dates differ by the computer's time zone, to the second.
+        """
+        dates = {it: unix_time(it.dated, self.settings) for it in seen}
+        for one in seen:
+            gaps = {it: abs(dates[it] - dates[one]) for it in seen if it.is_zipped}
+            sheet = {it: getattr(one, it) for it in ("when", "worksheet_s", "is_stale")}
+            same = (
+                structs.replace(it, **sheet)
+                for it, gap in gaps.items()
+                if 0 < gap <= MAX_ZONE_OFFSET_S and not gap % ZONE_STEP_S
+            )
+            yield one if one.is_zipped else next(same, one)
+
     def _worksheet_time(self, attempt: Attempt) -> str | None:
         """Return the time in today's worksheet; see `Register.time_of`."""
         if not attempt.is_own and attempt.lab not in self.register.sheets:
@@ -272,21 +291,22 @@ def _bounds(
     together = [it for it in zips if -TOGETHER_S <= sheet_s - it <= TRANSFER_S]
     sure = date - MAX_ZONE_OFFSET_S if date < inf else -inf
     end = min(zip_s, date + MAX_ZONE_OFFSET_S)
+    # Entries whose dates differ have those of their uploads, and a single one may.
+    is_spread = any(it.span_s > TRANSFER_S for it in seen)
     if is_confirmed := -TOGETHER_S <= saved_s - date <= TRANSFER_S:
         sure, end = min(date, saved_s) - 60, saved_s  # a worksheet has no seconds
-    elif zip_s in together and _is_zone_offset(zip_s - date):
+    elif zip_s in together and not is_spread and _is_zone_offset(zip_s - date):
         sure = zip_s - SAME_TIME_S - 60
     elif at and not sheet_s:  # an earlier release trusted the entry's date
         sure = min(date + SAME_TIME_S, zip_s)
-    # Entries whose dates differ have those of their uploads, and a single one may.
-    is_spread = any(it.span_s > TRANSFER_S for it in seen)
     is_single = not is_confirmed and all(it.submitters <= 1 for it in seen)
     if (is_spread and abs(at - date) <= SAME_TIME_S) or (
         together and (is_spread or is_single) and _is_zone_offset(at - date)
     ):
         sure = max(sure, min(at, max(zips, default=inf) - 60))
     is_current = end <= sheet_s + TOGETHER_S if sheet_s else not one.is_stale
-    return sure, max(date, end), is_current
+    is_ahead = date - zip_s > TRANSFER_S and _is_zone_offset(zip_s - date)
+    return sure, end if is_ahead else max(date, end), is_current
 
 
 def _are_alike(some: Sequence[Sighting], others: Sequence[Sighting]) -> bool:
