@@ -204,3 +204,25 @@ def test_notebook_does_not_reveal_the_limit_on_count() -> None:
 def test_codec_says_why_it_drops_a_query(data: bytes, reason: str) -> None:
     with pytest.raises(RemoteProtocolError, match=reason):
         CODEC.decode(data)
+
+
+@pytest.mark.parametrize(
+    ("exempt", "share"),
+    [
+        ("6 * query.count <= len(query.agent) + 1", 1),
+        ("6 * query.count <= len(query.agent) + 2", 0),
+        ("query.count > 20", 0),
+        ("2 <= query.count <= 6", 0),
+        ("query.agent.startswith(b'otter')", 0),
+    ],
+)
+def test_only_a_query_as_large_as_its_response_needs_no_cookie(
+    exempt: str, share: int
+) -> None:
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    cell = DEFENSE_CELL.format(lifetime_s=60, serves=True, renews=False)
+    exec(cell.replace("if query.cookie", f"if not ({exempt}) and query.cookie"), names)
+
+    verdict = LAB["5.1"].examine(LocalSubject(names), LAB.case("5.1", "generic"))
+
+    assert (verdict.share, verdict.stopped) == (share, "")

@@ -8,7 +8,7 @@ from msgspec.structs import asdict, replace
 from p2pkit.classroom.labs.check import Case, check, essential, number_of
 from p2pkit.classroom.labs.lab11_packets.codec import CODEC, ENTRY, HEADER, SPEC
 from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, capture
-from p2pkit.classroom.labs.lab11_packets.wire import TXIDS, Peers, Query, Retry
+from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query, Retry
 from p2pkit.core import Address, LabError, P2PError, Settings, Targets
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Finding, OneNode, Run, Subject, Verdict, ask, play_whole
@@ -20,6 +20,10 @@ ETHERNET, IP, UDP = 14, 20, 8  # header sizes in bytes
 NO_SUM = bytes(2)  # a UDP checksum that the receiver does not verify
 VICTIM, ATTACKER = ("127.1.0.1", 7000), ("127.1.0.2", 7000)
 HONEST = Query(0, 20, agent=b"kelp/2")  # as greedy as an honest client gets
+# Counts and agents of spoofed queries: the smallest, the greediest, an imitation of
+# each program, and one that is padded to a byte less than its response.
+_SHAPES = [(1, b""), ((CODEC.max_bytes - HEADER.size) // ENTRY.size, b"")]
+_SHAPES += [*((4, agent) for agent in AGENTS), (20, bytes(20 * ENTRY.size - 2))]
 
 CAPTURES: dict[str, dict[str, Any]] = {
     "no attack": {"victims": 0},
@@ -126,9 +130,10 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
 
 
 def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
-    """Spoof each query, and a small copy, once a second until one is amplified."""
+    """Spoof each query, also in other sizes, once a second until one is amplified."""
     sent = back = 0
-    for query in queries + [replace(one, count=1, agent=b"") for one in queries]:
+    copies = [replace(one, count=n, agent=x) for n, x in _SHAPES for one in queries]
+    for query in queries + copies:
         said, sent = node.hear(VICTIM, query) + node.wait(1.0), len(CODEC.encode(query))
         if (back := sum(len(CODEC.encode(one.message)) for one in said)) > sent:
             break
