@@ -104,3 +104,23 @@ def test_rejects_an_unknown_system_and_a_long_plan(
 ) -> None:
     with pytest.raises(LabError, match=message):
         run_plan(LAB.parameters("generic"), system, [("read", 0, 0)] * steps)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("initial_s", "share"), [(-1, 1), (0, 0)])
+def test_initial_value_precedes_a_write_at_time_zero(
+    initial_s: int, share: int
+) -> None:
+    cell = next(x for x in COURSE.source(LAB.slug).cells if "def store_ok" in x.source)
+    subject = solved(cell.source.replace('float("-inf")', str(initial_s)))
+
+    assert LAB["1.1"].examine(subject, LAB.case("1.1", "generic")).share == share
+
+
+def test_says_when_the_property_misses_a_violation_that_a_plan_caused() -> None:
+    subject = solved("def store_ok(history):\n    return True")
+
+    verdict = LAB["1.2"].examine(subject, LAB.case("1.2", "generic"))
+
+    assert verdict.share == 0
+    assert "breaks the promise, but store_ok accepts it" in verdict.findings[0].measured

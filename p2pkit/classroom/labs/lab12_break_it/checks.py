@@ -49,6 +49,9 @@ def _property(subject: Subject, case: Case) -> Verdict:
     for _ in range(30):
         verbs, nodes = protocol.spec.verbs * 6, rng.sample(range(NODES), 3)
         plan = [(verb, rng.uniform(0, span_s), rng.choice(nodes)) for verb in verbs]
+        if family == "store":  # as in most plans, a write begins with the run
+            first = min(step for step in plan if step[0] == "write")
+            plan[plan.index(first)] = "write", 0.0, first[2]
         run = play_whole(protocol, scenario_of(plan, family, case.seed))
         for seen, truth in (_observe(run, family, rng) for _ in range(20)):
             if (answer := subject.call(f"{family}_ok", *seen)) is not truth:
@@ -67,7 +70,7 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
         raise LabError(reason)
     scenarios = [scenario_of(plan, family, case.seed, case["steps"]) for plan in suite]
     for name, config in lineup(family, case["seed"]).items():
-        caught = ""
+        caught, missed = "", "no alarm"
         for number, scenario in enumerate(scenarios):
             run = play_whole(PROTOCOLS[family], scenario.but(config=config))
             seen, is_kept = _observe(run, family)
@@ -76,9 +79,11 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
                 if is_kept:
                     return verdict_on(run, [ask("no false alarm", False, "", caught)])
                 break
+            if not is_kept:
+                missed = f"plan {number} breaks the promise, but {family}_ok accepts it"
         if config.bug:
             claim = f"the bug in {name} is caught"
-            findings.append(ask(claim, bool(caught), "an alarm", caught or "no alarm"))
+            findings.append(ask(claim, bool(caught), "an alarm", caught or missed))
     return Verdict(tuple(findings), case.seed)
 
 
