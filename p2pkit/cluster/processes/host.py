@@ -102,7 +102,7 @@ class Host:
             await self._loop.create_future()  # until the controller kills us
             return
         plan = Plan(setup["rules"], setup["link"])
-        network = Network(
+        network = self._network = Network(
             seed=setup["seed"],
             faults=plan,
             on_record=self._on_record,
@@ -172,6 +172,8 @@ class Host:
 
     def _suspend(self, call: int) -> None:
         """Block the event loop until released, executing only `SUSPENDED_COMMANDS`."""
+        for stream in list(self._network.streams) if self._population else ():
+            stream._flush()  # what is counted as sent must be on the wire
         self._send(wire.pack_reply("done", call, None))
         deadline_s = self._loop.time() + MAX_SUSPEND_S
         later = []

@@ -194,3 +194,19 @@ def test_packet_table_can_be_read_during_capture(source):
     assert set(meanwhile.protocol) == {"krpc"}
     assert len(packets.table()) >= len(meanwhile)
     assert set(packets.table().source) <= {f"n0{i}" for i in range(4)}
+
+
+def test_a_capture_of_busy_streams_agrees_with_the_counters():
+    config = PROTOCOLS["hyparview"].Config(shuffle_s=0.002)
+    # Four nodes are all neighbors, so no message meets a closing stream.
+    with Cluster(
+        PROTOCOLS["hyparview"], 4, 2, config=config, progress="none"
+    ) as cluster:
+        cluster.wait_until(
+            lambda _: all(len(x.inspect()["active"]) == 3 for x in cluster)
+        )
+        for _ in range(20):
+            with cluster.capture(source="tap") as packets:
+                cluster.advance(0.05)
+            counted, seen = packets.ledger().by_type["Shuffle"]
+            assert counted == seen
