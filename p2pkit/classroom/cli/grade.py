@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -46,6 +47,7 @@ MEMOS = {
 
 @guarded
 def grade(
+    context: typer.Context,
     submissions: Annotated[
         list[Path] | None,
         typer.Argument(help="A platform's download, folders of students, notebooks."),
@@ -126,6 +128,8 @@ def grade(
         by_hand = overrides_in(path, group.slugs, group.ids, group.course.written)
     for slug in lab or ():
         group.course.source(slug)  # raises for an unknown lab
+    if not explain:
+        _lock(out, context)
     found = group.collection()
     folder = GradesFolder(settings, found.register, by_hand)
     if explain:
@@ -178,6 +182,18 @@ def grade(
         raise SystemExit(1)
 
 
+def _lock(out: Path, context: typer.Context) -> None:
+    """Hold the output folder until the command ends, as it reads the ledger once."""
+    out.mkdir(parents=True, exist_ok=True)
+    with suppress(ImportError, OSError):  # Windows and some file systems have no flock
+        from fcntl import LOCK_EX, LOCK_NB, flock
+
+        try:
+            flock(context.with_resource((out / ".lock").open("a")), LOCK_EX | LOCK_NB)
+        except BlockingIOError:
+            fail(f"another p2pkit grade is using {out}: wait for it, or stop it")
+
+
 def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
     from p2pkit.classroom.grading.feedback import explanation
 
@@ -202,6 +218,8 @@ def _table_options(
     """
     memos = {name: settings.out / file for name, file in MEMOS.items()}
     last = {it: one.read_text("utf-8") for it, one in memos.items() if one.is_file()}
+    for name in last.keys() - {"column", "personal"}:
+        last[name] = str(settings.out.resolve().parent / last[name])
     roster = given["roster"] or (settings.roster if "roster" in last else None)
     if roster and str(Path(str(roster)).resolve()) != last.get("roster"):
         last.pop("column", None)  # it was another table's
@@ -223,9 +241,12 @@ def _remember(options: Mapping[str, Path | str | bool], out: Path) -> None:
     """Store the options for tables; what the settings name is never remembered."""
     from p2pkit.classroom.grading.results import replace_file
 
+    home = out.resolve().parent  # a copy of this folder must use its own tables
     for name, file in MEMOS.items():
         if value := options.get(name):
             text = value.resolve() if isinstance(value, Path) else value
+            if isinstance(text, Path) and text.is_relative_to(home):
+                text = text.relative_to(home)
             replace_file(out / file, str(text).encode())
         elif (out / file).is_file():
             warn(f"the earlier --{name} is no longer used")

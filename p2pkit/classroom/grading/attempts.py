@@ -23,6 +23,7 @@ from p2pkit.classroom.grading.platforms import COLUMNS, Label
 from p2pkit.classroom.grading.register import Register, Unassigned, key_of
 from p2pkit.classroom.grading.settings import Pairs, Settings
 from p2pkit.classroom.grading.times import Timeline, Upload, first_upload, unix_time
+from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import plain_word
 
 T = TypeVar("T")
@@ -182,6 +183,9 @@ def assigned(
     """
     labels, teams = defaultdict(list), dict[tuple[str, str], tuple[str, ...]]()
     labs_of_row, owners = defaultdict(set), dict[tuple[str, str], tuple[str, ...]]()
+    # Blackboard's "Lab_jo_k" alone reads as "k"; other names show where the title ends.
+    sighted = [it.label for one in attempts for it in one.sightings if it.label.logins]
+    logins = {it.text: it.logins[-1:] for it in sorted(sighted, key=_titles)[::-1]}
     for one in sorted(attempts, key=lambda it: it.sightings, reverse=True):
         labs_of_row[register.unbound_row(one.label, one.lab)].add(one.lab)
         labels[one.lab].append(one.label)
@@ -215,6 +219,9 @@ def assigned(
             return one
         if label.people:
             return exported(one)
+        if not register.roster and label.logins and _is_inferred(one):
+            valid = tuple(filter(STUDENT.fullmatch, logins[label.text]))
+            return structs.replace(one, students=valid or one.students)
         if not (register.roster and label.text):
             return one
         team = teams.get(_group(one))
@@ -629,6 +636,8 @@ def _is_numbered(attempt: Attempt) -> bool:
 
 def _is_inferred(attempt: Attempt) -> bool:
     """Return whether an attempt's id is the one that its label gives with no roster."""
+    if logins := {(it,) for one in attempt.sightings for it in one.label.logins}:
+        return attempt.students in logins
     with suppress(Unassigned):
         return (*Register().students(attempt.label, attempt.lab),) == attempt.students
     return False

@@ -107,7 +107,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 if students is not None and one not in students:
                     reason = f"the settings name {one!r}, who is not on the roster"
                     raise LabError(reason)
-                if paired.count(one) > 1:
+                if [*map(str.casefold, paired)].count(one.casefold()) > 1:
                     reason = f"the settings put {one!r} in several pairs for {slug}"
                     raise LabError(reason)
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 import zipfile
+from collections.abc import Iterator
+from itertools import permutations
 from pathlib import Path
 
 import nbformat
@@ -10,7 +13,7 @@ import pytest
 from openpyxl import Workbook
 
 from p2pkit.classroom.cli.course import Classroom
-from p2pkit.classroom.grading.batch import Batch
+from p2pkit.classroom.grading.batch import Batch, Outcome
 from p2pkit.classroom.grading.exports import handout_zip
 from p2pkit.classroom.grading.register import names_in
 from p2pkit.classroom.grading.settings import settings_in
@@ -210,3 +213,57 @@ def test_a_computed_number_is_read_as_the_spreadsheet_shows_it(tmp_path):
     book.save(path)
 
     assert tables_in(path) == [[["7.3", "0.1", "0.125"]]]
+
+
+def test_second_run_is_refused_until_the_first_ends(
+    term: Term, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    download, usual = set_up(term, "blackboard"), Batch.run
+    term.write(f"mail/ben/{LAB}.ipynb", notebook(60))
+
+    def run(batch: Batch, _: object) -> Iterator[Outcome]:
+        monkeypatch.setattr(Batch, "run", usual)
+        assert "another p2pkit grade is using" in term.grade("mail", status=1)
+        assert "it counts" in term.grade("--explain", "ada")
+        return batch.run(lambda _: None)
+
+    monkeypatch.setattr(Batch, "run", run)
+    term.grade(download)
+    assert term.points() == {"ada": 80}
+    term.grade("mail")
+    assert term.points() == {"ada": 80, "ben": 60}
+
+
+def test_copy_of_a_class_folder_uses_its_own_overrides(term: Term) -> None:
+    download = set_up(term, "blackboard")
+    term.write("old/hand.csv", f"student,lab,adjust\nada,{LAB},-5\n")
+    term.grade(download, "--out", "old/grades", "--overrides", "old/hand.csv")
+    shutil.copytree("old", "new")
+    term.write("new/hand.csv", f"student,lab,adjust\nada,{LAB},-20\n")
+    term.grade("--out", "new/grades")
+    assert term.rows("grades.csv", "new/grades")[0]["points"] == "60"
+    # Earlier releases stored every path in full.
+    term.write("new/grades/overrides-path.txt", str(term.folder / "old/hand.csv"))
+    term.grade("--out", "new/grades")
+    assert term.rows("grades.csv", "new/grades")[0]["points"] == "75"
+
+
+@pytest.mark.parametrize("order", [*permutations(["one.zip", "all.zip"])])
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_login_with_underscore_is_one_student_without_roster(
+    term: Term, order: tuple[str, ...], is_repeated: bool
+) -> None:
+    name = f"HW_1_{{}}_attempt_2026-11-0{{}}-10-00-00_{LAB}.ipynb".format
+    first = {name("ada", 1): notebook(70), name("jo_k", 1): notebook(50)}
+    again = {name("jo_k", 2): notebook(90)}
+    term.download("one.zip", again)
+    term.download("all.zip", first | again if is_repeated else first, day=2)
+    for download in order:
+        term.grade(download)
+    assert term.points() == {"ada": 70, "jo_k": 90}
+
+
+def test_rejects_student_in_two_pairs_whatever_the_case(term: Term) -> None:
+    term.write("course.toml", 'pairs = [["Ada", "ben"], ["ada", "zoe"]]')
+    term.write(f"in/ada/{LAB}.ipynb", notebook(80))
+    assert "in several pairs" in term.grade("in", status=1)
