@@ -161,6 +161,7 @@ class Injector:
         self.run, self.aims, self.rng, self.at_once = run, aims, rng, at_once
         self._copies_left = max_copies
         self.steps, self.hits = list[Step](), [0] * len(aims)
+        self._injected = [list[Step]() for _ in aims]
         self._began_s = run.carrier.now()
         self._armed: dict[Signal, list[int]] = {}
         self._pending = [set[Any]() for _ in aims]
@@ -181,6 +182,11 @@ class Injector:
                 raise LabError(reason)
         if self._armed:
             Signals(run, self._on_signal, self._armed)
+
+    def _hits_among(self, struck: Sequence[Step]) -> list[bool]:
+        """Return whether each aim injected one of the faults that had an effect."""
+        begun = [Step(one.at_s, one.do, one.args) for one in struck]  # no duration yet
+        return [any(one in begun for one in own) for own in self._injected]
 
     def _schedule(self, at_s: float, call: Callable[..., None], *args: Any) -> None:
         ScheduleRunner(self.run, [(at_s, partial(call, *args))], self._began_s)
@@ -272,12 +278,16 @@ class Injector:
             down |= {x.nodes[0] for x in active if x.do == "tear"}  # or about to be
             if len(down) >= self.at_once or step.nodes[0] in down:
                 return
-        if step.do == "repeat" and self.run.is_virtual:
-            if self._copies_left <= 0:
+        targets = 1
+        if step.do in ("delay", "repeat") and self.run.is_virtual:
+            if step.do == "repeat" and self._copies_left <= 0:
                 return
             pair = tuple(records[one].address for one in reversed(step.nodes))
             in_flight = simulation_of(self.run).scheduler.deliveries()
-            self._copies_left -= len({id(x[4]) for x in in_flight if x[2:4] == pair})
+            targets = len({id(x[4]) for x in in_flight if x[2:4] == pair})
+            self._copies_left -= targets if step.do == "repeat" else 0
+        if targets:
+            self._injected[number].append(step)
         self.hits[number] += 1
         self.steps.append(step)
         if (end := fault.begin(self.run, *step.args)) is None:

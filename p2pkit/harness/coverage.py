@@ -48,6 +48,8 @@ def _effective(faults: Iterable[Step], nodes: int) -> list[Step]:
                 if old.do != "tear" and (not ends or one.do == "pause"):
                     continue
                 found[at] = replace(old, lasts_s=one.at_s - old.at_s)
+            elif one.do == "restart":
+                continue  # the node is running
             latest |= {} if one.do == "restart" else {one.args[0]: len(found)}
         found.append(one)
     return found
@@ -154,5 +156,8 @@ def describe_missed_aim(counts: Mapping[str, Mapping[str, int]]) -> str:
     """Describe a targeted fault that fired in no run; return "" if all fired."""
     for name, runs in counts.get("aims", {}).items():
         if not runs:
-            return f"The aim '{name}' never hit: check its trigger, its node and at_s."
+            return (
+                f"The aim '{name}' never hit: check its trigger, its node and at_s. "
+                "A fault without effect, such as a restart of a live node, is no hit."
+            )
     return ""

@@ -546,13 +546,14 @@ class Trial:
                     "crash or a violation. Use a shorter run, or emit fewer events."
                 )
                 verdicts.append(Verdict("the trace is complete", 0, 0, detail))
-        hit = compress(coverage._aim_names(self.aims), aiming.hits if aiming else ())
         ends_s = cluster.now() - began_s
         notes = [f"the run ended before '{x}'" for x in self.plan if x.at_s > ends_s]
         faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
         torn = _TORN.get(cluster.run, ())
         struck = [one for one in faults if one.do != "tear" or one.args[0] in torn]
         struck = coverage._effective(struck, len(cluster.run.records))
+        hits = aiming._hits_among(struck) if aiming and self.aims else ()
+        hit = compress(coverage._aim_names(self.aims), hits)
         reached, counters = coverage.reached(cluster, struck, hit), cluster.counters
         is_whole = all(one.state == "alive" for one in cluster.run.records)
         probe = self._prober(cluster, case, clients, invariants, notes)
@@ -888,7 +889,7 @@ class Trial:
             required = f"{odds:.0%} is required {counts}"
             reason = f"the properties held in {rate}, but {required}"
             raise AssertionError(reason)
-        if not rate.is_enough or len(found.unknown) == len(done):
+        if not rate.is_enough or not any(found.tried.values()):
             reason = (
                 f"inconclusive: of {len(done)} runs, {len(found.failed)} fail and "
                 f"{len(found.unknown)} are inconclusive {counts}\n{found.reason}"

@@ -4,7 +4,8 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import Message, MsgpackCodec, Protocol
-from p2pkit.harness import Aim, Step, Trial
+from p2pkit.harness import Aim, DiskNode, Step, Trial
+from p2pkit.harness.trial import Inconclusive
 from tests.harness import planted
 
 
@@ -107,3 +108,47 @@ def test_an_aim_that_hits_does_not_hide_a_similar_one_that_misses():
 def test_a_workload_that_makes_no_call_is_inconclusive():
     assert one_seed(rate_hz=1e-6).outcome == "inconclusive"
     assert Trial(Cell, lambda _: (yield from ()), []).seeds(1).outcome == "holds"
+
+
+class Journal(DiskNode):
+    codec, receive = Cell.codec, Cell.receive
+
+    def add(self, syncs):
+        self.disk.append("log", b"entry")
+        if syncs:
+            self.disk.sync("log")
+
+
+@pytest.mark.parametrize(
+    ("syncs", "outcome"), [(True, "holds"), (False, "inconclusive")]
+)
+def test_an_aimed_tear_hits_only_in_a_sync(syncs, outcome):
+    plan = [Aim("tear", lasts_s=1.5)]
+    trial = Trial(Journal, {"add": lambda _: syncs}, [], plan=plan)
+
+    assert trial.seeds(3, 1).outcome == outcome
+
+
+@pytest.mark.parametrize(
+    ("do", "nodes"), [("restart", 3), ("delay", 3), ("repeat", 3), ("cut", 1)]
+)
+def test_an_aim_without_effect_does_not_pass(do, nodes):
+    found = one_seed(Aim(do, at_s=0.5), nodes=nodes)
+
+    assert found.outcome == "inconclusive"
+    assert found.reached["aims"] == {do: 0}
+
+
+def test_a_restart_counts_only_if_its_node_is_down():
+    found = one_seed(Aim("kill", node=0), Aim("restart", node=0, at_s=1))
+
+    assert found.reached["aims"] == {"kill 0": 1, "restart 0": 1}
+    assert "faults" not in one_seed(Step(1, "restart", (0,))).reached
+
+
+def test_a_failing_seed_does_not_hide_a_missed_aim_from_check_often():
+    results, plan = iter([False]), [Aim("kill", after=Unused)]
+    trial = Trial(Cell, {"read": None}, [lambda _: next(results, True)], plan=plan)
+
+    with pytest.raises(Inconclusive, match="never hit"):
+        trial.check_often(0.5)
