@@ -53,3 +53,46 @@ def test_swarm(check_id: str, old: str, new: str, expected: float) -> None:
     cells = "setup taker picker trader"
 
     assert points("lab8_swarm", cells, check_id, old, new) == {expected}
+
+
+def test_unit_with_the_value_zero_is_decided_once() -> None:
+    edit = "unit in self.accepted", "self.accepted.get(unit)"
+
+    assert points("lab9_volunteers", "setup voter", "1.1", *edit) == {6}
+
+
+def test_lowest_claim_may_arrive_last() -> None:
+    cells, edit = "setup voter planner banker", ("in right)", "in right[:-1])")
+
+    assert points("lab9_volunteers", cells, "3.1", *edit) == {0}
+
+
+@pytest.mark.parametrize("order", "<>")
+@pytest.mark.parametrize("key", ["{}", "len(self.branch({}))"])
+def test_fork_choice_breaks_no_tie(key: str, order: str) -> None:
+    new = f"{key.format('block.id')} {order} {key.format('self.tip')}"
+    edit = "theirs > ours", f"theirs > ours or theirs == ours and {new}"
+
+    assert points("lab10_chain", "setup follower", "2.1", *edit) == {10}
+
+
+@pytest.mark.parametrize("part", [":1", "-1:"])
+def test_every_payment_of_an_ancestor_counts(part: str) -> None:
+    edit = "one.payments", f"(one.payments if one is block else one.payments[{part}])"
+
+    assert points("lab10_chain", "setup follower auditor", "3.1", *edit) == {9}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("new", "expected"),
+    [
+        ("sorted(log) != sorted(logs[0])", 0),
+        ("{*log} != {*origins} or len(log) != len(logs[0])", 0),
+        ("{*log} != {*origins} or len(log) != len(origins)", 10),  # correct
+    ],
+)
+def test_logs_that_agree_may_all_be_wrong(new: str, expected: float) -> None:
+    cells, old = "setup broadcast-ok", "sorted(log) != sorted(origins)"
+
+    assert points("lab12_break_it", cells, "2.1", old, new) == {expected}

@@ -118,13 +118,17 @@ class BranchTester:
         kind, self.rng = subject.protocol(name, wire.SPEC), seeded(case.seed, "blocks")
         self.node = OneNode(kind, wire.Config(), neighbors=2, seed=case.seed)
         self.unit, self.ids = self.rng.randint(2, 99), [wire.GENESIS]
-        moved = [self.moves_tip(coin, 2, coin) for coin in range(3)]
+        spent = (10, 0, 11), (1,), (2,)  # coin 0 is neither first nor last in its block
+        moved = [self.moves_tip(n, 2, *coins) for n, coins in enumerate(spent)]
         self.follows_chain = all(moved)
 
     def moves_tip(self, parent: int, work: int, *coins: int) -> bool:
         """Send a child of block `parent`; return whether it becomes the node's tip."""
-        paid = [wire.Payment(self.unit + x, self.rng.randbytes(4).hex()) for x in coins]
-        block = wire.Block(self.ids[parent], self.unit * work, tuple(paid))
+        shops = [self.rng.randbytes(4).hex() for _ in range(31)]
+        paid = [tuple(wire.Payment(self.unit + x, to) for x in coins) for to in shops]
+        blocks = [wire.Block(self.ids[parent], self.unit * work, x) for x in paid]
+        # Middle, high and low ids take turns, so that no tie-break by id goes unseen.
+        block = sorted(blocks, key=lambda x: x.id)[(15, -1, 0)[len(self.ids) % 3]]
         self.ids.append(block.id)
         return wire.Have(block.id) in [one.message for one in self.node.hear(0, block)]
 
@@ -159,8 +163,9 @@ def chooses_most_work(subject: Subject, case: Case) -> Verdict:
         subject, "Follower", case,
         ("a short branch wins once it has more work", [(0, 5), (4, 2)],
          "add up the work of all blocks of each branch"),
-        ("in a tie the first stays, until the other grows", [(2, 2, 7), (4, 2, 8)],
-         "switch only for strictly more work"),
+        ("in a tie the first stays, until the other grows",
+         [(2, 2, 7), (0, 6, 7), (2, 1, 7), (6, 1, 8), (4, 2, 8)],
+         "switch only for strictly more work, whatever the lengths and ids"),
         ("a long branch wins only when it has more work",
          [(0, 1), (4, 1), (5, 1), (6, 1), (7, 3)], "cheap blocks are easy to make"),
     )  # fmt: skip

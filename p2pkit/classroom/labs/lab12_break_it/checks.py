@@ -33,7 +33,11 @@ def _observe(run: Run, family: str, rng: Rng | None = None) -> tuple[Any, bool]:
         verdict = checkers.last_write(REGISTER)(SimpleNamespace(history=history))
         return (history,), verdict.outcome != "fails"
     origins, logs = plans.logs_of(run)
-    if rng:  # at a node that broadcast nothing, so that no value's causes change
+    if rng and rng.random() < 0.15:  # lose or repeat a value, at any node or at all
+        value, copies = rng.choice([*origins]), rng.choice((0, 2))
+        for log in rng.sample(logs, rng.choice((1, NODES))):
+            log[:] = [x for x in log for _ in range(copies if x == value else 1)]
+    elif rng:  # at a node that broadcast nothing, so that no value's causes change
         idle = [log for node, log in enumerate(logs) if node not in origins.values()]
         log, at = rng.choice(idle), rng.randrange(len(origins) - 1)
         a, b = log[at : at + 2]

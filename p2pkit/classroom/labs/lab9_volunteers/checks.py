@@ -183,6 +183,7 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
     enough, more = (_submit(node, 3, [0], 70), _submit(node, 3, range(5, 10), 70))
     split = _submit(node, 4, [9], 13) + _submit(node, 4, range(1, quorum), 0)
     healed = _submit(node, 4, [0], 0)
+    more += _submit(node, 4, range(5, 9), 0)  # an accepted value may be falsy
     findings = (
         ask(
             f"it takes {quorum} equal results", not few and enough == [Accepted(3, 70)],
@@ -344,7 +345,7 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
 def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
     node, quorum = _new_server(subject, "Banker", case), case["quorum"]
     least = 20 + case.seed % 50
-    for unit in (0, 1):
+    for unit in range(quorum):  # the lowest claim arrives once in each position
         node.ask("assign", unit, NEIGHBORS)
         node.hear(9, Result(unit, 13, claim=1))
         for host in range(quorum):
@@ -353,8 +354,8 @@ def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "each of the quorum gets the least claim among them, for each unit",
-            paid[:quorum] == [2 * least] * quorum,
-            f"{2 * least} each for two units", paid[:quorum],
+            paid[:quorum] == [quorum * least] * quorum,
+            f"{quorum * least} each for {quorum} units", paid[:quorum],
             "only claims that came with the accepted value count",
         ),
         ask(
