@@ -247,6 +247,9 @@ def _remember(options: Mapping[str, Path | str | bool], out: Path) -> None:
             text = value.resolve() if isinstance(value, Path) else value
             if isinstance(text, Path) and text.is_relative_to(home):
                 text = text.relative_to(home)
+            earlier = (out / file).is_file() and (out / file).read_text("utf-8")
+            if name in ("names", "overrides") and earlier and earlier != str(text):
+                warn(f"--{name} {text} replaces {earlier}, for all labs")
             replace_file(out / file, str(text).encode())
         elif (out / file).is_file():
             warn(f"the earlier --{name} is no longer used")

@@ -13,7 +13,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from multiprocessing import connection, get_context
+from multiprocessing import connection, get_context, resource_tracker
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -174,6 +174,7 @@ class Batch:
             on_begin(task.submission)
             processor = self._least_used()
             process = self._context.Process(target=grade, args=(task, processor))
+            resource_tracker.ensure_running()  # first, as starting it unblocks SIGINT
             # Block SIGINT until the child has its handler, in the fork server too.
             usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
             process.start()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Iterable, Sequence
-from datetime import date, datetime, time, tzinfo
+from datetime import MAXYEAR, MINYEAR, date, datetime, time, tzinfo
 from pathlib import Path
 from typing import Annotated, Any, Literal
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -161,5 +161,8 @@ def _with_times(value: Any, is_time: bool = False) -> Any:
         is_date = len(value) == len("2026-11-05")
         value = (date if is_date else datetime).fromisoformat(value)
     if is_time and type(value) is date:
-        return datetime.combine(value, time(23, 59, 59))
+        value = datetime.combine(value, time(23, 59, 59))
+    # 9999-12-31 stands for "never", but overflows when it is converted to a time zone.
+    if is_time and isinstance(value, datetime):
+        return value.replace(year=min(max(value.year, MINYEAR + 1), MAXYEAR - 1))
     return value

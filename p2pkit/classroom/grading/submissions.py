@@ -343,7 +343,8 @@ class Collection:
     def _dated(self, file: Path, top: Path, label: Label) -> str:
         """Return the date that the download, not the student, gave a submission."""
         if label.platform == "gradescope":
-            file = top.parent / METADATA
+            entry = top if top.name == label.entry else top.absolute().parent
+            file = entry.parent / METADATA
         elif not file.is_relative_to(top):  # it was in the student's own archive
             outer = self._files.entries(top) if is_folder(top) else [top]
             file = next(filter(is_archive, outer), file)

@@ -125,6 +125,27 @@ def test_ctrl_c_during_a_finalizer_still_interrupts_the_batch(tmp_path: Path) ->
     assert signal.getsignal(signal.SIGINT) is usual
 
 
+@pytest.mark.slow
+def test_fork_server_survives_ctrl_c_while_it_starts(tmp_path: Path) -> None:
+    (tmp_path / "ctrl_c.py").write_text("import signal; signal.raise_signal(2)")
+    (tmp_path / f"{SLUG}_ada.ipynb").write_bytes(bytes_of(stub()))
+    script = (
+        "from p2pkit.classroom.grading import batch; from p2pkit.cli.app import app; "
+        "batch.SLOW_TO_LOAD += ('ctrl_c',); app()"
+    )
+    words = ["grade", "--course", str(COURSE.root), f"{SLUG}_ada.ipynb"]
+
+    done = subprocess.run(
+        [sys.executable, "-c", script, *words],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert "1 graded" in done.stdout, done.stderr
+
+
 def grade(folder: Path) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-m", "p2pkit.cli", "grade", "--no-nbval"]
     files = [str(path) for path in sorted(folder.glob("*.ipynb"))]

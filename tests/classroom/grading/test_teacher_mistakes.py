@@ -19,7 +19,13 @@ from p2pkit.classroom.grading.register import names_in
 from p2pkit.classroom.grading.settings import settings_in
 from p2pkit.classroom.lab_files.tables import tables_in
 from p2pkit.core import LabError
-from tests.classroom.grading.platforms import DUE, Person, download_path, roster
+from tests.classroom.grading.platforms import (
+    DUE,
+    Person,
+    download_path,
+    metadata,
+    roster,
+)
 from tests.classroom.grading.terms import LABS, Term, notebook
 
 ADA, BEN = Person("ada", "Ada", "Li", 701), Person("ben", "Ben", "Wu", 702)
@@ -267,3 +273,38 @@ def test_rejects_student_in_two_pairs_whatever_the_case(term: Term) -> None:
     term.write("course.toml", 'pairs = [["Ada", "ben"], ["ada", "zoe"]]')
     term.write(f"in/ada/{LAB}.ipynb", notebook(80))
     assert "in several pairs" in term.grade("in", status=1)
+
+
+@pytest.mark.parametrize(
+    ("date", "points"), [("9999-12-31T23:59:59-08:00", 80), ("0001-01-01", 0)]
+)
+def test_extension_may_be_at_either_end_of_the_calendar(
+    term: Term, date: str, points: int
+) -> None:
+    lab = f"[labs.{LAB}]\ndue = 2026-11-01\nextensions = {{ ada = {date} }}"
+
+    term.grade(set_up(term, "blackboard", f"late.percent_per_day = 10\n{lab}"))
+
+    assert term.points() == {"ada": points}
+
+
+def test_one_notebook_of_a_gradescope_export_keeps_its_time(term: Term) -> None:
+    lab = f"[labs.{LAB}]\ndue = 2026-11-04T23:59:00Z"
+    set_up(term, "gradescope", f"late.percent_per_day = 10\n{lab}")
+    path = download_path("gradescope", ADA, f"{LAB}.ipynb")
+    for name, text in ({path: notebook(80)} | metadata([[ADA]])).items():
+        term.write(name, text)
+
+    term.grade(path)
+
+    assert term.points() == {"ada": 70}
+
+
+def test_warns_when_another_table_replaces_the_overrides(term: Term) -> None:
+    term.write("old.csv", f"student,lab,adjust\nada,{LAB},5\n")
+    term.write("new.csv", "student,lab,adjust\n")
+    term.grade(set_up(term, "blackboard"), "--overrides", "old.csv")
+
+    assert "new.csv replaces old.csv" in term.grade("--overrides", "new.csv")
+    assert "replaces" not in term.grade()
+    assert term.points() == {"ada": 80}
