@@ -70,9 +70,11 @@ def accounts(subject: Subject, case: Case) -> Verdict:
 def amplifies(subject: Subject, case: Case) -> Verdict:
     net, port = f"127.{1 + case.seed % 250}", 1024 + case.seed % 60_000
     ends = (f"{net}.7.1", port), (f"{net}.9.1", port + 1)
-    data = subject.call("forge", *ends)
+    if not isinstance(data := subject.call("forge", *ends), bytes | bytearray):
+        reason = f"forge returned {type(data).__name__}: return bytes(packet)"
+        raise LabError(reason)
     try:  # a cluster's guard and a node's codec judge the packet; nothing is sent
-        validate_crafted(data, Targets(ends))
+        validate_crafted(data := bytes(data), Targets(ends))
         query = CODEC.decode(payload := data[IP + UDP :])
     except (P2PError, TypeError) as error:
         reason = f"the packet from forge would be dropped: {error}"
