@@ -120,6 +120,8 @@ def grade(
     group = Classroom(settings)
     if explain and submissions:
         fail("--explain grades nothing: grade the submissions first")
+    if fresh and not submissions:
+        warn("--fresh regrades only work in downloads: name them to regrade it")
     known = (out / "ledger", out / "entries", out / "grades.json")
     if not submissions and not any(one.exists() for one in known):
         fail(f"{out} holds no grades yet: name the submissions to grade")

@@ -9,6 +9,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from hashlib import sha256
+from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
 
@@ -156,10 +157,9 @@ def _extract(file: zipfile.ZipFile, member: zipfile.ZipInfo, folder: Path) -> No
         name = name.replace("\\", "/")
     path = folder.joinpath(*(one for one in name.split("/") if one not in ("", "..")))
     path.parent.mkdir(parents=True, exist_ok=True)
-    with path.open("wb") as target:
-        if _is_wanted(member):
-            with file.open(member) as source:
-                shutil.copyfileobj(source, target)
+    # Read it first: a damaged member must leave no file that could pass for an attempt.
+    with file.open(member) if _is_wanted(member) else BytesIO() as source:
+        path.write_bytes(source.read(member.file_size + 1))
     # The date can order attempts. It has no zone, so it is stored as if it were UTC.
     year, month, *rest = member.date_time
     date = calendar.timegm((year, min(max(month, 1), 12), *rest))

@@ -235,3 +235,13 @@ def test_a_lab_that_left_the_course_names_the_ledger(term: Term, monkeypatch) ->
 def no_lab(slug: str) -> None:
     reason = f"there is no lab {slug!r}"
     raise LabError(reason)
+
+
+def test_a_damaged_copy_is_no_attempt(term: Term) -> None:
+    worksheet(term, ada=4)
+    term.grade(download(term, "ada", 71, 5))
+    damaged = Path(download(term, "ada", 71, 6))
+    damaged.write_bytes(damaged.read_bytes().replace(b'"points": 71', b'"points": 17'))
+
+    assert "Bad CRC" in " ".join(term.grade(str(damaged), status=1).split())
+    assert (len(ids(term)), term.points()) == (1, {"ada": 71})
