@@ -685,8 +685,9 @@ class StreamEnd:
         scheduler.digest = crc32(data, scheduler.digest ^ stamp)
         for payload in (data,) if size <= self.max_unsplit_bytes else self._split(data):
             try:
-                decode, receive = node.decode, node.on_stream_message or node.on_message
-                message = decode(payload)
+                # Looked up each time, as on sockets: a node may replace its handler.
+                receive = node.on_stream_message or node.protocol.receive
+                message = node.decode(payload)
                 tally = node.received[type(message)]
                 tally.messages += 1
                 tally.payload_bytes += len(payload)
@@ -789,14 +790,14 @@ class SimStreamNode(SimNode):
         self.connecting: set[Address] = set()
         self._connect_causes: dict[Address, int] = {}
         self._held_calls: deque[Callable[[], None]] = deque()
-        # Replaces `hear` if the node also has datagrams
+        # Replaces `receive` if the node also has datagrams
         self.on_stream_message: Any = None
         self.is_reading = True  # alive, with no backlog from a pause
 
     def run(self, protocol: Any) -> None:
         super().run(protocol)
         if protocol.carrier == "both":
-            self.on_stream_message = protocol.receive_stream
+            self.on_stream_message = lambda *args: protocol.receive_stream(*args)
 
     def run_or_defer(self, call: Callable[[], None]) -> None:
         """Run a callback now, or queue it behind those deferred by a pause."""

@@ -1,0 +1,52 @@
+"""A stream message reaches the same handler in virtual time and on sockets."""
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import Message, MsgpackCodec, Protocol
+
+
+class Hello(Message, frozen=True):
+    pass
+
+
+class Switching(Protocol):
+    codec = MsgpackCodec(Hello)
+    carrier = "stream"
+    handled_by = None
+
+    def greet(self):
+        self.ctx.connect(self.contacts[0])
+
+    def on_connected(self, peer):
+        send = self.ctx.send_stream if self.carrier == "both" else self.ctx.send
+        send(peer, Hello())
+
+    def receive(self, sender, message):
+        self.handled_by = "follower"
+
+    def lead(self, handler):
+        setattr(self, handler, self._receive_as_leader)
+
+    def _receive_as_leader(self, sender, message):
+        self.handled_by = "leader"
+
+    def read(self):
+        return self.handled_by
+
+
+class SwitchingBoth(Switching):
+    carrier = "both"
+
+
+@pytest.mark.parametrize("carrier", ["virtual", "real"])
+@pytest.mark.parametrize(
+    ("kind", "handler"), [(Switching, "receive"), (SwitchingBoth, "receive_stream")]
+)
+def test_a_replaced_handler_gets_the_next_message(carrier, kind, handler):
+    with Cluster(kind, 2, carrier=carrier, progress="none") as cluster:
+        cluster[0].lead(handler)
+        cluster[1].greet()
+        cluster.wait_until(lambda run: run[0].read() is not None, timeout_s=10)
+
+        assert cluster[0].read() == "leader"
