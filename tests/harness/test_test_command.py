@@ -149,3 +149,22 @@ def test_a_replay_ends_with_the_properties_that_fail(tmp_path, capsys, monkeypat
         replay_report(file, None, tmp_path / "teller-trial.html")
 
     assert capsys.readouterr().out.endswith("in the replay? NO: no node crashes\n")
+
+
+@pytest.mark.parametrize(
+    ("source", "warns"),
+    [
+        ("more = [('name', trial.of(Teller))]", True),
+        ("more = {'slow': [trial.of(Teller)]}", True),
+        ("class more: inner = trial.of(Teller)", True),
+        ("more = [('name', trial)]; more.append(more)", False),
+    ],
+)
+def test_warns_of_nested_trials_that_do_not_run(tmp_path, capsys, source, warns):
+    file = write_trial_file(tmp_path, "pass")
+    file.write_text(file.read_text() + source)
+
+    run_trials(file, 1, None)
+
+    warned = re.findall(r"the trials in (\w+) do not run", capsys.readouterr().err)
+    assert warned == (["more"] if warns else [])

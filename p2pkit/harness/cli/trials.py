@@ -2,6 +2,7 @@
 
 import runpy
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from traceback import format_exception
 from typing import Any
@@ -101,6 +102,18 @@ def _run_file(file: Path) -> dict[str, Any]:
         raise SystemExit(FAILED) from None
 
 
+def _trials_in(value: Any) -> Iterator[Trial]:
+    """Yield the trials in nested collections and class attributes."""
+    todo, seen = [value], set[int]()
+    while todo:
+        if isinstance(one := todo.pop(), Trial):
+            yield one
+        elif id(one) not in seen and isinstance(one, dict | list | tuple | set | type):
+            seen.add(id(one))
+            items = dict(vars(one)) if isinstance(one, type) else one
+            todo += items.values() if isinstance(items, dict) else items
+
+
 def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
     if not file.is_file() and (name := str(file)) in PROTOCOLS:
         from p2pkit.harness.zoo import WHOLE
@@ -120,10 +133,7 @@ def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
         if isinstance(value, Trial) and only in (None, name)
     }
     for name, value in () if only else names.items():
-        items = [*value.values()] if isinstance(value, dict) else value
-        if isinstance(items, list | tuple | set) and any(
-            isinstance(one, Trial) and one not in found.values() for one in items
-        ):
+        if any(one not in found.values() for one in _trials_in(value)):
             warn(f"the trials in {name} do not run: give each a variable of its own")
     if not found:
         what = f"no trial called {only}" if only else "no trial"
