@@ -1,6 +1,7 @@
 """Shared test setup: fixtures, hypothesis profiles, and what is collected."""
 
 import gc
+import signal
 from pathlib import Path
 
 from hypothesis import settings
@@ -21,6 +22,9 @@ settings.register_profile("many", derandomize=True, deadline=None, print_blob=Tr
 settings.register_profile("repeat", settings.get_profile("many"), max_examples=40)
 settings.register_profile("explore", max_examples=1000, deadline=None, print_blob=True)
 settings.load_profile("repeat")
+
+# A shell's background jobs ignore SIGINT, and so would the tests of Ctrl-C.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 gc.set_threshold(20_000)  # at the usual 700, a tenth of the time goes into collecting
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
-from collections.abc import Callable
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
@@ -72,7 +71,7 @@ class DatagramNode(NetNode):
 
     __slots__ = (
         "_decode", "_delayed", "_extra_bytes", "_extra_sent", "_kernel_drops",
-        "_max_bytes", "_on_datagram", "_on_message", "_recvfrom", "_single_until_s",
+        "_max_bytes", "_on_datagram", "_recvfrom", "_single_until_s",
         "_successor", "_undecoded", "sendto",
     )  # fmt: skip
 
@@ -86,7 +85,6 @@ class DatagramNode(NetNode):
         self._decode = codec.decode
         # Reading one byte more than this detects an oversized datagram.
         self._max_bytes = min(codec.max_bytes, MAX_DATAGRAM_BYTES)
-        self._on_message: Callable[[Address, Any], None] = lambda sender, message: None
         self._kernel_drops = 0
         self._delayed = 0
         self._successor: DatagramNode | None = None
@@ -134,11 +132,6 @@ class DatagramNode(NetNode):
         self._extra_sent -= 1
         self._extra_bytes -= len(data)
 
-    def open(self) -> None:
-        """Start receiving; called once the protocol is attached."""
-        self._on_message = self.protocol.receive
-        super().open()
-
     def on_readable(self) -> None:
         """Read the datagrams that have arrived, up to a batch.
 
@@ -178,7 +171,7 @@ class DatagramNode(NetNode):
             tap = self.network.tap
             if tap is not None and tap.hears:
                 tap.heard(self, sender[:2], message, data)
-            self._on_message(sender if len(sender) == 2 else sender[:2], message)
+            self.protocol.receive(sender if len(sender) == 2 else sender[:2], message)
         except RemoteProtocolError as error:
             self._undecoded += message is None
             self.refuse(sender[:2], data, error.reason)

@@ -437,7 +437,7 @@ class Scheduler:
                     tally.payload_bytes += len(data)
                     if self.tap is not None and self.tap.hears:
                         self.tap.heard(node, sender, message, data)
-                    node.on_message(sender, message)
+                    node.protocol.receive(sender, message)
                 except RemoteProtocolError as error:
                     node.refuse(sender, data, error.reason)
                 except Exception as error:  # noqa: BLE001  # a bug in one protocol
@@ -492,20 +492,19 @@ def _make_node(
 class SimNode(Node):
     """One node in virtual time."""
 
-    __slots__ = ("_held", "_held_bytes", "decode", "is_listening", "on_message", "sim")
+    __slots__ = ("_held", "_held_bytes", "decode", "is_listening", "sim")
 
     def __init__(self, sim: Simulation, name: str, me: Contact, kind: Any) -> None:
         super().__init__(sim, name, me)
         self.sim = sim
         self.decode: Callable[[bytes], Any] = kind.codec.decode
-        self.on_message: Callable[[Address, Any], None] = lambda sender, message: None
         self.is_listening = True
         self._held: list[tuple[Address, bytes]] = []
         self._held_bytes = 0
 
     def run(self, protocol: Any) -> None:
         """Attach the protocol instance that receives this node's messages."""
-        self.protocol, self.on_message = protocol, protocol.receive
+        self.protocol = protocol
 
     def send_with_faults(self, to: Address, data: bytes) -> None:
         """Send a datagram, subject to the size limit and the fault plan."""

@@ -43,7 +43,7 @@ class Scenario:
         self.node = self.net.add()
         self.honest, self.stranger = self.net.add(self.node), self.net.add(self.node)
         self.net.advance()
-        self.net.sim.nodes["n02"].on_message = lambda *_: (
+        self.net.sim.nodes["n02"].protocol.receive = lambda *_: (
             None
         )  # from now on it only sends
         rewards = [coinbase(1, lock=Wallet("ann").lock), *map(coinbase, (2, 3, 4))]

@@ -67,7 +67,7 @@ def test_stem_route_is_stable_per_epoch_and_the_rumor_reaches_all():
 def test_dandelion_source_never_broadcasts_and_messages_have_no_hop_count():
     world = GossipNetwork(Dandelion, 8, 7, fluff_probability=1.0)
     heard = []
-    world.nodes[0].on_message = lambda _, message: heard.append(message)
+    world.nodes[0].protocol.receive = lambda _, message: heard.append(message)
     world.nodes[0].protocol.publish(b"news")
     world.sim.advance(9)
 
@@ -261,7 +261,7 @@ def test_entry_guard_cannot_forge_a_delivery_receipt():
     sending = node.send(other.ctx.me.address, b"hello")
     (guard,) = (one for one in world.nodes if one.me.address in node.guards)
     cells = []
-    guard.on_message = lambda _, message: cells.append(message.onion)
+    guard.protocol.receive = lambda _, message: cells.append(message.onion)
     world.sim.advance(1)
     proof = layers.encrypt(guard.protocol.peel(cells[0]).key, layers.BACK_NONCE, b"")
 

@@ -1,4 +1,4 @@
-"""A stream message reaches the same handler in virtual time and on sockets."""
+"""A message reaches the same handler in virtual time and on sockets."""
 
 import pytest
 
@@ -39,9 +39,21 @@ class SwitchingBoth(Switching):
     carrier = "both"
 
 
+class SwitchingDatagrams(Switching):
+    carrier = "datagram"
+
+    def greet(self):
+        self.on_connected(self.contacts[0])
+
+
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 @pytest.mark.parametrize(
-    ("kind", "handler"), [(Switching, "receive"), (SwitchingBoth, "receive_stream")]
+    ("kind", "handler"),
+    [
+        (SwitchingDatagrams, "receive"),
+        (Switching, "receive"),
+        (SwitchingBoth, "receive_stream"),
+    ],
 )
 def test_a_replaced_handler_gets_the_next_message(carrier, kind, handler):
     with Cluster(kind, 2, carrier=carrier, progress="none") as cluster:
