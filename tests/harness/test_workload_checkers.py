@@ -59,6 +59,12 @@ def test_set_must_contain_all_acknowledged_or_read_elements(reads, outcome):
     assert eventual.set_keeps_elements(adds + reads, "add", FINAL_S).outcome == outcome
 
 
+@pytest.mark.parametrize(("read", "outcome"), [([1], "holds"), ([1, 2], "fails")])
+def test_set_must_not_contain_a_refused_element(read, outcome):
+    calls = [call(0, "add", 1), call(1, "add", 2, outcome="failed"), final(0, read)]
+    assert eventual.set_keeps_elements(calls, "add", FINAL_S).outcome == outcome
+
+
 def test_stable_latency_ends_at_last_read_missing_the_value():
     reads = {2: [1], 3: [], 5: [1, 2], 9: [1, 2]}
     calls = [call(0, "add", 1), call(4, "add", 2), call(6, "add", 3)]

@@ -55,7 +55,7 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
     """Check a grow-only set: ``add(element)`` with unique elements, and ``read()``.
 
     Every final read must contain each element that was acknowledged or read before
-    `settled_s`, and no read may contain an element that was never added.
+    `settled_s`, and no read may contain an element that was refused or never added.
     """
     claim = "every acknowledged value reaches every node"
     adds = {frozen(one.args[0]): one for one in calls if one.verb == add}
@@ -64,6 +64,9 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
         if element not in adds:
             what = f"A read returned {brief(element)}, which no client added:"
             return violation(claim, 0, 1, what, read)
+        if adds[element].outcome == "failed":
+            what = f"A read returned {brief(element)}, whose {add} definitely failed:"
+            return violation(claim, 0, 1, what, adds[element], read)
     due = {x: one for x, one in known.items() if one.began_s < settled_s}
     lost: dict[Hashable, Call] = {}
     for read in _final_reads(calls, settled_s):
