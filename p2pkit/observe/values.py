@@ -3,7 +3,8 @@
 import copyreg
 import io
 import pickle
-from collections.abc import Callable, Hashable, Mapping, Set
+from collections import deque
+from collections.abc import Callable, Hashable, Mapping, Set, ValuesView
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import fields, is_dataclass
@@ -147,13 +148,17 @@ def frozen(value: Any) -> Hashable:
     kind = type(value)
     if kind in ATOMIC_TYPES:
         return value if value == value else (float, "nan")
-    if isinstance(value, (list, tuple)):
-        return tuple(map(frozen, value))
-    if isinstance(value, Mapping):
-        return dict, frozenset(map(frozen, value.items()))
-    if isinstance(value, Set):
-        return frozenset(map(frozen, value))
-    return _object_key(value)
+    try:
+        if isinstance(value, (list, tuple, deque, ValuesView)):
+            return tuple(map(frozen, value))
+        if isinstance(value, Mapping):
+            return dict, frozenset(map(frozen, value.items()))
+        if isinstance(value, Set):
+            return frozenset(map(frozen, value))
+        return _object_key(value)
+    except RecursionError:
+        reason = "cannot compare a cyclic or very deeply nested value: use plain data"
+        raise ClusterError(reason) from None
 
 
 def _object_key(value: Any) -> Hashable:
@@ -163,7 +168,8 @@ def _object_key(value: Any) -> Hashable:
     has_attributes = hasattr(value, "__dict__") or hasattr(kind, "__slots__")
     is_singleton = callable(value) or isinstance(value, Enum)
     if kind.__eq__ is object.__eq__ and has_attributes and not is_singleton:
-        return kind, frozen(value.__getstate__())
+        args = value.args if isinstance(value, BaseException) else ()  # not in __dict__
+        return kind, frozen((args, value.__getstate__()))
     with suppress(TypeError):
         hash(value)
         return value  # type: ignore[no-any-return]

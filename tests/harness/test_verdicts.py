@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections import deque
 from functools import partial
 from types import SimpleNamespace
 
@@ -364,6 +365,27 @@ def test_convergence_fails_for_incomparable_values():
     claim = converges(lambda node: (one for one in [node.read()]))
 
     assert trial(claims=claim, nodes=2).play(0).wrong
+
+
+class Boxed:
+    def __init__(self, value):
+        self.value = value
+
+
+@pytest.mark.parametrize(
+    "wrap", [lambda x: {0: x}.values(), lambda x: deque([Boxed(x)]), ValueError]
+)
+def test_views_deques_and_exceptions_are_compared_by_content(wrap):
+    assert trial(claims=converges(lambda _: wrap(1)), nodes=2).play(0).holds
+    assert trial(claims=converges(lambda node: wrap(node.name)), nodes=2).play(0).wrong
+
+
+def test_a_cyclic_value_is_refused_with_the_reason():
+    root = Boxed([])
+    root.value.append(Boxed(root))
+
+    (wrong,) = trial(claims=converges(lambda _: root), nodes=2).play(0).wrong
+    assert "cannot compare a cyclic" in wrong.detail
 
 
 def yields_a_number(rng):
