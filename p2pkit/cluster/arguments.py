@@ -91,7 +91,8 @@ class Method:
         self.name = getattr(function, "__name__", "the method")
         self.parameters = [
             one.replace(annotation=type_hint(function, one.annotation))
-            for one in list(signature.parameters.values())[has_self:]
+            for index, one in enumerate(signature.parameters.values())
+            if index >= has_self or one.kind is one.VAR_POSITIONAL  # a decorator's
         ]
         self._signature = signature.replace(parameters=self.parameters)
         is_plain = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in self.parameters)

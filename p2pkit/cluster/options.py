@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import itertools
 import json
 import operator
@@ -248,6 +249,11 @@ def require_protocol(kind: Any) -> None:
             "which has them"
         )
         raise ClusterError(reason)
+    for hook in "receive", "receive_stream", "restore":
+        method = getattr(kind, hook, None)
+        if inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
+            reason = f"{name}.{hook} would never run: write it without async and yield"
+            raise ClusterError(reason)
 
 
 REQUIRED_ATTRIBUTES = (

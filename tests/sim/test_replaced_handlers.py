@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.core import Message, MsgpackCodec, Protocol
+from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol
 
 
 class Hello(Message, frozen=True):
@@ -62,3 +62,24 @@ def test_a_replaced_handler_gets_the_next_message(carrier, kind, handler):
         cluster.wait_until(lambda run: run[0].read() is not None, timeout_s=10)
 
         assert cluster[0].read() == "leader"
+
+
+async def coroutine(self, *args):
+    pass
+
+
+def generator(self, *args):
+    yield
+
+
+@pytest.mark.parametrize("method", [coroutine, generator])
+@pytest.mark.parametrize("hook", ["receive", "receive_stream", "restore"])
+def test_rejects_a_handler_whose_body_would_not_run(hook, method):
+    with pytest.raises(ClusterError, match=f"Lazy.{hook} would never run"):
+        Cluster(type("Lazy", (Switching,), {hook: method}), 2, carrier="virtual")
+
+
+def test_calls_a_method_behind_a_decorator_that_hides_its_signature():
+    kind = type("Wrapped", (Switching,), {"last": lambda *args, **kwargs: args[-1]})
+    with Cluster(kind, 2, carrier="virtual", progress="none") as cluster:
+        assert cluster[0].last(3, 4) == 4
