@@ -226,3 +226,21 @@ def test_only_a_query_as_large_as_its_response_needs_no_cookie(
     verdict = LAB["5.1"].examine(LocalSubject(names), LAB.case("5.1", "generic"))
 
     assert (verdict.share, verdict.stopped) == (share, "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("most_steps", "expected"), [(1, 0), (2, 18)])
+def test_cookie_must_expire_at_an_idle_node(most_steps: int, expected: int) -> None:
+    source = COURSE.source(LAB.slug)
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    assert run_in_process(export(source), names) == []
+    # A query advances the epoch; after a single step, the old cookie is still accepted.
+    lazy = f"""real = int(self.ctx.now() // 60)
+        then, minute = getattr(self, "epoch", (0, 0))
+        minute += min(real - then, {most_steps})
+        self.epoch = real, minute"""
+    cell = next(x.source for x in source.cells if "class Guarded" in x.source)
+    exec(cell.replace("minute = int(self.ctx.now() // 60)", lazy), names)
+    hidden = valid_cases(source, LAB)["5.1"]
+
+    assert points_of(LAB, LAB["5.1"], LocalSubject(names), "", hidden) == expected

@@ -96,3 +96,50 @@ def test_logs_that_agree_may_all_be_wrong(new: str, expected: float) -> None:
     cells, old = "setup broadcast-ok", "sorted(log) != sorted(origins)"
 
     assert points("lab12_break_it", cells, "2.1", old, new) == {expected}
+
+
+@pytest.mark.slow
+def test_value_may_overtake_a_cause_that_is_not_next_to_it() -> None:
+    edit = "<= before(value, log)", ".isdisjoint(log[log.index(value) + 1 :][:1])"
+
+    assert points("lab12_break_it", "setup broadcast-ok", "2.1", *edit) == {0}
+
+
+def test_list_in_place_of_a_call_fails_the_check() -> None:
+    edit = "  self.finish(call, newest[1])", "  self.finish(versions, call)"
+
+    assert points("lab12_break_it", "setup repaired", "3.1", *edit) == {0}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (
+            'field(arguments, b"implied_port", int)',
+            'b"implied_port" in arguments',
+            7.11,
+        ),
+        ("if one != peer]", "if one[4:] != peer[4:]]", 7.11),
+        ("> MAX_TORRENTS", "> 1", 7.11),
+        ("[*others, peer]", "[peer, *others]", 8),  # correct
+    ],
+)
+def test_project_stores_every_peer(old: str, new: str, expected: float) -> None:
+    cells = "setup bencode node hosted"
+
+    assert points("lab13_project", cells, "6.1", old, new) == {expected}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("for raw in", 'b"values" in values and self.peers.clear()\n{}for raw in', 5.6),
+        ("if has_room and", "if has_room and not self.peers and", 7),  # correct
+    ],
+)
+def test_lookup_keeps_earlier_peers(old: str, new: str, expected: float) -> None:
+    cells, new = "setup bencode node hosted", new.format(" " * 12)
+
+    assert points("lab13_project", cells, "6.2", old, new) == {expected}

@@ -159,6 +159,7 @@ def defends(subject: Subject, case: Case) -> Verdict:
         for pause_s in [0.87] * 600 if name == "ten minutes old" else [0.0] * 24:
             node.wait(pause_s)
             last = _poll(node, VICTIM, last)
+        node.wait(600.0 if name == "unused for ten minutes" else 0.0)
         near = [(int.from_bytes(own.cookie) + n) % 2**64 for n in range(-3, 4)]
         # In case a cookie contains the address: the two hosts differ by XOR with 3.
         near += [int.from_bytes(own.cookie) ^ 3 << 8 * n for n in range(8)]
@@ -166,7 +167,7 @@ def defends(subject: Subject, case: Case) -> Verdict:
             "none": [replace(last, txid=last.txid + 1, cookie=bytes(8))] * 10,
             "close to its own": [replace(own, cookie=x.to_bytes(8)) for x in near],
             "the attacker's own": [own], "from another node": [elsewhere],
-            "ten minutes old": [first],
+            "ten minutes old": [first], "unused for ten minutes": [last],
         }  # fmt: skip
         findings.append(_spoof(node, f"cookie: {name}", tried[name]))
     return _all_of(case, *findings, events=node.last_events())

@@ -1,5 +1,6 @@
 """The checks of lab 12: properties, plans, the repair, and questions."""
 
+from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
 
@@ -33,6 +34,7 @@ def _observe(run: Run, family: str, rng: Rng | None = None) -> tuple[Any, bool]:
         verdict = checkers.last_write(REGISTER)(SimpleNamespace(history=history))
         return (history,), verdict.outcome != "fails"
     origins, logs = plans.logs_of(run)
+    causes = {x.message.value: x.message.after for x in run.journal.of("sent", Post)}
     if rng and rng.random() < 0.15:  # lose or repeat a value, at any node or at all
         value, copies = rng.choice([*origins]), rng.choice((0, 2))
         for log in rng.sample(logs, rng.choice((1, NODES))):
@@ -42,7 +44,9 @@ def _observe(run: Run, family: str, rng: Rng | None = None) -> tuple[Any, bool]:
         log, at = rng.choice(idle), rng.randrange(len(origins) - 1)
         a, b = log[at : at + 2]
         log[at : at + 2] = rng.choice(([b, a], [b, a], [a], [a, a], [a, b, b]))
-    causes = {x.message.value: x.message.after for x in run.journal.of("sent", Post)}
+        if rng.random() < 0.3:  # leave only violations between values further apart
+            while any(y in causes[x] for x, y in pairwise(log)):
+                rng.shuffle(log)
     is_early = any({*causes[x]} - {*log[: log.index(x)]} for log in logs for x in log)
     return (origins, logs), not is_early and all(sorted(x) == [*origins] for x in logs)
 

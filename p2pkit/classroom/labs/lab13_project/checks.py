@@ -188,13 +188,25 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         _token(owner, key := bytes(20))
         owner.refusal(b"announce_peer", 203, info_hash=key, port=9, token=forged)
 
+    def stored(key: bytes) -> list[Any]:
+        reply = parse(bencode(owner.ask(b"get_peers", info_hash=key)))
+        return sorted(getattr(reply, "peers", ()))
+
     def stores(client: KrpcPeer, *ports: int) -> str:
         token = _token(owner, key := bed.key().to_bytes(20))
         for port in (1, 65535, 1):
             client.ask(b"announce_peer", info_hash=key, port=port, token=token)
-        reply = parse(bencode(owner.ask(b"get_peers", info_hash=key)))
-        peers = sorted(getattr(reply, "peers", ()))
+        peers = stored(key)
         return "" if peers == [(owner.line.host, x) for x in ports] else str(peers)
+
+    def keeps_all() -> str:
+        clients, keys = (owner, bed.client()), [bed.key().to_bytes(20) for _ in "ab"]
+        for key, one in product(keys, clients):
+            given = {"info_hash": key, "port": 9, "token": _token(one, key)}
+            one.reply(b"announce_peer", implied_port=0, **given)
+        if (got := stored(keys[0])) != sorted((x.line.host, 9) for x in clients):
+            return f"{got} after 2 hosts announce 2 torrents (port 9, implied_port 0)"
+        return stores(owner, 1, 65535)
 
     def use(steps: int, expect: Callable[..., object], *code: int) -> None:
         # A token's lifetime depends on when it was given, so try many moments.
@@ -212,7 +224,7 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
               b"get_peers", _introduce(bed), bed.key(), bed.node.me.id ^ 1 << 159),
         *_conform(bed, "with a valid token", "implied", "error 203"),
         _rule("another IP address cannot use a token", stores, bed.client()),
-        _rule("each host and port is stored once", stores, owner, 1, 65535),
+        _rule("each host and port is stored once", keeps_all),
         _rule("a token of 4.5 minutes is accepted", use, 9, KrpcPeer.reply),
         _rule("a token of 10.5 minutes is refused", use, 21, KrpcPeer.refusal, 203),
     ]  # fmt: skip
@@ -232,9 +244,12 @@ def announces(subject: Subject, case: Case) -> Verdict:
     bed.trail(key := bed.node.me.id ^ 1 << 120, *swarm)
     result = bed.command(f"get_peers {key:040x}") or ()
     got = sum(format_address(one) in result for one in swarm)
+    # A lookup may stop at the first peer, but must not forget it if it goes on.
+    bed.trail(key := bed.node.me.id ^ 1 << 119, *swarm, spread=True)
+    kept = format_address(swarm[0]) in (bed.command(f"get_peers {key:040x}") or ())
     findings = [
         ask("`get_peers` reaches a node five hops away", got > 0, "its peers", got),
-        _most("it gives every peer of a response", got, 20, 1.0, "values is a list"),
+        _most("it gives every peer it got", got + kept, 21, 1.0, "merge all values"),
         _most(FINDS, found, 10, 0.9, "a response can have values, nodes, or both"),
         _most("`announce` reaches the closest", stored, 10 * K, 0.9, "whose token?"),
         _most("`announce` prints its number in time", ended, 10, 1.0, "and no more?"),

@@ -128,18 +128,21 @@ class Testbed:
         puppet.testbed, puppet.inbox, puppet.script = self, deque(), script
         return puppet
 
-    def trail(self, key: int, *peers: Address) -> list[Any]:
+    def trail(self, key: int, *peers: Address, spread: bool = False) -> list[Any]:
         """Start five puppets, ever closer to a key, and let the node ping the first.
 
         Each names the next only if asked about that key, so no crawl finds them in
-        advance. The last one has the `peers`. All name the student's node too.
+        advance. The last one has the `peers`, or with `spread`, each has one of them.
+        All name the student's node too.
         """
 
         def guide(step: int, puppet: Puppet, query: Any) -> None:
             is_asked = key_of(query) == key
             ahead = [x.ctx.me for x in trail[step + 1 : step + 2] if is_asked]
-            values = peers if is_asked and not ahead else ()
-            puppet.respond(query, self.node.me, *ahead, peers=values)
+            values = peers[step : step + 1] if spread else () if ahead else peers
+            puppet.respond(
+                query, self.node.me, *ahead, peers=values if is_asked else ()
+            )
 
         trail = [self.puppet(partial(guide, x), key ^ 1 << 90 - x) for x in range(5)]
         self.command("ping", trail[0])
