@@ -249,7 +249,8 @@ def require_protocol(kind: Any) -> None:
             "which has them"
         )
         raise ClusterError(reason)
-    for hook in "receive", "receive_stream", "restore":
+    is_adapter = hasattr(kind, "segment_bytes")  # `AsyncioNode` has its own rules
+    for hook in () if is_adapter else ("receive", "receive_stream", "restore"):
         method = getattr(kind, hook, None)
         if inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
             reason = f"{name}.{hook} would never run: write it without async and yield"
