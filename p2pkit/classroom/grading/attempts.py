@@ -351,6 +351,18 @@ class Chooser:
         times = [unix_time(one.when, self.settings) for one in seen]
         return max([0.0, *times, *(one for one in dates if one <= time.time())])
 
+    def unread(self) -> set[tuple[str, str]]:
+        """Return the students and labs with a time in the worksheet, but no attempt."""
+        # A worksheet that gives no attempt a time may be another assignment's.
+        time_of, listed = self.register.time_of, set[tuple[str, str]]()
+        labs = {it.lab for it in self.stamped if time_of(it.label, it.students, it.lab)
+                and self._fit(it) != Fit.NO}  # fmt: skip
+        for lab in labs:
+            labels = (it.label for it in self.stamped if it.lab == lab)
+            others = self.register.other_submitters(labels, lab)
+            listed |= {(self.spelling(it), lab) for it in others}
+        return listed - {*self._groups, *self.ignored}
+
     def _fitting(self, attempt: Attempt) -> Attempt:
         """Return an attempt without the uploads of its file to other assignments."""
         fits = self._fits(attempt)

@@ -9,6 +9,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from hashlib import sha256
+from importlib import import_module
 from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
@@ -31,9 +32,11 @@ UTF8_NAMES = 0x800
 OUTGOING = b"Written by p2pkit for students"
 """The zip comment of handouts and feedback, whose layout is that of a download."""
 
-READ_ERRORS = (
+READ_ERRORS: tuple[type[Exception], ...] = (
     OSError, RuntimeError, ValueError, EOFError, zipfile.BadZipFile, zlib.error,
 )  # fmt: skip
+with suppress(ImportError):  # Python can be built without it
+    READ_ERRORS += (import_module("lzma").LZMAError,)
 
 
 class Remark(NamedTuple):

@@ -229,8 +229,15 @@ class GradesFolder:
         in_term = [one for one in grades if one.result.lab in begun]
         table = spreadsheets.grades_table(_listed(grades), roster)
         self._write("grades.xlsx", spreadsheets.workbook_of(table))
+        unread = self.chooser.unread()
+        self.notes += [
+            f"{'.'.join(key)}: {spreadsheets.UNREAD}; grade a new download, or if that "
+            "upload is no notebook of this lab, enter the final points by hand"
+            for key in sorted(unread)
+            if not any(row.is_final for row in self.overrides.get(key, ()))
+        ]
         term = spreadsheets.term_table(
-            in_term, roster, self.settings, unassigned, last_date, self._team
+            in_term, roster, self.settings, unassigned, last_date, self._team, unread
         )
         self._write("term.csv", spreadsheets.csv_of(term).encode())
         self._write("term.xlsx", spreadsheets.workbook_of(term))

@@ -198,6 +198,15 @@ class Register:
             return times.pop() if len(times) == 1 else None
         return "" if "-" in cells else None
 
+    def other_submitters(self, labels: Iterable[Label], slug: str) -> set[str]:
+        """Return who has a time in a lab's worksheet, but none of some labels."""
+        table, times = slug if slug in self.sheets else "", self._times.items()
+        found = {it for (of, it), when in times if of == table and when.strip("-")}
+        for one in labels:  # the table of names may give an upload to someone else
+            groups = self._groups_named(one, slug).values()
+            found -= self._owner(one, slug).union(*groups)
+        return found
+
     def _numbered(self, label: Label, slug: str) -> set[str]:
         table = slug if slug in self.sheets else ""
         return self._lookup(f"moodle {table}", label.number)

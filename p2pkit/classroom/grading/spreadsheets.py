@@ -28,6 +28,8 @@ NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 IDENTITY_HEADINGS = ID_HEADINGS | MAIL_HEADINGS | OTHER_HEADINGS - {"grade", "status"}
 """Headings of the roster columns by which a platform identifies a student."""
 
+UNREAD = "the worksheet has a submission that matches no attempt"
+
 Table = list[list[str]]
 
 
@@ -68,12 +70,14 @@ def term_table(
     unassigned: Collection[str],
     last_date: float,
     team_of: Callable[[str, str], Iterable[str]],
+    unread: Collection[tuple[str, str]] = (),
 ) -> Table:
     """Return a row for each student: points by lab, and the weighted total in percent.
 
     A missing submission counts as 0, unless its lab is among the `unassigned` or is due
     after `last_date`, a Unix time. While a grade is open, there is no total.
-    `team_of` returns who shares a student's due date for a lab.
+    `team_of` returns who shares a student's due date for a lab. `unread` has the
+    students and labs whose work only a worksheet shows; their teams' grades are open.
     """
     results = {one.entry.key: one.result for one in grades}
     slugs = in_order({*unassigned, *(it for _, it in results)})
@@ -87,6 +91,8 @@ def term_table(
             due = settings.due(slug, team_of(student, slug))
             if slug in unassigned:
                 why[slug] = "no submission, but there is unassigned work"
+            elif any((it, slug) in unread for it in team_of(student, slug)):
+                why[slug] = UNREAD
             elif due and due.timestamp() > last_date:
                 why[slug] = "no submission, and it may not be due yet"
         total = ""

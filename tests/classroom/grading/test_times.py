@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import zipfile
 from datetime import datetime
 from pathlib import Path
 
@@ -245,3 +246,44 @@ def test_a_damaged_copy_is_no_attempt(term: Term) -> None:
 
     assert "Bad CRC" in " ".join(term.grade(str(damaged), status=1).split())
     assert (len(ids(term)), term.points()) == (1, {"ada": 71})
+
+
+def test_damaged_lzma_data_costs_only_its_own_file(term: Term) -> None:
+    worksheet(term, ada=4)
+    path = Path("ben.zip")
+    with zipfile.ZipFile(path, "w", zipfile.ZIP_LZMA) as archive:
+        archive.writestr(f"{SLUG}.ipynb", notebook(90))
+    data = path.read_bytes()
+    path.write_bytes(data[:54] + b"\xff" * 16 + data[70:])
+    term.grade(download(term, "ada", 71, 5), str(path))
+
+    assert "it cannot be unpacked" in term.read("report.txt")
+    assert term.points() == {"ada": 71}
+
+
+@pytest.mark.parametrize("gradebook", ["gradebook", "# gradebook"])
+def test_work_that_only_the_worksheet_lists_is_no_zero(term: Term, gradebook) -> None:
+    def totals() -> list[str]:
+        return [row["total"] for row in term.rows("term.csv")]
+
+    term.write("course.toml", SETTINGS.replace("gradebook", gradebook))
+    worksheet(term, ada=4, ben=5)
+    term.grade(download(term, "ada", 71, 9))
+    assert f"ben.{SLUG}: the worksheet has a submission" in term.read("report.txt")
+    assert totals() == ["71", "", "0"]
+
+    term.write("hand.csv", f"student,lab,points\nben,{SLUG},0\n")
+    term.grade("--overrides", "hand.csv")
+    assert "the worksheet has" not in term.read("report.txt")
+    assert totals() == ["71", "0", "0"]
+
+
+def test_reports_a_partners_upload_that_no_download_has(term: Term) -> None:
+    term.write("course.toml", SETTINGS + PAIR)
+    worksheet(term, ada=4, ben=6)
+    term.grade(download(term, "ada", 71, 5))
+    assert f"ben.{SLUG}: the worksheet has a submission" in term.read("report.txt")
+
+    term.grade(download(term, "ben", 95, 7))
+    assert "the worksheet has" not in term.read("report.txt")
+    assert term.points() == {"ada": 71, "ben": 95}
