@@ -143,3 +143,35 @@ def test_lookup_keeps_earlier_peers(old: str, new: str, expected: float) -> None
     cells, new = "setup bencode node hosted", new.format(" " * 12)
 
     assert points("lab13_project", cells, "6.2", old, new) == {expected}
+
+
+@pytest.mark.parametrize(
+    ("new", "expected"),
+    [
+        ("nodes / (k - 1)", 3),  # exact: the mean of 1 / p, p ~ Beta(k, nodes - k + 1)
+        ("(nodes + 1) / k", 3),  # at the mean of p
+        ("2 * nodes / k", 0),
+        ("nodes / k / 2", 0),
+    ],
+)
+def test_price_of_sybil_ids(new: str, expected: float) -> None:
+    assert points("lab7_sybil_eclipse", "price", "1.2", "nodes / k", new) == {expected}
+
+
+def test_flood_remembers_more_than_the_last_query() -> None:
+    edit = "ttl, hops = ", "self.seen = {query.id: True}; ttl, hops = "
+
+    assert points("lab2_search", "setup flood", "1.2", *edit) == {5}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("isinstance(key, bytes)", "True", 2),
+        ("isinstance(name, bytes)", "name", 3),
+        ('isinstance(message.get(b"y"), bytes)', "True", 3),
+        ("isinstance(name, bytes)", "type(name) is bytes", 4),  # correct
+    ],
+)
+def test_datagram_with_wrong_types(old: str, new: str, expected: float) -> None:
+    assert points("lab6_bandwidth", "bdecode kind", "2.3", old, new) == {expected}

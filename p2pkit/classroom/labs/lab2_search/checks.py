@@ -98,6 +98,7 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
     again = node.hear(1, _query(ttl=5, hops=1)) + node.hear(0, _query(ttl=4, hops=2))
     other = node.hear(2, _query(OTHER_ID, ttl=4, hops=2))
     last = node.hear(3, _query(b"nearby!!", ttl=1, hops=6))
+    late = node.hear(4, _query(ttl=3, hops=3))
     came_back = _reply_to_own_query(subject, case)
     findings = (
         ask(
@@ -106,9 +107,9 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
             "remember the id of each query", 2.0,
         ),
         ask(
-            "a query with another id is forwarded",
-            bool(other), "it is forwarded", listed(other, node),
-            "compare the ids: only the same id is a duplicate",
+            "a query with another id is forwarded, and the first is still dropped",
+            bool(other) and not late, "only the new query", listed(late or other, node),
+            "keep all ids: only the same id is a duplicate",
         ),
         ask(
             "a query with a TTL of 1 is not forwarded",

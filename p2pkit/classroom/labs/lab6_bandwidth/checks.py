@@ -300,7 +300,8 @@ def rejects_malformed(subject: Subject, case: Case) -> Verdict:
     cut = [one[: rng.randint(0, len(one) - 1)] for one in payloads]
     longer = [one + rng.choice((b"e", b"0:", b"x")) for one in payloads]
     strange = [b"x", b"i12", b"iee", b"i1x2e", b"5:abc", b"-1:a", b"l", b"d1:a"]
-    strange += [b"d1:ae", b"+1:a"]
+    strange += [b"d1:ae", b"+1:a", b"dlei1ee"]
+    mistyped = [b"d1:qi1e1:y1:qe", b"d1:ylee"]  # bencoded, but not DHT messages
     rows = {
         "a truncated value": cut,
         "a value with trailing bytes": longer,
@@ -311,9 +312,10 @@ def rejects_malformed(subject: Subject, case: Case) -> Verdict:
         for claim, data in rows.items()
     )
     none = ask(
-        "kind gives None for them", _kind_is_none(subject, [*cut, *strange]),
+        "kind gives None for them, and if `y` or `q` is not a byte string",
+        _kind_is_none(subject, [*cut, *strange, *mistyped]),
         "None", "something else, or an error",
-        "catch the ValueError of bdecode in kind, and return None",
+        "catch the ValueError of bdecode in kind, and test the type of each value",
     )  # fmt: skip
     return Verdict(essential((*findings, none), 0, 1), case.seed)
 

@@ -44,7 +44,7 @@ IDS_PER_NET = 40
 
 SLACK = 0.15
 """Relative tolerance of `price`. The measurement has an error of 3 % (one sigma, 600
-networks); N/(k - 1) would be off by a third, and N by far more."""
+networks); N would be off by far more."""
 
 
 @check(
@@ -106,11 +106,15 @@ def _check_grind_cost(
 ) -> Finding:
     predicted = as_number(subject.call("price", nodes, k, slots))
     measured = slots / hit_share(case.seed, nodes, k)
-    right = predicted is not None and abs(predicted - measured) <= SLACK * measured
+    # That is the price at the mean hit probability. The mean price is higher, because
+    # the probability differs from key to key. Both count.
+    mean = measured * k / (k - 1)
+    low, high = (1 - SLACK) * measured, (1 + SLACK) * mean
+    right = predicted is not None and low <= predicted <= high
     what = "id" if slots == 1 else "ids"
     return ask(
         f"{slots} {what} among the {k} nearest of {nodes}",
-        right, f"about as many tries as it takes: {measured:.0f}",
+        right, f"about as many tries as it takes: {measured:.0f} to {mean:.0f}",
         "no number" if predicted is None else f"{predicted:g} tries",
         "each id is uniformly random: with what probability is it among the k "
         "closest of N?",
