@@ -1,6 +1,7 @@
 """Run a function on many cases in parallel, in worker processes."""
 
 import os
+import pickle
 import signal
 import sys
 from collections import deque
@@ -11,6 +12,7 @@ from functools import lru_cache
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
 from threading import Thread
+from traceback import format_exception_only
 from types import ModuleType
 from typing import TypeVar
 
@@ -113,4 +115,11 @@ _load = lru_cache(maxsize=1)(unpack)
 
 @infrequent_gc()
 def _run_case(work: bytes, case: bytes) -> bytes:
-    return pack_for_parent(_load(work)(unpack(case)))
+    try:
+        return pack_for_parent(_load(work)(unpack(case)))
+    except BaseException as error:
+        try:
+            unpack(pickle.dumps(error))
+        except Exception:  # noqa: BLE001  # the pool would report this one, or break
+            raise RuntimeError("".join(format_exception_only(error)).strip()) from error
+        raise

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import islice, permutations, takewhile
 from math import inf
 from statistics import median
-from time import process_time
+from time import monotonic, process_time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec.structs import replace
@@ -58,11 +58,13 @@ class Shrinker:
     def __init__(self, trial: Trial, played: Played, within_s: float = inf) -> None:
         self.trial, self.played = trial, played
         self.failure_keys = self._failure_keys(played)
-        self._budget, self._until_s = inf, process_time() + within_s
+        is_virtual = trial.settings.get("carrier", "virtual") == "virtual"
+        self._clock = process_time if is_virtual else monotonic  # real runs mostly wait
+        self._budget, self._until_s = inf, self._clock() + within_s
         self._play: Callable[[Case], Played] = trial.play
 
     def _may_go_on(self, _: object = None) -> bool:
-        return self._budget > 0 and process_time() < self._until_s
+        return self._budget > 0 and self._clock() < self._until_s
 
     def minimize(self) -> Case:
         """Run every shrinking pass, and return the smallest failing case."""

@@ -11,6 +11,7 @@ import warnings
 from bisect import bisect
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import BrokenExecutor
 from contextlib import ExitStack
 from copy import copy
 from dataclasses import replace
@@ -451,6 +452,7 @@ class Trial:
             link = LoggedLink(**structs.asdict(link), book=book)
         options: dict[str, Any] = {"progress": "none", "carrier": carrier, "link": link}
         options |= {"seed": case.seed, **self.settings}
+        options |= {} if carrier == "virtual" else {"carrier": carrier}
         options = unambiguous(Cluster.__init__, self.protocol, options)
         cluster = Cluster(self.protocol, case.nodes, **options)
         # The report of a stuck handler takes several replays, which need not all wait.
@@ -705,8 +707,10 @@ class Trial:
 
     def compare(self, seed: int) -> Both:
         """Run a seed in virtual time and then, in real time, on real sockets."""
-        case = self.play(seed).case
-        return Both(self.play(case), self.play(case, carrier="real"))
+        virtual = copy(self)
+        virtual.settings = self.settings | {"carrier": "virtual"}
+        case = virtual.play(seed, "virtual").case
+        return Both(virtual.play(case), self.play(case, carrier="real"))
 
     @watchdog.running()
     def seeds(
@@ -752,6 +756,9 @@ class Trial:
                         return _combine_runs(self, len(done), done)
         except KeyboardInterrupt:
             return _combine_runs(self, len(todo), done)._replace(is_interrupted=True)
+        except BrokenExecutor as error:
+            reason = "a worker crashed or ran out of memory: try seeds(n, processes=1)"
+            raise LabError(reason) from error
         return _combine_runs(self, len(todo), done)
 
     def _run_batches(

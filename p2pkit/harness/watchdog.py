@@ -43,7 +43,7 @@ class Watchdog(threading.Thread):
         self.owner, self.is_over = threading.get_ident(), threading.Event()
         self.current: tuple[int, Any, float] | None = None  # seed, cluster, limit
         self.stall = self.timed_out = ""  # where the clock stands still, and stood
-        self.has_signal = self.is_terminated = False
+        self.has_signal = self.is_terminated = self.is_interrupted = False
 
     def run(self) -> None:
         """Sample the current run, and interrupt a node that keeps its clock still."""
@@ -76,10 +76,11 @@ class Watchdog(threading.Thread):
             owner, error = ctypes.c_ulong(self.owner), ctypes.py_object(Stuck)
             ctypes.pythonapi.PyThreadState_SetAsyncExc(owner, error)
 
-    def on_signal(self, *_: object) -> None:
-        """Unwind the run after SIGTERM, whether from this thread or from outside."""
-        self.is_terminated |= not self.timed_out
-        raise KeyboardInterrupt if self.is_terminated else Stuck
+    def on_signal(self, number: int, _: object) -> None:
+        """Unwind the run after Ctrl-C, or SIGTERM from this thread or from outside."""
+        self.is_terminated |= number == signal.SIGTERM and not self.timed_out
+        self.is_interrupted |= number == signal.SIGINT or self.is_terminated
+        raise KeyboardInterrupt if self.is_interrupted else Stuck
 
     @contextmanager
     def watch(self, seed: int, cluster: Any, limit_s: float) -> Iterator[None]:
@@ -104,6 +105,9 @@ class Watchdog(threading.Thread):
             raise
         finally:
             self.current, self.timed_out = outer, ""
+        if self.is_interrupted:  # a bare `except` has hidden it, and altered the run
+            _warn(f"Interrupted in seed {seed}")
+            raise KeyboardInterrupt
 
 
 _BY_THREAD: dict[int, Watchdog] = {}
@@ -122,10 +126,14 @@ def running() -> Iterator[Watchdog]:
         if is_main and is_free and sys.platform != "win32":
             signal.signal(signal.SIGTERM, watchdog.on_signal)
             watchdog.has_signal = True
+        if is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+            signal.signal(signal.SIGINT, watchdog.on_signal)
         watchdog.start()
         yield watchdog
     finally:
         _BY_THREAD.pop(watchdog.owner).is_over.set()
+        if signal.getsignal(signal.SIGINT) == watchdog.on_signal:
+            signal.signal(signal.SIGINT, signal.default_int_handler)
         if watchdog.is_alive():
             watchdog.join()
         if watchdog.has_signal:

@@ -1,10 +1,12 @@
 """A pass means something: no fault hides a bug, and a hang or a gap is reported."""
 
 import asyncio
+import os
 import signal
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from copy import copy
@@ -490,6 +492,86 @@ def test_an_interrupt_names_the_seed_node_and_line(number, processes):
     assert "Interrupted in seed" in said
     assert "n00 is at <string>, line 10" in said
     assert child.returncode == (-number if number == signal.SIGTERM else 0)
+
+
+CAUGHT_SIGNAL = """
+import signal, sys
+from p2pkit.harness import Trial
+from tests.harness.test_verdicts import Local
+
+class Catches(Local):
+    def read(self):
+        try: signal.raise_signal(int(sys.argv[1]))
+        except: pass
+
+signal.signal(2, signal.default_int_handler)
+found = Trial(Catches, {"read": None}, [lambda _: print("ran", flush=True)]).seeds(3, 1)
+assert found.is_interrupted and not found.tried
+assert signal.getsignal(2) is signal.default_int_handler
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_an_interrupt_ends_the_search_even_if_a_node_catches_it(number):
+    command = [sys.executable, "-c", CAUGHT_SIGNAL, str(int(number))]
+    child = subprocess.run(command, cwd=tree.ROOT, capture_output=True, check=False)
+
+    assert child.stdout.split() == [b"ran"]
+    assert child.returncode == (-number if number == signal.SIGTERM else 0)
+
+
+class MismatchError(Exception):
+    def __init__(self, got, wanted):
+        super().__init__(f"{got} is not {wanted}")
+
+
+def mismatch():
+    raise MismatchError(1, 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("act", "kind", "said"),
+    [
+        (lambda: pytest.fail("lost"), RuntimeError, "lost\nRaised in a run of seed 0"),
+        (mismatch, RuntimeError, "1 is not 2\nRaised in a run of seed 0"),
+        (lambda: os._exit(0), LabError, "a worker crashed"),
+    ],
+    ids=["not picklable", "not loadable", "exit"],
+)
+def test_an_error_in_a_worker_names_its_cause(act, kind, said, monkeypatch):
+    monkeypatch.setattr("p2pkit.harness.trial.MIN_PARALLEL_S", 0)
+    parent = os.getpid()
+
+    with pytest.raises(kind, match=said):
+        Trial(Local, CALLS, [lambda _: os.getpid() == parent or act()]).seeds(2, 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("carrier", ["virtual", "real"])
+def test_compare_uses_both_backends_whichever_the_trial_names(carrier):
+    seen = []
+    claims = [lambda cluster: seen.append(cluster.run.is_virtual)]
+
+    Trial(Local, CALLS, claims, lasts_s=0.1, carrier=carrier).compare(0)
+
+    assert seen == [True, True, False]
+
+
+def test_shrinking_on_real_sockets_counts_the_time_spent_waiting(monkeypatch):
+    played, runs = Trial(Local, CALLS, [nothing_written]).play(1), []
+    trial = Trial(Local, CALLS, [nothing_written], carrier="real")
+
+    def play(case, watched=False):
+        runs.append(case)
+        time.sleep(0.05)
+        return played
+
+    monkeypatch.setattr(trial, "play", play)
+    trial.shrink(played, within_s=0.04)
+
+    assert len(runs) <= 2  # one candidate, and the replay of the result
 
 
 def test_a_failing_seed_is_printed_before_shrinking(capsys, monkeypatch):

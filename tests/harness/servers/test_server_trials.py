@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from p2pkit.core import ControlLost, LabError
+from p2pkit.core import ClusterError, ControlLost, LabError
 from p2pkit.harness import (
     Broken,
     Nemesis,
@@ -100,3 +100,8 @@ def test_nemesis_picks_only_faults_that_apply_to_servers():
     assert {"kill", "pause", "cut", "loss", "reordering"} <= kinds
     assert not kinds & {"delay", "repeat", "clock"}
     assert {aim.after for aim in aims} == {None}
+
+
+def test_compare_refuses_a_server_because_it_has_no_virtual_time():
+    with pytest.raises(ClusterError, match="virtual"):
+        Trial(Little, {"read": None}, [], lasts_s=0.1).compare(0)
