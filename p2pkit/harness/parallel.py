@@ -7,7 +7,7 @@ import sys
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import lru_cache
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
@@ -63,6 +63,11 @@ def map_parallel(
             for one in [one for one in running if one.done()]:
                 yield running.pop(one), unpack(one.result())
     finally:
+        # A worker may end in the middle of a message. While this process holds the
+        # workers' ends of the pipes, the pool would wait for the rest for ever.
+        with suppress(AttributeError, OSError):  # a broken pool closes them itself
+            pool._call_queue._reader.close()  # type: ignore[attr-defined]
+            pool._result_queue._writer.close()  # type: ignore[attr-defined]
         writer.close()
         reader.close()
         pool.shutdown(cancel_futures=True)

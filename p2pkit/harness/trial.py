@@ -745,11 +745,12 @@ class Trial:
         if unmodified.is_asyncio(self.protocol) and unmodified.hash_seed() is None:
             workers = 1  # a failure that a worker finds might not replay here
         require(arguments.is_number(within_s), "within_s must be seconds", within_s)
-        done, until_s = list[_Summary](), monotonic() + within_s
+        by_seed = dict[int, _Summary]()  # a seed may run again in this process
+        done, until_s = by_seed.values(), monotonic() + within_s
         try:
             with infrequent_gc():
                 for part in self._run_batches(todo, workers, stops):
-                    done += part
+                    by_seed.update((one.seed, one) for one in part)
                     if any(x.is_storm or (stops and x.holds is False) for x in part):
                         break
                     if monotonic() > until_s:
@@ -765,7 +766,7 @@ class Trial:
         self, seeds: list[int], workers: int, stops: bool
     ) -> Iterator[list[_Summary]]:
         """Run seeds in this process until they prove slow, then in worker processes."""
-        began_s, done = monotonic(), 0
+        began_s, done, last = monotonic(), 0, list[_Summary]()
         while done < len(seeds):
             took_s = monotonic() - began_s
             # A search that stops at a failure may need only a few seeds.
@@ -777,13 +778,21 @@ class Trial:
                 except Exception as error:  # noqa: BLE001  # pickling may raise anything
                     _say(f"The seeds run in one process: {error}")
                     workers = 1
-            yield self._run_seeds([seeds[done]])
+            yield (last := self._run_seeds([seeds[done]]))
             done += 1
         size = max(1, int(done * BATCH_S / max(monotonic() - began_s, BATCH_S)))
         parts = [seeds[at : at + size] for at in range(done, len(seeds), size)]
-        if parts:
-            shared = map_parallel(self._run_seeds, parts, workers, here_too=True)
-            yield from (found for _, found in shared)
+        # A worker lacks patches to installed libraries, so it first repeats a seed.
+        control = last if self.settings.get("carrier", "virtual") == "virtual" else []
+        cases = [[one.seed] for one in control] + parts
+        shared = map_parallel(self._run_seeds, cases, workers, here_too=True)
+        for index, found in shared if parts else ():
+            if index >= len(control):
+                yield found
+            elif found != control:
+                shared.close()
+                _say("The seeds run in one process: a worker gave a different result.")
+                yield from map(self._run_seeds, parts)
 
     @watchdog.running()
     def _run_seeds(self, seeds: list[int]) -> list[_Summary]:
@@ -940,9 +949,9 @@ class Inconclusive(AssertionError):
         self.played = None if played is None or played.holds else played
 
 
-def _combine_runs(trial: Trial, planned: int, done: list[_Summary]) -> Seeds:
+def _combine_runs(trial: Trial, planned: int, found: Iterable[_Summary]) -> Seeds:
     """Combine run results; none passes if together they exercised too little."""
-    done = sorted(done, key=attrgetter("seed"))
+    done = sorted(found, key=attrgetter("seed"))
     attempts: Attempts = sum((one.attempts for one in done), Counter())
     reached = coverage.count(trial.protocol, trial.aims, [x.reached for x in done])
     outcomes = Counter(outcome for _, outcome in attempts.elements())

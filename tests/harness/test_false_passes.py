@@ -549,6 +549,17 @@ def test_an_error_in_a_worker_names_its_cause(act, kind, said, monkeypatch):
 
 
 @pytest.mark.slow
+def test_a_patch_that_workers_lack_holds_for_all_seeds(monkeypatch, capsys):
+    monkeypatch.setattr("p2pkit.harness.trial.monotonic", iter(range(999)).__next__)
+    monkeypatch.setattr("p2pkit.harness.trial.MIN_PARALLEL_S", 15)  # after one seed
+    monkeypatch.setattr(asyncio, "is_patched", True, raising=False)
+    trial = Trial(Local, CALLS, [lambda _: not hasattr(asyncio, "is_patched")])
+
+    assert list(trial.seeds(20, 2).failed) == list(range(20))
+    assert "a worker gave a different result" in capsys.readouterr().out
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_compare_uses_both_backends_whichever_the_trial_names(carrier):
     seen = []

@@ -59,7 +59,7 @@ def run_plan(parameters: Any, system: str, plan: Any, seed: int = 0) -> Run:
 
 def history_of(run: Run) -> list[Call]:
     """Return the reads and writes of a store's run, in order of invocation."""
-    if odd := [x.call for *_, x in run.events(Finished) if not isinstance(x.call, int)]:
+    if odd := [x.call for *_, x in run.events(Finished) if type(x.call) is not int]:
         reason = f"finish takes the number of the call first, not {odd[0]!r:.60}"
         raise LabError(reason)
     ends = {(node, x.call): (t, x.value) for t, node, x in run.events(Finished)[::-1]}
