@@ -824,7 +824,12 @@ class Trial:
             reason = f"{wanted}, but the outcome of this one is {played.outcome!r}"
             raise LabError(reason)
         require(arguments.is_number(within_s), "within_s must be seconds", within_s)
-        return self.play(Shrinker(self, played, within_s).minimize(), watched=True)
+        small = self.play(Shrinker(self, played, within_s).minimize(), watched=True)
+        if small.wrong:
+            return small
+        seed = played.case.seed  # steps lack a client's state, such as a stale token
+        _say(f"The steps alone do not fail: repeat the run with trial.play({seed}).")
+        return whole if (whole := self.play(seed, watched=True)).wrong else played
 
     def check(self, seeds: int | Iterable[int] | None = None) -> None:
         """Run many seeds as a test, which passes only if every seed holds.

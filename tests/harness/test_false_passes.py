@@ -22,6 +22,7 @@ from p2pkit.core import (
     LocalProtocolError,
     MsgpackCodec,
     Operation,
+    P2PError,
 )
 from p2pkit.harness import (
     Aim,
@@ -1091,3 +1092,27 @@ def test_an_error_in_an_aim_ends_a_run_on_real_sockets():
 
     with pytest.raises(ClusterError, match=r"step failed: KeyError..role"):
         Trial(Local, CALLS, [], plan=plan, processes=1).play(0, "real")
+
+
+class Tokens(Local):
+    token = None
+
+    def login(self):
+        self.token = "fresh"
+        return self.token
+
+    def use(self, token):
+        if token != self.token:
+            raise P2PError(token)
+
+
+def test_a_failure_that_needs_a_clients_state_survives_shrinking(capsys):
+    def client(rng):
+        token = (yield "login").result
+        while True:
+            yield "use", token
+
+    trial = Trial(Tokens, client, [], plan=[Step(2.0, "kill", (0,), 0.5)], lasts_s=4)
+
+    assert "recovers" in trial.shrink(trial.play(1), 0.0).wrong[0].claim
+    assert "trial.play(1)" in capsys.readouterr().out

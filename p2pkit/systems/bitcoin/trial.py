@@ -27,7 +27,8 @@ def _check_ledger(run: Any) -> Verdict:
 
 
 def _mine_and_pay(rng: Any) -> Generator[Any, Any, None]:
-    own = yield "wallet_address"
+    while (own := (yield "wallet_address")).outcome != "ok":
+        pass  # the node may be down
     while True:
         yield "mine" if rng.random() < 0.6 else ("pay", own.result, COIN)
 
