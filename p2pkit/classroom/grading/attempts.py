@@ -159,11 +159,13 @@ def merged(old: Attempt | None, new: Attempt) -> Attempt:
     if old is None:
         return new
     first = new.sightings[0]  # a migrated sighting has no file date
+    # Moodle's time may be of an earlier upload than the one in this download.
+    is_timed = first.label.platform == "moodle" and old.sightings[0].when
     found = {
         "file_time": first.file_time,
         "is_zipped": first.is_zipped,
         "path": str(new.path),
-        "dated": first.dated,
+        "dated": "" if is_timed else first.dated,
     }
     known = [
         one if one.path else structs.replace(one, **found) for one in old.sightings
@@ -496,7 +498,7 @@ class Chooser:
         exported = self._export_date(counts)
         if exported and any(map(self._export_date, rivals)):
             yield "exports of one date have different submissions; the latest counts"
-        if 0 < exported < self._exported[counts.lab]:
+        if counts.label.people and exported < self._exported[counts.lab]:
             yield "it counts although Gradescope's newest export does not have it"
         seen = counts.sightings
         if names := ", ".join(sorted({name for it in seen for name in it.rivals})):
@@ -577,7 +579,12 @@ class Chooser:
     def _comparable(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts of which the latest counts, if none is marked."""
         # Gradescope exports only the active submission, which may be an earlier one.
-        return _own_first(_highest(attempts, self._export_date))
+        newest = max(map(self._export_date, attempts), default=0.0)
+        return _own_first([  # a migrated one has no export date, only its own time
+            one for one in _highest(attempts, self._export_date)
+            if self._export_date(one) or not one.label.people
+            or unix_time(one.sightings[0].when, self.settings) >= newest
+        ])  # fmt: skip
 
     def _evidence(self, student: str, slug: str) -> list[Attempt]:
         """Return a student's attempts at a lab's own assignment, whatever their marks.

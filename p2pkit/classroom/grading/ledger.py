@@ -170,6 +170,10 @@ class Ledger:
         old = [_read(it, Entry) for it in sorted(out.glob("entries/*.json"))]
         path = out / "grades.json"
         if not (out / "entries").is_dir() and path.is_file():
+            table = out / "grades.csv"  # these columns mean that the points are final
+            if table.is_file() and b",automatic,late," in table.read_bytes():
+                reason = f"{out / 'entries'} is missing: {RESTORE}"
+                raise LabError(reason)
             old = [Entry(Record("", it)) for it in _read(path, list[Result])]
         for entry in sorted(old, key=lambda one: one.is_own):
             (student, slug), when = entry.key, entry.submitted
@@ -179,6 +183,7 @@ class Ledger:
             students = (student,) if entry.is_own else entry.team
             hashed, is_group = entry.record.result.content, not entry.is_own
             attempt = Attempt(slug, hashed, (seen,), students, is_group=is_group)
+            attempt = structs.replace(attempt, first_team=students if is_group else ())
             name = Submission(path, student, slug).name
             self._migrated[self.results(attempt, entry.team).path(name)] = entry.record
             self.attempts[attempt.id] = attempt

@@ -298,7 +298,7 @@ def _bounds(
     elif zip_s in together and not is_spread and _is_zone_offset(zip_s - date):
         sure = zip_s - SAME_TIME_S - 60
     elif at and not sheet_s:  # an earlier release trusted the entry's date
-        sure = min(date + SAME_TIME_S, zip_s)
+        sure = min(date + SAME_TIME_S, zip_s) if date < inf else at
     is_single = not is_confirmed and all(it.submitters <= 1 for it in seen)
     if (is_spread and abs(at - date) <= SAME_TIME_S) or (
         together and (is_spread or is_single) and _is_zone_offset(at - date)
