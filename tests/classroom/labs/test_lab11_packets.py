@@ -244,3 +244,40 @@ def test_cookie_must_expire_at_an_idle_node(most_steps: int, expected: int) -> N
     hidden = valid_cases(source, LAB)["5.1"]
 
     assert points_of(LAB, LAB["5.1"], LocalSubject(names), "", hidden) == expected
+
+
+HASHED_COOKIE_CELL = """
+from hashlib import sha256
+from p2pkit.classroom.labs.lab11_packets import Node, Retry
+
+class Guarded(Node):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self.secret, self.uses, self.txids = ctx.rng.randbytes(8), dict(), dict()
+
+    def on_query(self, sender, query):
+        now, uses = self.ctx.now(), self.uses.get(sender, 0)
+        first_txid = self.txids.setdefault(sender, query.txid)
+        cookie = sha256(repr(({inputs}, now // 60)).encode()).digest()[:8]
+        if query.cookie == cookie:
+            self.uses[sender] = uses + 1
+            self.answer(sender, query)
+        else:
+            self.ctx.send(sender, Retry(query.txid, cookie))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("changing", ["now // 3", "uses // 20", "first_txid"])
+@pytest.mark.parametrize(
+    ("bound_to", "expected"),
+    [("self.secret, sender", 18), ("self.secret", 0), ("sender", 0)],
+)
+def test_changing_cookie_still_needs_a_secret_and_the_address(
+    changing: str, bound_to: str, expected: int
+) -> None:
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    exec(HASHED_COOKIE_CELL.format(inputs=f"{bound_to}, {changing}"), names)
+    hidden = valid_cases(COURSE.source(LAB.slug), LAB)["5.1"]
+
+    assert points_of(LAB, LAB["5.1"], LocalSubject(names), "", hidden) == expected

@@ -131,6 +131,18 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     return query
 
 
+def _warm_up(node: OneNode, cookie: str) -> tuple[Query, Query, Query]:
+    """Poll a node; return the victim's first and last query and the attacker's last."""
+    first, own = _poll(node, VICTIM, HONEST), _poll(node, ATTACKER, HONEST)
+    last = replace(HONEST, txid=TXIDS // 2)  # the victim restarts
+    for pause_s in [0.87] * 600 if cookie == "ten minutes old" else [0.0] * 24:
+        node.wait(pause_s)
+        last = _poll(node, VICTIM, last)
+        if cookie.endswith("own"):  # or a short lifetime would hide a weak cookie
+            own = _poll(node, ATTACKER, own)
+    return first, last, own
+
+
 def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
     """Spoof each query, also in other sizes, once a second until one is amplified."""
     sent = back = 0
@@ -148,17 +160,16 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
 def defends(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)
     node, other = (OneNode(guarded, Settings(), 0, case.seed + n) for n in (0, 1))
-    elsewhere = _poll(other, VICTIM, HONEST, flood=300)
+    elsewhere = [_poll(other, VICTIM, HONEST, flood=300)]
     findings = [_spoof(node, "the first queries that a node receives", [HONEST] * 3)]
     for name in case["cookies"]:
         if not findings[-1].holds:
             break  # so that the last events show the amplified query
+        if name == "from another node":  # with the same queries at the same times
+            twin = OneNode(guarded, Settings(), 0, case.seed + 1)
+            elsewhere.insert(0, _warm_up(twin, name)[1])
         node = OneNode(guarded, Settings(), 0, case.seed)
-        first, own = _poll(node, VICTIM, HONEST), _poll(node, ATTACKER, HONEST)
-        last = replace(HONEST, txid=TXIDS // 2)  # the victim restarts
-        for pause_s in [0.87] * 600 if name == "ten minutes old" else [0.0] * 24:
-            node.wait(pause_s)
-            last = _poll(node, VICTIM, last)
+        first, last, own = _warm_up(node, name)
         node.wait(600.0 if name == "unused for ten minutes" else 0.0)
         near = [(int.from_bytes(own.cookie) + n) % 2**64 for n in range(-3, 4)]
         # In case a cookie contains the address: the two hosts differ by XOR with 3.
@@ -166,7 +177,7 @@ def defends(subject: Subject, case: Case) -> Verdict:
         tried = {
             "none": [replace(last, txid=last.txid + 1, cookie=bytes(8))] * 10,
             "close to its own": [replace(own, cookie=x.to_bytes(8)) for x in near],
-            "the attacker's own": [own], "from another node": [elsewhere],
+            "the attacker's own": [own], "from another node": elsewhere,
             "ten minutes old": [first], "unused for ten minutes": [last],
         }  # fmt: skip
         findings.append(_spoof(node, f"cookie: {name}", tried[name]))
