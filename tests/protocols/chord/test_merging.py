@@ -6,6 +6,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Partition
 from p2pkit.observe import check
 from p2pkit.protocols.chord.merging import MAX_LOST
+from p2pkit.protocols.chord.values import NotStored
 from tests.protocols.chord.rings import ChordRing
 from tests.support.sizes import large
 
@@ -46,7 +47,12 @@ def test_partitioned_rings_merge_without_losing_values(parts, settings):
     keys = {ring[i].put(b"before %d" % i): b"before %d" % i for i in range(20)}
     split(ring, parts)
     cycles = check.appendages(ring).evidence["cycles"]
-    writers = range(20 if parts < 20 else 0)  # an isolated node rejects writes
+    # With short successor lists, a node may know no other in its part.
+    writers = [i for i in range(20) if list(ring.nodes[i].protocol.neighbors())]
+    assert len(writers) == {5: 11, 20: 0}.get(parts, 20)
+    for i in sorted({*range(20)} - {*writers}):
+        with pytest.raises(NotStored):
+            ring[i].put(b"isolated %d" % i)
     keys |= {ring[i].put(b"parted %d" % i): b"parted %d" % i for i in writers}
 
     ring.faults.clear()
