@@ -528,10 +528,7 @@ def address_of(value: Any) -> Address:
         host, port = value
         if isinstance(host, str) and isinstance(port, int):
             return str(host), int(port)
-    reason = (
-        f"ctx.send takes the address of a peer first, such as one of self.view, not "
-        f"{value!r}"
-    )
+    reason = f"send takes the address of a peer first, as (host, port), not {value!r}"
     raise StudentError(reason)
 
 

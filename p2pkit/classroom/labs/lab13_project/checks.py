@@ -254,7 +254,7 @@ def announces(subject: Subject, case: Case) -> Verdict:
         _most("`announce` reaches the closest", stored, 10 * K, 0.9, "whose token?"),
         _most("`announce` prints its number in time", ended, 10, 1.0, "and no more?"),
     ]
-    return verdict_on(bed.run, essential(findings, 0))
+    return verdict_on(bed.run, essential(findings, 0 if stored else 3))
 
 
 @hardening("7.1", "Lookups survive loss and crashes", points=7, size=100, crashes=25)
