@@ -265,6 +265,8 @@ def _system_fakes() -> Iterator[tuple[Any, Fake]]:
     yield asyncio.new_event_loop, lambda _: refuse(*_OTHER_LOOP)
     yield asyncio.all_tasks, partial(_all_tasks, asyncio.all_tasks)
     yield asyncio.as_completed, partial(_as_completed, asyncio.as_completed)
+    submit = asyncio.run_coroutine_threadsafe
+    yield submit, partial(_submit_coroutine, submit)
     yield gc.collect, lambda *_, **__: 0  # it would finalize objects of other nodes
 
 
@@ -282,6 +284,22 @@ def _as_completed(real: Fake, loop: NodeLoop, fs: Any, **options: Any) -> Any:
     if not (asyncio.isfuture(fs) or asyncio.iscoroutine(fs)):
         fs = [asyncio.ensure_future(one, loop=loop) for one in dict.fromkeys(fs)]
     return real(fs, **options)
+
+
+def _submit_coroutine(real: Fake, own: NodeLoop, coro: Any, loop: Any) -> Any:
+    """Watch for an unretrieved error, which a concurrent future does not track."""
+    future, watched = real(coro, loop), own.create_future()
+    watched._aio_owner = asyncio.current_task(own)
+
+    def on_done(done: Any) -> None:
+        if not done.cancelled() and (error := done.exception()) is not None:
+            watched.set_exception(error)
+            done.result = lambda timeout=None: watched.result()
+            done.exception = lambda timeout=None: watched.exception()
+            own.expect_retrieval(watched)
+
+    future.add_done_callback(on_done)
+    return future
 
 
 def _is_new_line(seen: set[tuple[str, int]], record: logging.LogRecord) -> bool:

@@ -56,7 +56,7 @@ class Mismatch(NamedTuple):
     reason: str
     type_name: str
 
-    def explains(self, error: Exception) -> bool:
+    def explains(self, error: BaseException) -> bool:
         """Return whether an exception is Python's complaint about this type."""
         is_named = re.search(rf"\b{re.escape(self.type_name)}\b", str(error))
         return isinstance(error, TypeError | AttributeError) and bool(is_named)

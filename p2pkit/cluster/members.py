@@ -30,6 +30,7 @@ class NodeRecord:
         self.final_wire: Any = None
         self.exited_wire: Any = None
         self.uncounted_exits = 0
+        self.is_exit_expected = self.has_exited_unexpectedly = False  # of its process
         self.address: Address = ("", 0)
         self._state, self._on_state = "dead", on_state
         self.disk: bytes | None = None  # the latest result of `save`
@@ -69,7 +70,9 @@ class NodeRecord:
             final.is_there = False
             final.broken += bool(final.stream_sent or final.stream_received)
             self.exited_wire = self.exited_wire + final if self.exited_wire else final
-        self.state, self.paused_snapshot = "dead", None
+        if self.state != "dead" and not self.is_exit_expected:
+            self.has_exited_unexpectedly = True
+        self.state, self.paused_snapshot, self.is_exit_expected = "dead", None, False
 
     def update_counters(self, counters: Counters) -> None:
         """Store counters, unless another thread has stored later ones."""

@@ -149,8 +149,10 @@ class Population:
             args = tuple(map(shield, args))
             kwargs = {key: shield(one) for key, one in kwargs.items()}
         value = self._call_guarded(name, call, args, kwargs, mismatches)
+        if hasattr(value, "__next__"):  # a generator's code runs only now
+            value = self._call_guarded(name, tuple, (value,), None, mismatches)
         if not isinstance(value, Operation):
-            return copy(tuple(value) if hasattr(value, "__next__") else value)
+            return copy(value)
         if value.done and value.error is None:
             return copy(value.result)
         return self._track(name, value)
@@ -359,7 +361,7 @@ class Population:
             if self.nodes[name].state != "dead":
                 raise
             value = None
-        except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
+        except self.nodes[name]._crashes_on as error:  # a bug in the protocol's class
             if wrong := next((one for one in mismatches if one.explains(error)), None):
                 reason = f"{wrong.reason}; it raised {Crashed.of(error).error}"
                 refused = InvalidArgument(reason)

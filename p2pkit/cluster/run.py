@@ -338,6 +338,7 @@ class Run:
             node.disk = self.hosts.request(node.host, "save", node.name)
         self.frame_builder.begin_note(node.name, f"{node.name} killed")
         if is_alone:
+            node.is_exit_expected = True
             self._signal(node, "kill")
         node.state, node.paused_snapshot = "dead", None
         self.update_targets()

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from functools import cached_property, partial
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, Literal, Protocol
+from typing import Any, ClassVar, Literal, Protocol
 
 import msgspec
 
@@ -170,6 +170,7 @@ class Node:
         "held_timers", "me", "name", "pace", "protocol", "received", "rng", "sent",
         "sockets", "state",
     )  # fmt: skip
+    _crashes_on: ClassVar[type[BaseException]] = Exception
 
     def __init__(self, driver: Driver, name: str, me: Contact) -> None:
         self._driver, self.name, self.me = driver, name, me
@@ -305,7 +306,7 @@ class Node:
             call(*arguments)
         except RemoteProtocolError as error:
             self._counters.reject(error.reason)
-        except Exception as error:  # noqa: BLE001  # a bug in one protocol's class
+        except self._crashes_on as error:  # a bug in one protocol's class
             self.crash(error)
 
     def crash(self, error: BaseException) -> None:

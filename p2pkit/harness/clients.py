@@ -79,7 +79,7 @@ class ClosedLoopClient:
         require(isinstance(script, Generator), wanted, client)
         self.pace, self.run, self.node = pace, cluster.run, node
         self.script, self.rng, self.steps = script, rng, list[Step]()
-        self.error: Exception | None = None
+        self.error: BaseException | None = None
         self.has_ended = False
         self._began_s, self._turn = cluster.now(), 0  # a call's end begins a new turn
         self._stopped_at: Callable[[], Any] | None = None
@@ -111,7 +111,9 @@ class ClosedLoopClient:
         except StopIteration:
             self.has_ended = True
             return
-        except Exception as error:  # noqa: BLE001  # on sockets this is another thread
+        except BaseException as error:  # on sockets this is another thread
+            if self.run.is_virtual and not isinstance(error, Exception):
+                raise
             self.error = error
             return
         self.steps.append(step)

@@ -142,6 +142,10 @@ def no_crash(cluster: Cluster, error: BaseException | None = None) -> Verdict:
         if crash := node.crash:  # its record was dropped
             evidence = {"where": crash.where}
             return Verdict(claim, 0, 1, crash.sentence(node.name), evidence)
+    for node in () if error else cluster.run.records:
+        if node.has_exited_unexpectedly:
+            detail = f"The process of {node.name} exited, though no fault killed it."
+            return Verdict(claim, 0, 1, detail)
     if isinstance(error, NodeCrashed):
         failure = failure_of(error.__context__ or error, {})
         evidence = {"where": error.event.where, "at_s": 0.0, "failure": failure}

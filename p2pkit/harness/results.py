@@ -16,7 +16,7 @@ from p2pkit.harness.fates import DeliveryLog, DeliveryOverride
 from p2pkit.harness.judging import NO_STORM_CLAIM, NOT_STUCK_CLAIM
 from p2pkit.harness.recording import State
 from p2pkit.observe import Snapshot, Trace
-from p2pkit.observe.calls import Call, Operations
+from p2pkit.observe.calls import Call, Operations, shown
 from p2pkit.observe.frames import MessageTransit
 from p2pkit.observe.verdict import Outcome, Verdict
 
@@ -73,7 +73,7 @@ class Case(msgspec.Struct, frozen=True):
             for s in self.steps
         ]
         parts = self.seed, self.nodes, steps, self.luck, self.usual_s, self.odd
-        return repr(parts if self.ends_s is None else (*parts, self.ends_s))
+        return shown(parts if self.ends_s is None else (*parts, self.ends_s))
 
     @classmethod
     def read(cls, text: str) -> Self:

@@ -175,7 +175,7 @@ class DatagramNode(NetNode):
         except RemoteProtocolError as error:
             self._undecoded += message is None
             self.refuse(sender[:2], data, error.reason)
-        except Exception as error:  # noqa: BLE001  # a bug in one protocol's class
+        except self._crashes_on as error:  # a bug in one protocol's class
             self._undecoded += message is None
             self.crash(error)
 

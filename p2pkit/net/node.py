@@ -33,6 +33,7 @@ class NetNode(Node):
     """One node on real sockets; a subclass reads its socket."""
 
     __slots__ = ("_pump_task", "awake", "network", "sock")
+    _crashes_on = BaseException  # such as `pytest.fail`, which asyncio would only log
 
     def __init__(
         self, network: Network, name: str, me: Contact, sock: socket.socket
@@ -41,6 +42,12 @@ class NetNode(Node):
         self.network, self.sock = network, sock
         self.awake = asyncio.Event()  # cleared while paused
         self._pump_task: asyncio.Task[None] | None = None
+
+    def crash(self, error: BaseException) -> None:
+        """Crash the node, unless the exception will end the whole process."""
+        if isinstance(error, KeyboardInterrupt | SystemExit):
+            raise error
+        super().crash(error)
 
     def judge(self, source: Address, to: Address, size: int, stream: bool) -> Verdict:
         """Return the fault plan's verdict on a packet."""

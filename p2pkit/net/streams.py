@@ -427,6 +427,8 @@ class NetStream(asyncio.Protocol):
             self._reject("frame too large")
         except RemoteProtocolError as error:
             self._reject(error.reason)
+        except self.node._crashes_on as error:  # a bug in the protocol's framing
+            self.node.crash(error)
         else:
             for payload in payloads:
                 waiting = self._in.waiting_bytes + self._from_peer.held_bytes

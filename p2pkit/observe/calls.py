@@ -103,7 +103,10 @@ def brief(value: Any) -> Any:
 def shown(value: Any) -> str:
     """Return the ``repr`` of a value for a report, abbreviated if it is long."""
     short = brief(value)
-    return repr(value) if short is value else str(short)
+    try:
+        return repr(value) if short is value else str(short)
+    except ValueError:  # Python refuses to print an integer of thousands of digits
+        return f"<{type(value).__name__} too large to show>"
 
 
 class Operations(NamedTuple):
