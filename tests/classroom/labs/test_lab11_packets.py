@@ -281,3 +281,33 @@ def test_changing_cookie_still_needs_a_secret_and_the_address(
     hidden = valid_cases(COURSE.source(LAB.slug), LAB)["5.1"]
 
     assert points_of(LAB, LAB["5.1"], LocalSubject(names), "", hidden) == expected
+
+
+WAITING_CELL = """
+class Guarded(Guarded):
+    def on_query(self, sender, query):
+        super().on_query(sender, query)
+        waiting = vars(self).setdefault("waiting", dict()).setdefault(sender, dict())
+        is_valid = query.cookie == self.cookie(sender)
+        waiting.pop(query.txid, None)
+        while waiting and {releases}:
+            self.answer(sender, waiting.popitem()[1])
+        if not is_valid:
+            waiting[query.txid] = query
+"""
+
+
+@pytest.mark.parametrize(
+    ("releases", "share"), [("False", 1), ("is_valid", 0), ("len(waiting) > 100", 0)]
+)
+def test_spoofed_queries_get_no_peers_later_or_in_a_flood(
+    releases: str, share: int
+) -> None:
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    exec(DEFENSE_CELL.format(lifetime_s=60, serves=True, renews=False), names)
+    exec(WAITING_CELL.format(releases=releases), names)
+
+    verdict = LAB["5.1"].examine(LocalSubject(names), LAB.case("5.1", "generic"))
+
+    assert verdict.share == share
+    assert ("a spoofed query must get no peers" in verdict.stopped) == (not share)

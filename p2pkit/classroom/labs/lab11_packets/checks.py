@@ -111,12 +111,18 @@ def detects(subject: Subject, case: Case) -> Verdict:
 def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     """Send the query after `last` amid `flood` spoofed ones; return it if served."""
     node.wait(0.13)  # an honest client asks up to eight times per second
-    query = replace(last, txid=last.txid + 1)
+    query, spoofed = replace(last, txid=last.txid + 1), range(TXIDS - flood, TXIDS)
     said: list[Any] = []
     for _ in range(2):
-        for txid in range(TXIDS - flood, TXIDS):
-            node.hear(client, Query(txid, 1))
-        said = [x.message for x in node.hear(client, query) if x.to == client]
+        queries = [*(Query(txid, 1) for txid in spoofed), query]
+        sent = [x for one in queries for x in node.hear(client, one)]
+        said = [x.message for x in sent if x.to == client]
+        if any(isinstance(x, Peers) and x.peers and x.txid in spoofed for x in said):
+            reason = (
+                "a spoofed query must get no peers, but did while its victim asked "
+                f"amid {flood} of them: which queries does a cookie vouch for?"
+            )
+            raise LabError(reason)
         said = [x for x in said if x.txid == query.txid]
         if not (retries := [x for x in said if isinstance(x, Retry)]):
             break
@@ -160,8 +166,8 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
 def defends(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)
     node, other = (OneNode(guarded, Settings(), 0, case.seed + n) for n in (0, 1))
-    elsewhere = [_poll(other, VICTIM, HONEST, flood=300)]
     findings = [_spoof(node, "the first queries that a node receives", [HONEST] * 3)]
+    elsewhere = [_poll(other, VICTIM, HONEST, flood=300)] if findings[0].holds else []
     for name in case["cookies"]:
         if not findings[-1].holds:
             break  # so that the last events show the amplified query
