@@ -271,7 +271,7 @@ def feedback_zip(
     is_labs_sheet = any(
         one.entry.is_own and one.entry.label.number in numbers - {""} for one in grades
     )
-    left_out, scores = [], dict[str, float]()
+    left_out, scores = [], dict[str, float | None]()
     for grade in grades:
         student, label = grade.result.student, grade.entry.label
         page, name = pages[student], f"{slug}_feedback.html"
@@ -280,7 +280,7 @@ def feedback_zip(
             is_labeled &= platform != "moodle"  # the number is another assignment's
         if platform == "gradescope" and label.platform == platform:
             files.setdefault(f"results/{label.number}.json", _results(grade))
-            earned = grade.result.earned
+            earned = None if grade.result.refused else grade.result.earned
             if scores.setdefault(label.number, earned) != earned:
                 left_out.append(student)
         elif platform in ("", "blackboard"):

@@ -5,6 +5,7 @@ they are rewritten repeatedly, but for no more than a small share of the time.
 """
 
 import csv
+import os
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -75,15 +76,15 @@ class GradesFolder:
 
     def take(self, attempts: Sequence[Attempt], remarks: dict[str, list[str]]) -> None:
         """Add the attempts and remarks of some downloads to the ledger."""
-        ledger = self.ledger
-        earlier = ledger.index.remarks
+        ledger, home = self.ledger, self.path.resolve().parent
+        earlier = {str(home / it): one for it, one in ledger.index.remarks.items()}
         unread = {it: [f"{it}: {INTERRUPTED}"] for it in remarks}
         ledger.save_index(overrides=self._made_for, remarks=earlier | unread)
         for one in attempts:
             ledger.add(one)
-        ledger.save_index(remarks={
-            it: one for it, one in (earlier | remarks).items()
-            if one and Path(it).exists()
+        ledger.save_index(remarks={  # relative, since the class folder may move
+            it.removeprefix(f"{home}{os.sep}"): one
+            for it, one in (earlier | remarks).items() if one and Path(it).exists()
         })  # fmt: skip
         self.notes += [
             f"{path} belongs to no attempt, so a grade may be wrong: grade all "
@@ -307,15 +308,20 @@ class GradesFolder:
         lapsed = [one.row for one in grade.lapsed]
         rows = [it for it in self.overrides.get(key, ()) if it not in lapsed]
         attempt, history = grade.entry.attempt, self.histories.get(key)
-        if history and history.counts and (
-            history.counts.content not in self._first(history)
-        ):  # fmt: skip
+        if history and history.counts:
+            # A row from before any attempt may be for an ignored or a partner's file.
+            team, content = history.team or [student], history.counts.content
+            keys, ignored = [(it, slug) for it in team], self.chooser.ignored
+            work = [it for k in keys for it in self.histories.get(k, history).attempts]
+            work += [it for k in keys for it in ignored.get(k, ())]
+            first, oldest = self._first(history), self._first(History((*work,), None))
             yield from (
-                f"{student}.{slug}: the override ({row}) applies to a resubmission, "
-                "which counted when the row was first read; confirm it with the "
-                f"attempt {attempt}, or remove it"
+                f"{student}.{slug}: the override ({row}) applies to a resubmission; "
+                f"confirm it with the attempt {attempt}, or remove it"
                 for row in rows
                 if not row.attempt and row._replace(comment="") != Override()
+                if content not in first
+                or not (self._made_for[row.key(*key)] or content in (oldest or first))
             )
         finals = [it for it in rows if it.is_final]
         if key in self.histories and len(finals) == 1:
@@ -332,7 +338,7 @@ class GradesFolder:
 
         def age(one: Attempt) -> tuple[object, ...]:  # a file may be uploaded again
             first = self.chooser.uploads[one.id][0]
-            return first.time[::-1] if first.time else (), first.number
+            return first.time[::-1] if first.time else (), first.number, first.date
 
         attempts, unsettled = sorted(history.attempts, key=age), self.chooser.unsettled
         return [one.content for one in attempts if one.id not in unsettled][:1]

@@ -365,7 +365,7 @@ def names_in(path: Path, roster: Roster | None = None) -> Names:
                 problem = "not on the roster" if roster else "not a valid id"
                 reason = f"{where}: {one!r}, given for {row[0]!r}, is {problem}"
                 raise LabError(reason)
-        assigned = tuple(ids.get(one.casefold(), one) for one in students)
+        assigned = tuple(dict.fromkeys(ids.get(it.casefold(), it) for it in students))
         if found.setdefault(key_of(row[0]), assigned) != assigned:
             reason = f"{where}: {row[0]!r} has another id in an earlier row; remove one"
             raise LabError(reason)

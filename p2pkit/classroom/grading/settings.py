@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Meta, structs
 
 from p2pkit.classroom.grading.platforms import Platform
+from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError
 
@@ -106,6 +107,9 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             for one in [*paired, *lab.extensions]:
                 if students is not None and one not in students:
                     reason = f"the settings name {one!r}, who is not on the roster"
+                    raise LabError(reason)
+                if students is None and not STUDENT.fullmatch(one):
+                    reason = f"the settings name {one!r}, which is not a valid id"
                     raise LabError(reason)
                 if [*map(str.casefold, paired)].count(one.casefold()) > 1:
                     reason = f"the settings put {one!r} in several pairs for {slug}"

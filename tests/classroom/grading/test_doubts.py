@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import time
 import zipfile
 from pathlib import Path
@@ -256,3 +257,54 @@ def test_an_explanation_fits_an_ascii_terminal(term: Term) -> None:
     term.grade(upload(term, "ada/", 50), "--overrides", "o.csv")
     run = CliRunner(charset="ascii").invoke(app, ["grade", "--explain", "ada"])
     assert (run.exit_code, run.stdout.split()[-1]) == (0, r"Zo\xeb")
+
+
+@pytest.mark.parametrize("withheld", ["ada", "ben"])
+def test_reports_a_group_score_that_is_withheld_for_one_member(term, withheld) -> None:
+    rows = "".join(f"{withheld},{SLUG},{it},0\n" for it in ("all", ""))
+    term.write("o.csv", f"student,lab,attempt,late_days\n{rows}")
+    term.grade(export(term, 1, (80, "ada ben", "04 10:00:00")), "--overrides", "o.csv")
+    assert term.points() == {"ada": 80, "ben": 80, withheld: None}
+    assert "lacks the grades of ben" in term.read("report.txt")
+
+
+@pytest.mark.parametrize("submitter", ["ada", "ben"])
+def test_reports_an_early_override_that_passes_to_another_file(term, submitter) -> None:
+    settings = f'{ROSTER}overrides = "o.csv"\npairs = [["ada", "ben"]]\n'
+    term.write("course.toml", settings)
+    term.write("o.csv", f"student,lab,adjust\nada,{SLUG},-30\n")
+    first = upload(term, blackboard(day=3).replace("ada", submitter), 80)
+    assert "resubmission" not in term.grade(first)
+    if submitter == "ada":
+        (attempt,) = re.findall(r"a[0-9a-f]{11}", term.grade("--explain", "ada"))
+        term.write("course.toml", f'{settings}attempts.{attempt} = "ignore"')
+
+    term.grade(upload(term, blackboard(), 90))
+    assert term.points()["ada"] == 60
+    assert "(adjust -30) applies to a resubmission" in term.read("report.txt")
+
+
+def test_remarks_survive_a_move_of_the_class_folder(tmp_path, monkeypatch) -> None:
+    (tmp_path / "old").mkdir()
+    term = Term(tmp_path / "old", monkeypatch)
+    files = {f"{blackboard(day=3)}{SLUG}.ipynb": notebook(80)}
+    term.grade(term.download("a.zip", files | {f"{blackboard()}work.rar": ""}))
+    monkeypatch.chdir(tmp_path)
+    term.folder = term.folder.rename(tmp_path / "new")
+    monkeypatch.chdir(term.folder)
+
+    assert "work.rar: not a notebook" in term.grade()
+    assert "work.rar" not in term.grade(term.download("a.zip", files))
+
+
+@pytest.mark.parametrize("partner", ["", "ben "])
+def test_rejects_an_invalid_partner_without_a_roster(term, partner) -> None:
+    term.write("course.toml", f'pairs = [["ada", "{partner}"]]')
+    assert "not a valid id" in term.grade(upload(term, blackboard(), 80), status=1)
+
+
+def test_an_id_repeated_in_a_row_of_names_is_no_team(term) -> None:
+    term.write("n.csv", f"{SLUG}/Lab 1_al,ada,ada\n")
+    later = upload(term, blackboard().replace("ada", "al"), 70)
+    term.grade(upload(term, blackboard(day=3), 7), later, "--names", "n.csv")
+    assert term.points() == {"ada": 70}
