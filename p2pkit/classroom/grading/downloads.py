@@ -117,7 +117,12 @@ class Files:
                 reason = f"it holds over {MAX_FILES:,} files or {max_bytes >> 20:,} MiB"
                 raise ValueError(reason)
             folder.mkdir(parents=True, exist_ok=True)
+            if not members:
+                self.remarks.append(Remark(archive, "it holds no files"))
             for member in members:
+                if member.CRC != file.getinfo(member.filename).CRC:
+                    twice = f"it holds {member.filename} twice; the last one is read"
+                    self.remarks.append(Remark(archive, twice))
                 try:
                     _extract(file, member, folder)
                 except READ_ERRORS as error:
