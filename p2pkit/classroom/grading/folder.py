@@ -237,9 +237,15 @@ class GradesFolder:
             for key in sorted(unread)
             if not any(row.is_final for row in self.overrides.get(key, ()))
         ]
+        if aliases := [] if roster else self._aliases():
+            self.notes.append(
+                "without a roster, one student may have several of the ids "
+                f"{', '.join(aliases)}; pass --roster, or give their ids in --names"
+            )
         term = spreadsheets.term_table(
-            in_term, roster, self.settings, unassigned, last_date, self._team, unread
-        )
+            in_term, roster, self.settings, unassigned, last_date, self._team, unread,
+            aliases,
+        )  # fmt: skip
         self._write("term.csv", spreadsheets.csv_of(term).encode())
         self._write("term.xlsx", spreadsheets.workbook_of(term))
         for slug in in_order({one.result.lab for one in _listed(grades)}):
@@ -261,6 +267,22 @@ class GradesFolder:
 
     def report(self, lines: Sequence[str]) -> None:
         self._write("report.txt", "".join(f"{one}\n" for one in lines).encode())
+
+    def _aliases(self) -> list[str]:
+        """Return the ids from labels whose submitter may also have another id."""
+        same: dict[tuple[str, ...], list[Attempt]] = {}
+        for one in (it for each in self.histories.values() for it in each.attempts):
+            platform, _, name, number = one.label[:4]
+            # Names can change, and Moodle's numbers hold for one assignment.
+            keys = [(one.lab, number), (name,)] if platform == "moodle" else [(number,)]
+            for key in keys if number else ():
+                same.setdefault((platform, *key), []).append(one)
+        return sorted({
+            self.chooser.spelling(one.students[0])
+            for group in same.values() for one in group if not one.is_listed
+            if any(it.students != one.students for it in group
+                   if it.lab != one.lab or it.label.number == one.label.number)
+        })  # fmt: skip
 
     def _pairs(self) -> dict[str, Pairs]:
         """Return the pairs by lab; the course's may be those of a later lab by now."""

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import (
     WORKBOOK,
     Rows,
@@ -231,13 +232,13 @@ def _override(
 
 
 def _match_known(text: str, known: Sequence[str] | None, what: str) -> str:
-    if known is None and text:
+    if known is None and STUDENT.fullmatch(text):
         return text
     for one in known or ():
         if one.casefold() == text.casefold():
             return one
     where = "on the roster" if what == "student" else f"one of {', '.join(known or ())}"
-    reason = f"the {what} {text!r} is not {where}"
+    reason = f"the {what} {text!r} is not {'a valid id' if known is None else where}"
     raise LabError(reason)
 
 

@@ -71,6 +71,7 @@ def term_table(
     last_date: float,
     team_of: Callable[[str, str], Iterable[str]],
     unread: Collection[tuple[str, str]] = (),
+    aliases: Collection[str] = (),
 ) -> Table:
     """Return a row for each student: points by lab, and the weighted total in percent.
 
@@ -78,6 +79,7 @@ def term_table(
     after `last_date`, a Unix time. While a grade is open, there is no total.
     `team_of` returns who shares a student's due date for a lab. `unread` has the
     students and labs whose work only a worksheet shows; their teams' grades are open.
+    So are the missing grades of `aliases`, whose work may be under another id.
     """
     results = {one.entry.key: one.result for one in grades}
     slugs = in_order({*unassigned, *(it for _, it in results)})
@@ -93,6 +95,8 @@ def term_table(
                 why[slug] = "no submission, but there is unassigned work"
             elif any((it, slug) in unread for it in team_of(student, slug)):
                 why[slug] = UNREAD
+            elif student in aliases:
+                why[slug] = "no submission, but the student may have another id"
             elif due and due.timestamp() > last_date:
                 why[slug] = "no submission, and it may not be due yet"
         total = ""
