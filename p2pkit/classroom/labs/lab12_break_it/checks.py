@@ -135,11 +135,24 @@ def _split(seed: int) -> Scenario:
     return scenario_of(plan, "store", seed)
 
 
+def _stranded(seed: int) -> Scenario:
+    """Leave a write to one reader of a majority, so that only a write-back helps."""
+    writer, c, reader, a, b = seeded(seed).sample(range(NODES), NODES)
+    missed = [a, b, c] if seed % 2 else [a, b]  # with `c`, the write returns
+    plan: list[Any] = [("write", 1, writer), ("cut", 1.02, 8, [writer], missed)]
+    # The read's second round is lost once, and then it has six seconds to return.
+    plan += [("read", 1.1, reader), ("cut", 1.12, 1.2, [reader], [a, b])]
+    plan += [("cut", 7, 8, [reader], [a, b, c]), ("read", 7.1, a)]
+    plan += [("cut", 1.1, 7, [writer, c], [reader, a, b])]
+    return scenario_of(plan, "store", seed)
+
+
 def _repair(subject: Subject, case: Case) -> Verdict:
     repaired, verdict = subject.protocol("Repaired", SPEC), Verdict()
-    for n in range(300):
+    for n in range(310):
         seed, loss = case.seed + n, 0.2 * (n % 2)
-        run = play_whole(repaired, _hostile(seed, loss) if n < 10 else _split(seed))
+        lossless = _split if n < 300 else _stranded
+        run = play_whole(repaired, _hostile(seed, loss) if n < 10 else lossless(seed))
         history, majority = history_of(run), run.scenario.cuts[-1].groups[-1]
         stuck = [str(x) for x in history if x.outcome != "ok" and x.node in majority]
         found = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
