@@ -14,6 +14,7 @@ from p2pkit.observe.calls import Call
 from p2pkit.observe.verdict import Verdict
 
 CLAIM = "the system recovers after the last fault"
+_LIVE = "the nodes keep answering"
 
 WAIT_S, REAL_WAIT_S = 300.0, 30.0
 """Minimum time that a system is given to recover, in virtual and in real time."""
@@ -217,5 +218,5 @@ def progress(cluster: Cluster, since_s: float, probe: Probe) -> list[Verdict]:
                 f"without a fault. The first: {calls[0].said()}. If it is no deadlock, "
                 "pass recovers=False to the Trial."
             )
-            return [Verdict("the nodes keep answering", 0, 0, detail)]
+            return [Verdict(_LIVE, 0, 0, detail)]
     return []

@@ -560,6 +560,7 @@ class Trial:
         is_whole = all(one.state == "alive" for one in cluster.run.records)
         probe = self._prober(cluster, case, clients, invariants, notes)
         if self._is_baseline and not any(x.outcome == "fails" for x in verdicts):
+            verdicts += recovery.progress(cluster, began_s, probe)
             self._served = recovery.learn(cluster, self.calls, probe)
         elif faults and not (self.recovers and is_whole and cluster.run.rules == rules):
             why = "a node or link was still down" if self.recovers else "it is off"
@@ -582,6 +583,10 @@ class Trial:
                 found = [self._runaway_verdict(error)]
             verdicts[0] = judging.no_crash(cluster)
             verdicts += found
+        if faults and self.recovers and all(verdicts):
+            # The recovery check takes a node that hangs without faults for no server.
+            hung = (x for x in self._calm_undecided if x.claim == recovery._LIVE)
+            verdicts += (replace(x, detail=f"In another run, {x.detail}") for x in hung)
         verdicts += judging.asserts_are_off()
         if unmodified.is_asyncio(self.protocol):
             errors = unsound.task_errors(cluster.trace)

@@ -682,6 +682,23 @@ def test_a_deadlock_without_faults_does_not_pass(options, outcome):
     )
 
 
+class OneLeaksPermits(LeaksPermits):
+    def read(self):
+        is_last = self.ctx.me.address > max(self.contacts)
+        return super().read() if is_last else self.value
+
+
+@pytest.mark.parametrize("lasts_s", [0.1, 100])
+@pytest.mark.parametrize("recovers", [True, False])
+def test_a_fault_does_not_hide_a_deadlock_that_needs_none(lasts_s, recovers):
+    plan = [Step(1.9, "cut", (0,), lasts_s)]
+
+    played = Trial(OneLeaksPermits, CALLS, [], plan=plan, recovers=recovers).play(0)
+
+    assert played.outcome == ("inconclusive" if recovers else "holds")
+    assert all("In another run, n02 served read" in x.detail for x in played.undecided)
+
+
 def nobody(_):
     return None
 
