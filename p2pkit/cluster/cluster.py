@@ -34,19 +34,11 @@ from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.members import NodeRecord, warn_of_failed_joins
 from p2pkit.cluster.nemesis import ChurnRunner, InstalledRules, ScheduleRunner, Step
 from p2pkit.cluster.node import Node
-from p2pkit.cluster.options import (
-    DEFAULT_TIMEOUT_S,
-    ProgressMode,
-    Topology,
-    is_met,
-    make_options,
-    make_task,
-    needs_one_process,
-    progress,
-    require_condition,
-    require_int,
-    require_link,
-)
+
+from p2pkit.cluster.options import (  # isort: skip
+    DEFAULT_TIMEOUT_S, ProgressMode, Topology, is_met, make_options, make_task,
+    needs_one_process, progress, require_condition, require_int, require_link,
+)  # fmt: skip
 from p2pkit.cluster.options import require_seconds as duration
 from p2pkit.cluster.packets import attackers
 from p2pkit.cluster.packets.attackers import REPLY_TIMEOUT_S, Level

@@ -25,21 +25,11 @@ from p2pkit.cluster.live.telemetry import (
     Sampler,
     Telemetry,
 )
-from p2pkit.core import (
-    Address,
-    ClusterError,
-    Contact,
-    Counters,
-    Crashed,
-    Dropped,
-    LocalProtocolError,
-    Node,
-    Operation,
-    P2PError,
-    Record,
-    Sighting,
-    Targets,
-)
+
+from p2pkit.core import (  # isort: skip
+    Address, ClusterError, Contact, Counters, Crashed, Dropped, LocalProtocolError,
+    Node, Operation, P2PError, Record, Sighting, Targets,
+)  # fmt: skip
 from p2pkit.core.context import done
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet

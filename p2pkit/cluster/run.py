@@ -37,22 +37,11 @@ from p2pkit.cluster.live.watching import Watchers
 from p2pkit.cluster.members import JoinedNodes, NodeRecord
 from p2pkit.cluster.processes.addresses import Addresses
 from p2pkit.cluster.processes.programs import SpawnedProgram
-from p2pkit.core import (
-    Address,
-    ClusterError,
-    Contact,
-    ControlLost,
-    Counters,
-    Crashed,
-    CrashWarning,
-    NoSocketLeft,
-    P2PError,
-    Record,
-    RequestTimeout,
-    Rng,
-    Targets,
-    brief,
-)
+
+from p2pkit.core import (  # isort: skip
+    Address, ClusterError, Contact, ControlLost, Counters, Crashed, CrashWarning,
+    NoSocketLeft, P2PError, Record, RequestTimeout, Rng, Targets, brief,
+)  # fmt: skip
 from p2pkit.core.driver import DropWarnings, LazyRng
 from p2pkit.faults import Flapping, Link, Partition, Rule
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks

@@ -13,19 +13,10 @@ from typing import Any, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from p2pkit.core import (
-    Address,
-    Crashed,
-    Event,
-    LabError,
-    Node,
-    NodeState,
-    Operation,
-    Record,
-    Settings,
-    Sighting,
-    format_address,
-)
+from p2pkit.core import (  # isort: skip
+    Address, Crashed, Event, LabError, Node, NodeState, Operation, Record, Settings,
+    Sighting, format_address,
+)  # fmt: skip
 from p2pkit.core.context import public_methods
 from p2pkit.faults import Partition, Plan
 from p2pkit.harness.playback import MAX_MESSAGES, Change, Label, Playback, mark_of

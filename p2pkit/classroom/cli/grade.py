@@ -10,23 +10,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pkit.classroom.cli.course import (
-    Classroom,
-    Column,
-    CourseFolder,
-    NamesFile,
-    OutFolder,
-    RosterFile,
-    SecretFile,
-    SettingsFile,
-    format_remark,
-    path_option,
-    pluralize,
-    printable,
-    progress,
-    secret_of,
+from p2pkit.classroom.cli.course import (  # isort: skip
+    Classroom, Column, CourseFolder, NamesFile, OutFolder, RosterFile, SecretFile,
+    SettingsFile, format_remark, path_option, pluralize, printable, progress, secret_of,
     settings_of,
-)
+)  # fmt: skip
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 if TYPE_CHECKING:

@@ -5,22 +5,11 @@ from typing import Annotated
 
 import typer
 
-from p2pkit.classroom.cli.course import (
-    Classroom,
-    Column,
-    CourseFolder,
-    NamesFile,
-    OutFolder,
-    RosterFile,
-    SecretFile,
-    SettingsFile,
-    format_remark,
-    path_option,
-    pluralize,
-    progress,
-    secret_of,
+from p2pkit.classroom.cli.course import (  # isort: skip
+    Classroom, Column, CourseFolder, NamesFile, OutFolder, RosterFile, SecretFile,
+    SettingsFile, format_remark, path_option, pluralize, progress, secret_of,
     settings_of,
-)
+)  # fmt: skip
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 labs = typer.Typer(

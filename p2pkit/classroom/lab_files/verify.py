@@ -27,20 +27,11 @@ from p2pkit.classroom.lab_files.mutants import (
     read_equivalent,
     survivors,
 )
-from p2pkit.classroom.lab_files.release import (
-    SETUP_TAG,
-    Course,
-    HiddenCase,
-    check_ids,
-    code_cell_of,
-    export,
-    hidden_cases,
-    marked,
-    names_in,
-    personalized,
-    released,
-    run_in_process,
-)
+
+from p2pkit.classroom.lab_files.release import (  # isort: skip
+    SETUP_TAG, Course, HiddenCase, check_ids, code_cell_of, export, hidden_cases,
+    marked, names_in, personalized, released, run_in_process,
+)  # fmt: skip
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import (

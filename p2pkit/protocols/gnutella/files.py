@@ -18,19 +18,10 @@ from hashlib import sha1
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
-from p2pkit.core import (
-    Address,
-    BothContext,
-    Event,
-    LocalProtocolError,
-    Operation,
-    P2PError,
-    PeerUnreachable,
-    RemoteProtocolError,
-    Timer,
-    TransportError,
-    format_address,
-)
+from p2pkit.core import (  # isort: skip
+    Address, BothContext, Event, LocalProtocolError, Operation, P2PError,
+    PeerUnreachable, RemoteProtocolError, Timer, TransportError, format_address,
+)  # fmt: skip
 from p2pkit.protocols.gnutella import messages
 from p2pkit.protocols.gnutella.library import Library, SharedFile
 from p2pkit.protocols.gnutella.links import Link, Links

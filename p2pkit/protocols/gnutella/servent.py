@@ -13,19 +13,10 @@ from typing import Any, ClassVar, NamedTuple
 
 import msgspec
 
-from p2pkit.core import (
-    Address,
-    BothContext,
-    Contact,
-    Edge,
-    LocalProtocolError,
-    Operation,
-    PeerUnreachable,
-    Protocol,
-    RemoteProtocolError,
-    Rng,
-    format_address,
-)
+from p2pkit.core import (  # isort: skip
+    Address, BothContext, Contact, Edge, LocalProtocolError, Operation, PeerUnreachable,
+    Protocol, RemoteProtocolError, Rng, format_address,
+)  # fmt: skip
 from p2pkit.protocols._saved import load
 from p2pkit.protocols.gnutella import links, wire
 from p2pkit.protocols.gnutella import messages as m

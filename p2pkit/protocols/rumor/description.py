@@ -2,20 +2,10 @@
 
 from collections.abc import Iterator
 
-from p2pkit.core.description import (
-    Actor,
-    Chart,
-    Contract,
-    Description,
-    Drawing,
-    Inherent,
-    Look,
-    Overview,
-    PanelTable,
-    Scene,
-    Script,
-    expect,
-)
+from p2pkit.core.description import (  # isort: skip
+    Actor, Chart, Contract, Description, Drawing, Inherent, Look, Overview, PanelTable,
+    Scene, Script, expect,
+)  # fmt: skip
 from p2pkit.protocols.rumor.messages import rumor_id
 from p2pkit.protocols.rumor.mongering import Rumor
 from p2pkit.protocols.scripts import random_workload

@@ -7,19 +7,11 @@ from hashlib import sha1, shake_128
 from typing import Any
 
 from p2pkit.core import Address, Operation, Requests, RequestTimeout
-from p2pkit.core.description import (
-    SAMPLE_WORDS,
-    Actor,
-    Description,
-    Drawing,
-    Look,
-    Overview,
-    PanelTable,
-    Peer,
-    Scene,
-    Script,
-    Stage,
-)
+
+from p2pkit.core.description import (  # isort: skip
+    SAMPLE_WORDS, Actor, Description, Drawing, Look, Overview, PanelTable, Peer, Scene,
+    Script, Stage,
+)  # fmt: skip
 from p2pkit.protocols.placement import Line, line_up
 from p2pkit.protocols.scripts import star
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
