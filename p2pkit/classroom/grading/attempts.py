@@ -546,9 +546,14 @@ class Chooser:
         if replaced and not marked and self._is_unrelated(counts, margin):
             candidates = (*replaced, counts)
             return history._replace(doubt=OTHER_ASSIGNMENT, candidates=candidates)
-        team = tuple(sorted(counts.students)) if len(counts.students) > 1 else ()
+        evidence, members = self._evidence(student, counts.lab), counts.students
+        # A member's copy of a group's file keeps the group's due date and parameters.
+        # A migrated result has no file, so it cannot be graded for another team.
+        for one in evidence if counts.is_own and counts.sightings[-1].path else ():
+            if one.is_group and one.content == counts.content:
+                members = one.students
+        team = tuple(sorted(members)) if len(members) > 1 else ()
         history = history._replace(counts=counts, team=team, is_own=counts.is_own)
-        evidence = self._evidence(student, counts.lab)
         uploads = self._uploads(evidence)
         if counts in evidence:
             history = history._replace(upload=first_upload(self._last(counts), uploads))

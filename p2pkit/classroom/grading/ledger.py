@@ -62,7 +62,7 @@ class Ledger:
         if self.index.version > VERSION:
             reason = f"{self.folder} was written by a newer p2pkit: upgrade this one"
             raise LabError(reason)
-        for path in sorted(self.folder.glob("attempts/*.json")):
+        for path in sorted(self.folder.glob("attempts/[!.]*.json")):
             attempt = _read(path, Attempt)
             if not attempt.sightings or attempt.id != path.stem:
                 reason = f"{path} is damaged (it does not match its id): {RESTORE}"
@@ -140,7 +140,7 @@ class Ledger:
     def orphans(self) -> list[Path]:
         """Return the stored notebooks whose attempt is missing."""
         known = {self._copy(one) for one in self.attempts.values()}
-        return sorted({*self.folder.glob("files/*.ipynb")} - known)
+        return sorted({*self.folder.glob("files/[!.]*.ipynb")} - known)
 
     def _require_older(self, out: Path) -> None:
         """Refuse to migrate a folder that had a ledger: its tables are final grades."""

@@ -327,6 +327,12 @@ class Collection:
                 if file.name != "onlinetext.html":
                     why = file_type_error(file) or "not a notebook (.ipynb)"
                     self._remark(file, why)
+        else:
+            for file in filter(is_archive, files):
+                self._remark(file, "a zip file inside a student's zip file is not read")
+        is_known = files or any(it.path.is_relative_to(path) for it in self.remarks)
+        if not is_known and (is_archive(path) or any(path.iterdir())):
+            self._remark(path, "it holds only hidden files or empty folders")
         problem = "its notebooks are in subfolders" if is_stranger else ""
         for file, (stem, slug) in notebooks.items():
             again = RESUBMISSION.fullmatch(stem)

@@ -308,3 +308,35 @@ def test_an_id_repeated_in_a_row_of_names_is_no_team(term) -> None:
     later = upload(term, blackboard().replace("ada", "al"), 70)
     term.grade(upload(term, blackboard(day=3), 7), later, "--names", "n.csv")
     assert term.points() == {"ada": 70}
+
+
+@pytest.mark.parametrize(("own", "points"), [(80, 80), (90, 50)])
+def test_a_copy_of_a_groups_file_keeps_its_extension(term, own, points) -> None:
+    term.write("r.csv", "id,Group\nada,Red\nben,Red\n")
+    term.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2026-11-10")
+    term.grade(upload(term, blackboard(day=8).replace("ada", "Red"), 80))
+    term.grade(upload(term, blackboard(day=9), own))
+    assert term.points() == {"ada": points, "ben": 80}
+
+
+@pytest.mark.parametrize(
+    ("names", "remark"),
+    [
+        ([f".ipynb_checkpoints/{SLUG}.ipynb"], "work.zip: it holds only hidden files"),
+        ([f"{SLUG}.ipynb", "solved.zip"], "solved.zip: a zip file inside"),
+    ],
+)
+def test_reports_unread_parts_of_a_resubmission(term, names, remark) -> None:
+    term.grade(upload(term, blackboard(day=3), 10))
+    work = dict.fromkeys(names, notebook(10))
+    term.grade(term.download(f"{blackboard()}work.zip", work), status=None)
+    assert remark in term.read("report.txt")
+    assert term.points() == {"ada": 10}
+
+
+def test_ignores_macos_metadata_in_a_copied_ledger(term: Term) -> None:
+    term.grade(upload(term, blackboard(), 80))
+    for path in [*term.folder.glob("grades/ledger/*/*.*")]:
+        path.with_name(f"._{path.name}").write_bytes(b"\0\5\26\7")
+    assert "._" not in term.grade()
+    assert term.points() == {"ada": 80}
