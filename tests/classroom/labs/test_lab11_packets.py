@@ -170,6 +170,41 @@ def test_restarted_client_wraps_its_txid_and_is_no_victim(seed: int) -> None:
     assert not any(is_forged for _, is_forged in own)
 
 
+DETECTOR_CELL = """
+def jumps(txids):
+    return sum((b - a) % 65_536 > 20 for a, b in zip(txids, txids[1:]))
+
+def find_victims(frames):
+    sent = dict()
+    for frame in frames:
+        if frame[54] == 0xA1:
+            host = ".".join(map(str, frame[26:30]))
+            sent.setdefault(host, []).append(int.from_bytes(frame[44:46], "little"))
+    return [host for host, txids in sent.items() if {rule}]
+"""
+
+
+@pytest.mark.parametrize(
+    ("rule", "share"),
+    [
+        ("jumps(txids) > 1", 1),
+        ("jumps(txids) > 1 or len(set(txids)) < len(txids)", 1),
+        ("5 < min(txids) < max(txids) - 1000", 0),
+        ("jumps(txids) and min(txids) > 5", 0),
+        ("jumps(txids[len(txids) // 2 :])", 0),
+    ],
+)
+def test_detector_must_allow_a_late_restart_without_a_wraparound(
+    rule: str, share: int
+) -> None:
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    exec(DETECTOR_CELL.format(rule=rule), names)
+
+    verdict = LAB["4.1"].examine(LocalSubject(names), LAB.case("4.1", "generic"))
+
+    assert (verdict.share, verdict.stopped) == (share, "")
+
+
 @pytest.mark.slow
 @pytest.mark.sockets
 def test_reflect_works_if_the_layer_is_bound_to_udp(

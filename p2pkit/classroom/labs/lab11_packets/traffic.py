@@ -26,6 +26,9 @@ class Client(Node):
         super().__init__(ctx, config)
         if ctx.me.id == RESTARTED and ctx.now() < KILL_S:
             self._txid = TXIDS - 2  # wraps around after one query
+        elif ctx.me.id != RESTARTED and ctx.now() > KILL_S:
+            # A restarted node draws the same numbers again, and so its old txids.
+            self._txid = (self._txid + ctx.rng.choice(OFFSETS)) % TXIDS
         # Rates differ, so that a few more queries do not give a victim away.
         self._first_txid, self.period_s = self._txid, ctx.rng.uniform(0.4, 1.2)
         if ctx.me.id == CRAWLER:  # asks for as much as a flood does, and as often
@@ -55,11 +58,15 @@ def attack(
         for n in range(forged):
             at_s = 1.0 + (lasts_s - 2.0) * (n + rng.random()) / forged
             acts.append(Act(at_s, victim, "spoof", (first + n * step, mimics)))
+    fates = [Fate(KILL_S, RESTARTED, "kill"), Fate(KILL_S + 1, RESTARTED, "start")]
+    if not victims:  # a restart that neither its time nor a wraparound gives away
+        at_s, node = lasts_s * rng.uniform(0.55, 0.75), rng.choice(nodes[RESTARTED:])
+        fates += Fate(at_s, node, "kill"), Fate(at_s + 1, node, "start")
     client = examined(Client, replace(codec.SPEC, verbs=("spoof",)))
     return Scenario(
         clients + 1, seed, Settings(), joins=dict.fromkeys(nodes, (0,)),
         acts=tuple(acts), lasts_s=lasts_s, others=dict.fromkeys(nodes, client),
-        fates=(Fate(KILL_S, RESTARTED, "kill"), Fate(KILL_S + 1, RESTARTED, "start")),
+        fates=tuple(fates),
         link=Link(latency=Constant(0.01), loss=loss), subnet=1 + seed % 250,
         places=tuple((host, 1) for host in rng.sample(range(1, 255), clients + 1)),
     )  # fmt: skip
