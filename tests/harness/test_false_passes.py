@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from copy import copy
@@ -577,11 +576,11 @@ def test_shrinking_on_real_sockets_counts_the_time_spent_waiting(monkeypatch):
 
     def play(case, watched=False):
         runs.append(case)
-        time.sleep(0.05)
         return played
 
     monkeypatch.setattr(trial, "play", play)
-    trial.shrink(played, within_s=0.04)
+    monkeypatch.setattr("p2pkit.harness.shrinking.monotonic", lambda: 50.0 * len(runs))
+    trial.shrink(played, within_s=40)
 
     assert len(runs) <= 2  # one candidate, and the replay of the result
 
