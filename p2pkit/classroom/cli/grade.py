@@ -333,7 +333,10 @@ def _findings(
         late = group.settings.lab(slug).late or group.settings.late
         has_penalty = late.percent_per_day or late.max_days is not None
         if has_penalty and not due and any(one.time for one in entries.values()):
-            yield f"{slug}: no due date, so no penalty; set due under [labs.{slug}]"
+            yield (
+                f"{slug}: no due date, so no penalty for students without an "
+                f"extension; set due under [labs.{slug}]"
+            )
         results = [it.record.result for it in entries.values()]
         checks = [it for one in results for it in one.checks]
         unearned = {it.id for it in checks if it.points}

@@ -493,7 +493,7 @@ class Chooser:
             if 0 < _upload(one) < _upload(counts)
             and one.sightings[-1].file_time > counts.sightings[-1].file_time
         )
-        if any({*one.students} != {*counts.students} for one in rivals):
+        if any({*one.students} != {*counts.students} for one in left):
             yield "the student is in several teams, and the latest attempt counts"
         exported = self._export_date(counts)
         if exported and any(map(self._export_date, rivals)):
@@ -550,7 +550,7 @@ class Chooser:
         # A member's copy of a group's file keeps the group's due date and parameters.
         # A migrated result has no file, so it cannot be graded for another team.
         for one in evidence if counts.is_own and counts.sightings[-1].path else ():
-            if one.is_group and one.content == counts.content:
+            if not (one.is_own or one.disputed) and one.content == counts.content:
                 members = one.students
         team = tuple(sorted(members)) if len(members) > 1 else ()
         history = history._replace(counts=counts, team=team, is_own=counts.is_own)

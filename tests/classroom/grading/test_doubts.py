@@ -319,6 +319,29 @@ def test_a_copy_of_a_groups_file_keeps_its_extension(term, own, points) -> None:
     assert term.points() == {"ada": points, "ben": 80}
 
 
+@pytest.mark.parametrize(("uploader", "points"), [("ada", 80), ("Blue", 50)])
+def test_a_copy_of_a_listed_groups_file(term, uploader, points) -> None:
+    term.write("n.csv", f"{SLUG}/Lab 1_Red,ada,ben\n{SLUG}/Lab 1_Blue,ada,cy\n")
+    term.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2026-11-10")
+    for day, name in (8, "Red"), (9, uploader):
+        path = upload(term, blackboard(day=day).replace("ada", name), 80)
+        said = term.grade(path, "--names", "n.csv")
+    assert term.points()["ada"] == points
+    assert ("in several teams" in said) == (uploader == "Blue")
+
+
+def test_a_copy_of_a_gradescope_groups_file_keeps_its_extension(term: Term) -> None:
+    term.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2026-11-10")
+    term.grade(export(term, 1, (80, "ada ben", "08 10:00:00")))
+    text = "submission_81:\n  :submitters:\n  - :sid: ada\n"
+    files = {
+        f"submission_81/{SLUG}.ipynb": notebook(80),
+        "submission_metadata.yml": f"{text}  :created_at: 2026-11-09 10:00:00 Z\n",
+    }
+    term.grade(term.download("copy.zip", files, 2))
+    assert term.points() == {"ada": 80, "ben": 80}
+
+
 @pytest.mark.parametrize(
     ("names", "remark"),
     [
