@@ -143,7 +143,7 @@ class GradesFolder:
         ]
         for slug, stored in sorted(pairs.items()):
             now = self.settings.lab(slug).pairs or ()
-            changed = {*map(frozenset, stored)} ^ {*map(frozenset, now)}
+            changed = self._spelled(stored) ^ self._spelled(now)
             if any((it, slug) in self.histories for pair in changed for it in pair):
                 self.notes.append(
                     f"{slug}: its pairs stay as they were when it was first graded; to "
@@ -291,9 +291,16 @@ class GradesFolder:
         new = {one.lab: self.settings.pairs for one in self.ledger.attempts.values()}
         return new | self.ledger.index.pairs | own
 
+    def _spelled(self, pairs: Pairs) -> set[frozenset[str]]:
+        """Return pairs with their ids as the attempts have them, whatever the case."""
+        if self.register.roster:  # its ids are exact, so another case is a change
+            return {*map(frozenset, pairs)}
+        return {frozenset(map(self.chooser.spelling, one)) for one in pairs}
+
     def _team(self, student: str, slug: str) -> set[str]:
         """Return a student with the partners that their submission would have."""
-        teams = [{*one} for one in self._pairs().get(slug, ()) if student in one]
+        pairs = self._spelled(self._pairs().get(slug, ()))
+        teams = [{*one} for one in pairs if student in one]
         attempts = (it for it in self.ledger.attempts.values() if it.lab == slug)
         if self.register.has_groups(slug) or any(it.is_group for it in attempts):
             teams.append(self.register.group_of(student, slug))

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -329,4 +329,7 @@ def date_text(file_time: float, *, is_zipped: bool) -> str:
 def unix_time(text: str, settings: Settings) -> float:
     """Return a platform's timestamp as Unix time; 0 if it cannot be parsed."""
     when = parse_time(text)
-    return settings.local(when).timestamp() if when else 0.0
+    # The first and the last year are placeholders, and overflow in another time zone.
+    if when is None or when.year in (MINYEAR, MAXYEAR):
+        return 0.0
+    return settings.local(when).timestamp()

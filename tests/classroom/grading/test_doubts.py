@@ -363,3 +363,39 @@ def test_ignores_macos_metadata_in_a_copied_ledger(term: Term) -> None:
         path.with_name(f"._{path.name}").write_bytes(b"\0\5\26\7")
     assert "._" not in term.grade()
     assert term.points() == {"ada": 80}
+
+
+def test_a_pair_in_another_case_shares_an_open_due_date(term: Term) -> None:
+    pair = f'pairs = [["Ada", "Ben"]]\nlabs.{NEXT}.extensions.ben = 2027-01-20\n'
+    term.write("course.toml", f"{pair}labs.{NEXT}.due = 2026-11-10\n")
+    files = {f"ada/{SLUG}.ipynb": notebook(50), f"cy/{NEXT}.ipynb": notebook(60)}
+    term.grade(term.download("all.zip", files))
+    totals = {one["student"]: one["total"] for one in term.rows("term.csv")}
+    assert totals == {"ada": "", "Ben": "", "cy": "30"}
+
+
+@pytest.mark.parametrize(("first", "is_new"), [("", True), ('["ada", "ben"]', False)])
+def test_changed_pairs_are_compared_without_case(term, first, is_new) -> None:
+    term.write("course.toml", f"pairs = [{first}]\n")
+    term.grade(upload(term, "ada/", 50))
+    term.write("course.toml", 'pairs = [["Ada", "Ben"]]\n')
+    term.grade()
+    assert ("its pairs stay as they were" in term.read("report.txt")) == is_new
+
+
+@pytest.mark.parametrize("when", ["0001-01-01 00:00:00", "9999-12-31 23:59:59 Z"])
+def test_a_placeholder_date_gives_no_time(term: Term, when: str) -> None:
+    term.write("course.toml", f'{ROSTER}{DUE}timezone = "Europe/Berlin"\n')
+    text = f"submission_1:\n  :submitters:\n  - :sid: ada\n  :created_at: {when}\n"
+    files = {f"submission_1/{SLUG}.ipynb": notebook(50)}
+    term.grade(term.download("all.zip", files | {"submission_metadata.yml": text}))
+    assert term.points() == {"ada": 50}
+    assert "no submission time, so counted as on time: ada" in term.read("report.txt")
+
+
+def test_pairs_are_reported_if_the_roster_changes_their_case(term: Term) -> None:
+    term.write("course.toml", f'{ROSTER}pairs = [["ada", "ben"]]\n')
+    term.grade(upload(term, "ada/", 50))
+    term.write("r.csv", "id\nAda\nBen\n")
+    term.write("course.toml", f'{ROSTER}pairs = [["Ada", "Ben"]]\n')
+    assert "its pairs stay as they were" in term.grade()
