@@ -160,7 +160,7 @@ class Step(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, args=args)
 
     def __str__(self) -> str:
-        who = ", ".join(f"n{one:02}" for one in self.nodes)
+        who = ", ".join(x if isinstance(x, str) else f"n{x:02}" for x in self.nodes)
         rest = self.args[len(self.nodes) :]
         if self.do == "call":
             what = f"{who}.{rest[0]}({', '.join(map(shown, rest[1:]))})"
@@ -176,7 +176,9 @@ class Step(msgspec.Struct, frozen=True):
             raise ClusterError(reason)
         require_support(run, self.do)
         try:
-            _require_seconds(self.at_s, self.lasts_s)
+            if not (0 <= self.at_s < inf and self.lasts_s >= 0):
+                reason = "a step begins at 0 s or later, and lasts 0 s or more"
+                raise ClusterError(reason)  # noqa: TRY301 - the handler names the step
             if self.do == "call":
                 node, verb, *args = self.args
                 run.bind(run.record_of(node), verb, tuple(args), {})
@@ -215,12 +217,6 @@ def require_support(run: Run, do: str) -> None:
             f"{do} needs virtual time, and nodes that keep their state in files and "
             "define no save(): a harness.DiskNode, or an AsyncioNode in a Trial"
         )
-        raise ClusterError(reason)
-
-
-def _require_seconds(at_s: float, lasts_s: float) -> None:
-    if not (0 <= at_s < inf and lasts_s >= 0):
-        reason = "a step begins at 0 s or later, and lasts 0 s or more"
         raise ClusterError(reason)
 
 
@@ -265,9 +261,6 @@ def _kill(run: Run, node: int, keep_state: bool = True) -> EndFault | None:
     return lambda: run.rejoin(record, run.rng) if record.restarts == restarts else None
 
 
-_wipe = partial(_kill, keep_state=False)
-
-
 def _durability(run: Run, node: int) -> Any:
     """Return what tracks a node's unsynced writes, see `harness.disk`; else None."""
     carrier: Any = run.carrier
@@ -282,6 +275,7 @@ def _cut_power(run: Run, node: int, at_sync: bool = False) -> Any:
 
 
 _tear = partial(_cut_power, at_sync=True)
+_wipe = partial(_kill, keep_state=False)
 
 
 def _restart(run: Run, node: int) -> None:
@@ -343,8 +337,10 @@ def _sever(run: Run, *nodes: int) -> EndFault:
 
 
 def _delay(run: Run, source: int, to: int, by_s: float, keeps: bool = False) -> None:
-    ends = ({run.record_of(one).address} for one in (source, to))
-    entries, scheduler = _in_flight(run, *ends), _scheduler(run)
+    a, b, scheduler = run.record_of(source), run.record_of(to), _scheduler(run)
+    if not (entries := _in_flight(run, {a.address}, {b.address})):
+        do = "repeat" if keeps else "delay"
+        run._idle_delays.add((scheduler.now_s, do, a.index, b.index))
     if keeps:  # copies of copies would multiply
         entries = list({id(entry[4]): entry for entry in entries}.values())
     for entry in entries:

@@ -88,6 +88,7 @@ class Run:
         self.rules, self.link = task.rules, task.link
         # The addresses of departed nodes, and the records that their successors have
         self.departed: dict[Address, NodeRecord] = {}
+        self._idle_delays = set[tuple[object, ...]]()  # those with nothing in flight
         self.churns = 0  # number of churn models applied so far
         self.network_model = task.network_model
         # Programs that are not exempt from faults

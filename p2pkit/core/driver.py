@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cached_property, partial
 from pathlib import Path
-from types import SimpleNamespace
+from types import AsyncGeneratorType, CoroutineType, GeneratorType, SimpleNamespace
 from typing import Any, ClassVar, Literal, Protocol
 
 import msgspec
@@ -112,10 +112,20 @@ class Driver(Protocol):
         ...
 
 
+def _require_ran(result: Any) -> None:
+    """Raise if a callback's result shows that its body has not run."""
+    is_lazy = type(result) in (CoroutineType, GeneratorType, AsyncGeneratorType)
+    if is_lazy and (name := result.__name__) != "<genexpr>":
+        if isinstance(result, CoroutineType):
+            result.close()  # or Python also warns that it was never awaited
+        reason = f"the callback {name} would never run: remove async and yield"
+        raise LocalProtocolError(reason)
+
+
 class NodeTimer(msgspec.Struct, eq=False):
     """A scheduled callback of a node, or of the driver if the node is None."""
 
-    _call: Callable[[], None] | None
+    _call: Callable[[], object] | None
     _node: Node | None
     _cause: int = 0  # the node's when it set the timer
 
@@ -135,7 +145,7 @@ class NodeTimer(msgspec.Struct, eq=False):
         if call is None:
             return
         if node is None:
-            call()
+            _require_ran(call())
         elif node.state is ALIVE:
             self._call, node.cause = None, self._cause | VIA_TIMER
             node.guard(call)
@@ -300,10 +310,11 @@ class Node:
         if reason == "nobody listens" and hasattr(self.protocol, "on_unreachable"):
             self.guard(self.protocol.on_unreachable, peer, data)
 
-    def guard(self, call: Callable[..., None], *arguments: Any) -> None:
+    def guard(self, call: Callable[..., object], *arguments: Any) -> None:
         """Call into the protocol; an exception affects only this node."""
         try:
-            call(*arguments)
+            if (result := call(*arguments)) is not None:
+                _require_ran(result)
         except RemoteProtocolError as error:
             self._counters.reject(error.reason)
         except self._crashes_on as error:  # a bug in one protocol's class

@@ -278,16 +278,13 @@ class Injector:
             down |= {x.nodes[0] for x in active if x.do == "tear"}  # or about to be
             if len(down) >= self.at_once or step.nodes[0] in down:
                 return
-        targets = 1
-        if step.do in ("delay", "repeat") and self.run.is_virtual:
-            if step.do == "repeat" and self._copies_left <= 0:
+        if step.do == "repeat" and self.run.is_virtual:
+            if self._copies_left <= 0:
                 return
             pair = tuple(records[one].address for one in reversed(step.nodes))
             in_flight = simulation_of(self.run).scheduler.deliveries()
-            targets = len({id(x[4]) for x in in_flight if x[2:4] == pair})
-            self._copies_left -= targets if step.do == "repeat" else 0
-        if targets:
-            self._injected[number].append(step)
+            self._copies_left -= len({id(x[4]) for x in in_flight if x[2:4] == pair})
+        self._injected[number].append(step)
         self.hits[number] += 1
         self.steps.append(step)
         if (end := fault.begin(self.run, *step.args)) is None:

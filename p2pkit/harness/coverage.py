@@ -55,6 +55,14 @@ def _effective(faults: Iterable[Step], nodes: int) -> list[Step]:
     return found
 
 
+def _describe_idle(plan: Sequence[Step], due: list[Step], hit: list[Step]) -> list[str]:
+    """Name the planned faults that were `due` but are not among those that `hit`."""
+    planned, left = {(x.at_s, x.do) for x in plan}, list(due)
+    for one in hit if plan else ():  # its duration may have been shortened
+        left.remove(next(x for x in left if replace(x, lasts_s=one.lasts_s) == one))
+    return [f"'{x}' had no effect" for x in left if (x.at_s, x.do) in planned]
+
+
 def _aim_names(aims: Iterable[Aim]) -> list[str]:
     """Return a distinct name for each aim: those that read alike are numbered."""
     names = list(map(str, aims))
@@ -131,10 +139,8 @@ def count(
     counts.update({("events", name): 0 for name in _events_of(protocol)})
     counts.update({("messages", one.__name__): 0 for one in messages})
     counts.update({("aims", name): 0 for name in _aim_names(aims)})
-    found = {
-        group: {name: n for (its, name), n in sorted(counts.items()) if its == group}
-        for group in GROUPS
-    }
+    items = sorted(counts.items())
+    found = {x: {name: n for (group, name), n in items if group == x} for x in GROUPS}
     return {group: some for group, some in found.items() if some}
 
 

@@ -50,6 +50,9 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
     try:
         found: Any = claim(cluster)
     except (AssertionError, P2PError) as error:
+        if "virtual time cannot be moved" in str(error):
+            reason = "an invariant cannot wait, as virtual time cannot be moved in it"
+            raise LabError(reason + ": list it in claims, not in always") from error
         failure = failure_of(error, {one.address: one.name for one in cluster})
         evidence = {"failure": failure, "where": failure.place} if failure else {}
         return Verdict(name, 0, 1, str(error), evidence)
@@ -73,12 +76,8 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
         found = False
     if isinstance(found, Number) and found == found:
         return Verdict(name, int(bool(found)), 1)
-    reason = (
-        f"the property {name!r} returned {brief(found)}, which is not True, False or "
-        f"a Verdict: {_fix_hint(found)}"
-    )
-    if iscoroutine(found):
-        found.close()
+    reason = f"the property {name!r} returned {brief(found)}, which is not True, "
+    reason += f"False or a Verdict: {_fix_hint(found)}"
     raise LabError(reason)
 
 
@@ -120,6 +119,7 @@ def judge_at_end(claim: Claim, cluster: Cluster) -> Verdict:
 
 def _fix_hint(found: Any) -> str:
     if iscoroutine(found):
+        found.close()  # or Python also warns that it was never awaited
         return "define it with def, not async def"
     if callable(found):
         return "call that function with the cluster, or list it as a property itself"
@@ -167,10 +167,8 @@ def describe_no_success(attempts: Attempts, min_calls: int = 1) -> str:
     for verb in sorted({verb for verb, _ in attempts}):
         failed, unknown = attempts[verb, "failed"], attempts[verb, "unknown"]
         if not attempts[verb, "ok"] and failed + unknown >= MIN_ATTEMPTS:
-            return (
-                f"No call of {verb} succeeded: {failed:,} failed, and {unknown:,} have "
-                "an unknown outcome."
-            )
+            counts = f"{failed:,} failed, and {unknown:,} have an unknown outcome"
+            return f"No call of {verb} succeeded: {counts}."
     if attempts.total() >= min_calls and all(kind != "ok" for _, kind in attempts):
         return "No call succeeded."
     return ""

@@ -33,6 +33,7 @@ from p2pkit.core import (
     Timer,
 )
 from p2pkit.core.context import done
+from p2pkit.core.driver import _require_ran
 from p2pkit.harness.scenario import ProtocolSpec
 
 
@@ -390,8 +391,9 @@ class ExaminedContext:
         if not callable(what):
             reason = "ctx.after takes a function, such as self.on_round without ()"
             raise StudentError(reason)
-        name, guard = getattr(call, "__name__", "a timer"), self._guard
-        timer: Timer = self._inner.after(float(delay_s), lambda: guard(name, call))
+        name = getattr(call, "__name__", "a timer")
+        guarded = partial(self._guard, name, lambda: _require_ran(what()))
+        timer: Timer = self._inner.after(float(delay_s), guarded)
         return timer
 
     def emit(self, event: Event) -> None:

@@ -551,9 +551,11 @@ class Trial:
         ends_s = cluster.now() - began_s
         notes = [f"the run ended before '{x}'" for x in self.plan if x.at_s > ends_s]
         faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
-        torn = _TORN.get(cluster.run, ())
+        torn, idle = _TORN.get(cluster.run, ()), cluster.run._idle_delays
         struck = [one for one in faults if one.do != "tear" or one.args[0] in torn]
+        struck = [x for x in struck if (began_s + x.at_s, x.do, *x.nodes) not in idle]
         struck = coverage._effective(struck, len(cluster.run.records))
+        notes += coverage._describe_idle(self.plan, faults, struck)
         hits = aiming._hits_among(struck) if aiming and self.aims else ()
         hit = compress(coverage._aim_names(self.aims), hits)
         reached, counters = coverage.reached(cluster, struck, hit), cluster.counters

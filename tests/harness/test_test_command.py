@@ -168,3 +168,30 @@ def test_warns_of_nested_trials_that_do_not_run(tmp_path, capsys, source, warns)
 
     warned = re.findall(r"the trials in (\w+) do not run", capsys.readouterr().err)
     assert warned == (["more"] if warns else [])
+
+
+@pytest.mark.parametrize("call", ["importorskip", "skip", "fail"])
+def test_a_file_that_pytest_ends_gets_one_line(tmp_path, capsys, call):
+    file = tmp_path / "skipped.py"
+    file.write_text(f"import pytest\npytest.{call}('no_such_module')")
+
+    with pytest.raises((SystemExit, pytest.skip.Exception), match=r"^1$"):
+        run_trials(file, 1, None)
+
+    [line] = capsys.readouterr().err.splitlines()
+    assert "no_such_module" in line
+
+
+def test_an_unwritable_report_hides_no_result(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    file = write_trial_file(tmp_path, "assert word.number != 3")
+    file.write_text(file.read_text() + "second = trial.of(Teller)")
+    (tmp_path / "teller-trial.html").mkdir()  # unwritable for root too
+
+    with pytest.raises(SystemExit, match="1"):
+        run_trials(file, 1, None)
+
+    out, err = capsys.readouterr()
+    assert out.count("Steps:") == 2
+    assert re.findall(r"Open (\S+)", out) == ["teller-second.html."]
+    assert "cannot write the report teller-trial.html" in err

@@ -5,7 +5,8 @@ anything with a `history`) and returns a `Verdict`. The verdict is inconclusive 
 the history contains nothing that could have violated the property.
 """
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial, wraps
 from math import inf
@@ -273,6 +274,13 @@ def eventually(claim: Callable[[Any], Any]) -> Claim:
     return declared
 
 
+def _listed(value: Any) -> Any:
+    """Replace iterators, which compare by identity, with lists of their items."""
+    if isinstance(value, Iterator) or type(value) in (list, tuple):
+        return (tuple if type(value) is tuple else list)(map(_listed, value))
+    return {k: _listed(x) for k, x in value.items()} if type(value) is dict else value
+
+
 def converges(look: Callable[[Any], Any]) -> Claim:
     """Return the property that all live nodes agree at the end.
 
@@ -287,19 +295,17 @@ def converges(look: Callable[[Any], Any]) -> Claim:
         except AttributeError as error:
             require_running(error.obj)
             raise
+        with suppress(RecursionError):  # `frozen` reports a cyclic value
+            seen = _listed(seen)
         name = "all nodes agree in the end"
         if not seen:
             return Verdict(name, 0, 0, "No node is alive.")
-        first, *_ = seen
-        expected = frozen(seen[first])
+        expected = frozen(seen[first := next(iter(seen))])
         others = [node for node, value in seen.items() if frozen(value) != expected]
         if not others:
             return Verdict(name, len(seen), len(seen))
-        detail = (
-            f"{first} has {shown(seen[first])}, and {others[0]} has "
-            f"{shown(seen[others[0]])}."
-        )
-        return Verdict(name, len(seen) - len(others), len(seen), detail, seen)
+        detail = ", and ".join(f"{x} has {shown(seen[x])}" for x in (first, others[0]))
+        return Verdict(name, len(seen) - len(others), len(seen), f"{detail}.", seen)
 
     return eventually(all_nodes_agree_in_the_end)
 

@@ -45,10 +45,13 @@ def run_trials(
         if has_example and not (played := trial.example(result)).holds:
             page = Path(f"{file.stem}-{name}.html")
             again = evidence.replay_command(file, name, page)
-            evidence.save(trial, played, page, again)
             if played.wrong:
                 say(f"{played!r}\n")
-            say(f"Open {page}. To replay this run: {again}")
+            try:
+                evidence.save(trial, played, page, again)
+                say(f"Open {page}. To replay this run: {again}")
+            except OSError as error:  # the other trials still run
+                warn(f"cannot write the report {page}: {error.strerror}")
         if result.is_interrupted:
             raise KeyboardInterrupt
     _exit_if_failed(failed)
@@ -66,8 +69,7 @@ def replay_report(file: Path, only: str | None, page: Path) -> None:
 
 def run_twice(file: Path, only: str | None) -> None:
     """Run one seed in two processes, and report the first difference."""
-    trials = _trials_of(file, only).values()
-    found = [evidence.check_determinism(one, 0) for one in trials]
+    found = [evidence.check_determinism(x, 0) for x in _trials_of(file, only).values()]
     say("\n".join(map(repr, found)))
     _exit_if_failed(not all(found))
 
@@ -92,9 +94,11 @@ def _run_file(file: Path) -> dict[str, Any]:
     """Run a file; show a traceback only from the file's own first frame on."""
     try:
         return runpy.run_path(str(file))
-    except P2PError:
+    except (P2PError, SystemExit, KeyboardInterrupt):
         raise
-    except Exception as error:  # noqa: BLE001 - the file may raise anything
+    except BaseException as error:  # noqa: BLE001 - the file may raise anything
+        if hasattr(error, "pytrace"):  # pytest's skip or fail; it may not be installed
+            fail(f"no trial of {file} ran ({type(error).__name__.lower()}): {error}")
         own = error.__traceback__
         while own and own.tb_frame.f_code.co_filename != str(file):
             own = own.tb_next
@@ -127,11 +131,8 @@ def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
         fail(f"there is no file {file}: name one that defines a p2pkit.harness.Trial")
     sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do
     names = _run_file(file)
-    found = {
-        name: value
-        for name, value in names.items()
-        if isinstance(value, Trial) and only in (None, name)
-    }
+    trials = {name: one for name, one in names.items() if isinstance(one, Trial)}
+    found = {name: one for name, one in trials.items() if only in (None, name)}
     for name, value in () if only else names.items():
         if any(one not in found.values() for one in _trials_in(value)):
             warn(f"the trials in {name} do not run: give each a variable of its own")
