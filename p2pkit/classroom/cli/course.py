@@ -85,8 +85,8 @@ class Classroom:
         settings = self.settings
         names = names_in(settings.names, self.roster) if settings.names else {}
         register = Register(self.roster, names, self.sheets)
-        unpack_into = settings.out / "unpacked"
-        return Collection(self.slugs, register, unpack_into, settings.platform)
+        unpack_into, course = settings.out / "unpacked", settings.course
+        return Collection(self.slugs, register, unpack_into, settings.platform, course)
 
 
 def format_remark(remark: Remark) -> str:

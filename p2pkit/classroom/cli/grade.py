@@ -335,7 +335,7 @@ def _findings(
         if has_penalty and not due and any(one.time for one in entries.values()):
             yield (
                 f"{slug}: no due date, so no penalty for students without an "
-                f"extension; set due under [labs.{slug}]"
+                f"extension, or for their partners; set due under [labs.{slug}]"
             )
         results = [it.record.result for it in entries.values()]
         checks = [it for one in results for it in one.checks]

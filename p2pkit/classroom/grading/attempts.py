@@ -238,10 +238,11 @@ def assigned(
             if one.students:
                 return structs.replace(one, problem=KEPT.format(error))
             return Attempt(one.lab, one.content, one.sightings, problem=str(error))
-        if one.is_group and not register.has_groups(one.lab):
-            is_same = {*students} == {*one.students}
-            return structs.replace(one, problem="" if is_same else OTHER_TEAM)
-        is_moved = [*map(key_of, students)] != [*map(key_of, one.students)]
+        is_moved = {*map(key_of, students)} != {*map(key_of, one.students)}
+        if is_moved and one.is_group and not register.has_groups(one.lab):
+            return structs.replace(one, problem=OTHER_TEAM)
+        if one.is_group and not register.has_groups(one.lab):  # in the roster's case
+            return structs.replace(one, students=students, problem="")
         if owner and is_moved and one.lab not in register.assignments(label):
             why = KEPT.format(f"it matches {' and '.join(students)}")
             return structs.replace(one, problem=why)
@@ -333,6 +334,8 @@ class Chooser:
             for key in ((self.spelling(it), one.lab) for it in one.students):
                 (self.ignored if is_ignored else groups).setdefault(key, []).append(one)
         self._groups = groups
+        for student in register.roster.ids if register.roster else ():
+            self.spelling(student)  # stored pairs may have another case
         found = {key: self._history(key[0], group) for key, group in groups.items()}
         self.histories = {key: one for key, one in found.items() if one}
         for slug in pairs:
@@ -568,7 +571,8 @@ class Chooser:
             doubts.append(self.timeline.remark(counts, uploads))
             doubts += sorted({
                 REGROUPED.format(" and ".join(it.first_team), " and ".join(it.students))
-                for it in fitting if it.first_team not in ((), it.students)
+                for it in fitting if it.first_team
+                if {*map(key_of, it.first_team)} != {*map(key_of, it.students)}
             })  # fmt: skip
             doubts += [
                 f"left out: {entry} repeats {one.id} in a download for another lab"

@@ -50,11 +50,13 @@ class Files:
     """Reads folders and archives alike, and records what it cannot read.
 
     `unpack_into` is the folder for the contents of archives; without it they are
-    reported and stay closed.
+    reported and stay closed. The `course` folder is reported and left out.
     """
 
-    def __init__(self, unpack_into: Path | None) -> None:
-        self.unpack_into = unpack_into
+    def __init__(self, unpack_into: Path | None, course: Path | None = None) -> None:
+        self.unpack_into = into = unpack_into
+        self._output = [into.resolve(), into.parent.resolve()] if into else []
+        self._course = [course.resolve(), course.resolve() / "source"] if course else []
         self.remarks: list[Remark] = []
         self._listed: dict[Path, list[Path]] = {}
 
@@ -66,7 +68,7 @@ class Files:
                 folder = self._unpacked(path, max_bytes) if is_archive(path) else path
                 self._listed[path] = sorted(
                     one for one in folder.iterdir()
-                    if not _is_hidden(one) and not self._is_output(one)
+                    if not _is_hidden(one) and not self.leaves_out(one)
                 )  # fmt: skip
             except READ_ERRORS as error:
                 why = getattr(error, "strerror", None) or error
@@ -89,14 +91,14 @@ class Files:
         into = self.unpack_into
         return into is not None and path.absolute().is_relative_to(into.absolute())
 
-    def _is_output(self, path: Path) -> bool:
-        into = self.unpack_into
-        if into is None:
-            return False
-        is_out = path.absolute() == into.parent.absolute()
-        return path.absolute() == into.absolute() or (
-            is_out and (path / "report.txt").is_file()
-        )
+    def leaves_out(self, path: Path) -> bool:
+        """Return whether a folder is the teacher's; only the output gets no remark."""
+        real = Path(os.path.realpath(path))  # `resolve` may raise for a loop of links
+        has_ledger = os.path.lexists(path / "ledger/index.json")
+        is_own = real in self._course or (has_ledger and not self.is_unpacked(path))
+        if is_own and real not in self._output:
+            self.remarks.append(Remark(path, "left out: it holds the course or grades"))
+        return is_own or real in self._output
 
     def _unpacked(self, archive: Path, max_bytes: int) -> Path:
         if self.unpack_into is None:

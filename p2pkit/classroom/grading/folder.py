@@ -112,12 +112,17 @@ class GradesFolder:
         ledger.save_index(pairs=pairs)
         self._require_known_attempts()
         self._note_teams(chosen, pairs)
+        submitters = {self.chooser.spelling(s) for it in chosen for s in it.students}
         known = {it.casefold() for it, _ in self.histories}
         for slug in sorted(graded) if self.register.roster is None else ():
             named = [("extension", it) for it in self.settings.lab(slug).extensions]
             named += [("override", it) for it, lab in self.overrides if lab == slug]
             for kind, name in (it for it in named if it[1].casefold() not in known):
                 self.notes.append(f"{slug}: the {kind} of {name} matches nobody")
+            partners = {it for it, lab in self.histories if lab == slug}
+            if unseen := ", ".join(sorted(partners - submitters)):
+                why = "have no attempt in any lab; check for typos, or add a roster"
+                self.notes.append(f"{slug}: these partners {why}: {unseen}")
 
     def _note_teams(self, attempts: list[Attempt], pairs: dict[str, Pairs]) -> None:
         """Report the teams that depend on when their lab was first read."""
@@ -132,9 +137,7 @@ class GradesFolder:
                 "lab's gradebook to a table with its groups"
             )
         books = {it: one.gradebook for it, one in self.settings.labs.items()}
-        paths = [
-            one.resolve() for one in (self.settings.roster, *books.values()) if one
-        ]
+        paths = [it.resolve() for it in (self.settings.roster, *books.values()) if it]
         self.notes += [
             f"{slug}: its teams are from {path}, which is also the roster or another "
             "lab's gradebook, so an edit changes them; give this lab its own copy"
@@ -293,8 +296,6 @@ class GradesFolder:
 
     def _spelled(self, pairs: Pairs) -> set[frozenset[str]]:
         """Return pairs with their ids as the attempts have them, whatever the case."""
-        if self.register.roster:  # its ids are exact, so another case is a change
-            return {*map(frozenset, pairs)}
         return {frozenset(map(self.chooser.spelling, one)) for one in pairs}
 
     def _team(self, student: str, slug: str) -> set[str]:
@@ -320,9 +321,8 @@ class GradesFolder:
             raise LabError(reason) from error
 
     def _choose(self) -> list[Attempt]:
-        attempts = assigned(
-            list(self.ledger.attempts.values()), self.register, self.settings
-        )
+        stored = list(self.ledger.attempts.values())
+        attempts = assigned(stored, self.register, self.settings)
         self.chooser = Chooser(attempts, self.register, self.settings, self._pairs())
         self.histories = self.chooser.histories
         self.overrides: dict[tuple[str, str], list[Override]] = {}
@@ -352,9 +352,18 @@ class GradesFolder:
                 if content not in first
                 or not (self._made_for[row.key(*key)] or content in (oldest or first))
             )
+            uploads = [it for one in work for it in self.chooser.uploads[one.id]]
+            same = [it for it in uploads if it.attempt.content == content]
+            later = [it for it in uploads if any(one.precedes(it) for one in same)]
+            yield from (
+                f"{student}.{slug}: the override ({row}) applies to a file that was "
+                "replaced and submitted again; remove it, or set its attempt to all"
+                for row in rows
+                if row.late_days is not None and row.attempt != EVERY_ATTEMPT
+                if any(it.precedes(to) for it in later if it not in same for to in same)
+            )
         finals = [it for it in rows if it.is_final]
-        if key in self.histories and len(finals) == 1:
-            (row,) = finals
+        for row in finals if key in self.histories and len(finals) == 1 else ():
             if not (row.attempt or self._made_for[row.key(*key)]):
                 yield (
                     f"{student}.{slug}: the final grade ({row}) was entered before any "
@@ -416,12 +425,8 @@ class GradesFolder:
             made_for = {contents.get(row.attempt, row.attempt)}
         if made_for and row.attempt != EVERY_ATTEMPT:
             if not made_for & {*contents.values()}:
-                is_ignored = any(
-                    one.id in self.chooser.ignored_ids
-                    and made_for & {one.id, one.content}
-                    for one in self.ledger.attempts.values()
-                )
-                if is_ignored:
+                ignored = map(self.ledger.attempts.get, self.chooser.ignored_ids)
+                if any(one and made_for & {one.id, one.content} for one in ignored):
                     return "an attempt that is ignored"
                 return "an attempt that is not this student's in this lab"
             if not made_for & {one.content for one in history.candidates}:

@@ -72,10 +72,10 @@ MONTHS = [
 LONG_DATE = re.compile(
     r"(?:(?P<day>\d\d?)\.? (?:de )?(?P<month>[^\W\d]+)\.?,? (?:de )?"
     r"|(?P<month2>[^\W\d]+)\.? (?P<day2>\d\d?), )(?P<year>\d{4}),? "
-    r"(?P<hour>\d\d?):?(?P<minute>\d\d)\s?(?P<half>[AP]M)?$",
+    r"(?P<hour>\d\d?):?(?P<minute>\d\d)\s?((?P<half>[AP])\.? ?M\.?)?$",
     re.IGNORECASE,
 )
-"""``Thursday, 5 November 2026, 10:22 AM`` or ``Nov 5, 2026 1022 AM``."""
+"""``Thursday, 5 November 2026, 10:22 AM`` or ``Nov 5, 2026 1022 a. m.``."""
 
 
 class Label(NamedTuple):
@@ -103,10 +103,9 @@ def labels_of(
     another platform's form, but only after the real label: so on a tie the label that
     ends first wins. ILIAS's form is too common to count unless `ilias` allows it.
     """
-    if entries and only in ("", "gradescope"):
-        metadata = entries[0].parent / METADATA
-        if metadata.is_file():
-            return dict(_gradescope(metadata, entries))
+    metadata = entries[0].parent / METADATA if entries else None
+    if metadata and only in ("", "gradescope") and metadata.is_file():
+        return dict(_gradescope(metadata, entries))
     found: dict[Path, Label] = {}
     forms = {
         platform: form for platform, form in NAME_PATTERNS.items()
@@ -143,7 +142,7 @@ def parse_time(text: str) -> datetime | None:
             return datetime.strptime(text, "%Y-%m-%d-%H-%M-%S")
         if re.match(r"\d{4}-\d\d-\d\d[ T]\d", text):
             return datetime.fromisoformat(re.sub(r" (?=[Z+-])", "", text))
-        if match := LONG_DATE.search(text):
+        if match := LONG_DATE.search(" ".join(text.split())):
             word = plain_word(match["month"] or match["month2"])
             (month,) = [
                 number for number, names in enumerate(MONTHS, start=1)
@@ -151,7 +150,7 @@ def parse_time(text: str) -> datetime | None:
             ]  # fmt: skip
             hour = int(match["hour"])
             if match["half"]:
-                hour = hour % 12 + 12 * (match["half"].upper() == "PM")
+                hour = hour % 12 + 12 * (match["half"].upper() == "P")
             day = int(match["day"] or match["day2"])
             return datetime(int(match["year"]), month, day, hour, int(match["minute"]))
     return None

@@ -77,7 +77,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         lab = self.lab(slug)
         extensions = {it.casefold(): one for it, one in lab.extensions.items()}
         dates = [extensions.get(one.casefold(), lab.due) for one in students]
-        return max((self.local(one) for one in dates if one), default=None)
+        known = [self.local(one) for one in dates if one]
+        return max(known, default=None) if all(dates) else None  # none is the latest
 
     def local(self, when: datetime) -> datetime:
         """Convert a time to the course's time zone; a naive time is taken as local."""

@@ -90,14 +90,14 @@ def term_table(
         own = {it: results[student, it] for it in weights if (student, it) in results}
         why = {it: one.refused for it, one in own.items() if one.refused}
         for slug in (it for it in weights if it not in own):
-            due = settings.due(slug, team_of(student, slug))
+            dates = [settings.due(slug, [it]) for it in team_of(student, slug)]
             if slug in unassigned:
                 why[slug] = "no submission, but there is unassigned work"
             elif any((it, slug) in unread for it in team_of(student, slug)):
                 why[slug] = UNREAD
             elif student in aliases:
                 why[slug] = "no submission, but the student may have another id"
-            elif due and due.timestamp() > last_date:
+            elif any(due and due.timestamp() > last_date for due in dates):
                 why[slug] = "no submission, and it may not be due yet"
         total = ""
         if any(weights.values()) and not any(weights[it] for it in why):

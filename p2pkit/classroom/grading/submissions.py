@@ -100,6 +100,8 @@ class Collection:
         The folder for the contents of archives; without it they are not unpacked.
     platform
         The only platform whose names are parsed; by default it is detected.
+    course
+        The course's folder, which is not searched.
     """
 
     def __init__(
@@ -108,10 +110,11 @@ class Collection:
         register: Register | None = None,
         unpack_into: Path | None = None,
         platform: Platform = "",
+        course: Path | None = None,
     ) -> None:
         self.slugs, self.register = slugs, register or Register()
         self.platform = platform
-        self._files = Files(unpack_into)
+        self._files = Files(unpack_into, course)
         self.remarks = self._files.remarks
         self.remarks_of: dict[Path, list[Remark]] = {}  # the same, by download
         self._candidates: dict[Path, _Candidate] = {}
@@ -122,10 +125,10 @@ class Collection:
         parents = Counter(one.absolute().parent for one in paths)
         for path in sorted({*paths}):
             self._download, before = path, len(self.remarks)
-            if os.path.lexists(path):
-                self._read_path(path, has_siblings=parents[path.absolute().parent] > 1)
-            else:
+            if not os.path.lexists(path):
                 self._remark(path, "there is no such file or folder")
+            elif len(paths) == 1 or not self._files.leaves_out(path):  # as in "*"
+                self._read_path(path, has_siblings=parents[path.absolute().parent] > 1)
             self.remarks_of[path] = self.remarks[before:]
         attempts: dict[str, Attempt] = {}
         for one in self._attempts():
@@ -253,8 +256,9 @@ class Collection:
         rest = [one for one in entries if one not in labels]
         inner = [one for one in rest if is_folder(one) or is_archive(one)]
         students = [one for one in inner if self._is_student_folder(one)]
-        for path, label in labels.items():
-            self._add_candidates(path, label, folder)
+        for path, label in labels.items():  # all teams of ILIAS are of one download
+            is_team = label.platform == "ilias" and folder.name.startswith("Team ")
+            self._add_candidates(path, label, folder.parent if is_team else folder)
         for path in rest:
             if path not in inner:
                 if not (labels and path.name in (METADATA, "index.html")):
@@ -280,8 +284,7 @@ class Collection:
         if self.register.roster or path.name in self.slugs:
             return False
         entries = self._files.entries(path)
-        labs = [one for one in entries if one.name in self.slugs and is_folder(one)]
-        for one in labs:
+        for one in [it for it in entries if it.name in self.slugs and is_folder(it)]:
             entries = [*entries, *self._files.entries(one)]  # nbgrader's layout
         labels = self._labels(entries)
         own = [one for one in entries if one not in labels]

@@ -179,6 +179,9 @@ class Timeline:
         text = self._worksheet_time(counts)
         if text == "":
             return REMOVED
+        if (when := text or counts.label.when) and not parse_time(when):
+            advice = "use an English download that no spreadsheet has saved"
+            return f"the time {when!r} has an unknown or ambiguous format; {advice}"
         at = unix_time(text or "", self.settings)
         copies = self._copies([*{it.attempt.id: it.attempt for it in uploads}.values()])
         if not at or any(at <= max(it.sure, it.time.earliest) for it in copies):

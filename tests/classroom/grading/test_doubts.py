@@ -393,9 +393,88 @@ def test_a_placeholder_date_gives_no_time(term: Term, when: str) -> None:
     assert "no submission time, so counted as on time: ada" in term.read("report.txt")
 
 
-def test_pairs_are_reported_if_the_roster_changes_their_case(term: Term) -> None:
+def test_stored_pairs_follow_the_case_of_the_roster(term: Term) -> None:
     term.write("course.toml", f'{ROSTER}pairs = [["ada", "ben"]]\n')
     term.grade(upload(term, "ada/", 50))
     term.write("r.csv", "id\nAda\nBen\n")
     term.write("course.toml", f'{ROSTER}pairs = [["Ada", "Ben"]]\n')
-    assert "its pairs stay as they were" in term.grade()
+    assert "its pairs stay" not in term.grade()
+    assert term.points() == {"Ada": 50, "Ben": 50}
+
+
+def test_stored_groups_follow_the_case_of_the_roster(term: Term) -> None:
+    term.write("r.csv", "id,group\nada,Red\nben,Red\n")
+    term.grade(upload(term, "Red_7_assignsubmission_file/", 50))
+    term.write("r.csv", "id,group\nAda,Red\nBen,Red\n")
+    assert "the team stays" not in term.grade()
+    assert term.points() == {"Ada": 50, "Ben": 50}
+
+
+def test_reports_a_partner_without_any_attempt_or_roster(term: Term) -> None:
+    term.write("course.toml", 'pairs = [["Ada", "bne"]]\n')
+    assert "typos, or add a roster: bne\n" in term.grade(upload(term, "ada/", 50))
+    term.download("next.zip", {f"bne/{NEXT}.ipynb": notebook(60)})
+    assert "typos" not in term.grade("next.zip")
+
+
+def test_reports_a_waiver_whose_file_is_submitted_again(term: Term) -> None:
+    term.write("course.toml", f'{ROSTER}{DUE}overrides = "o.csv"\n')
+    row = f"student,lab,late_days,attempt\nada,{SLUG},0,"
+    term.write("o.csv", row)
+    for day, points in (6, 50), (7, 50), (8, 60), (9, 50):
+        said = term.grade(upload(term, blackboard(day=day), points))
+        assert ("replaced and submitted again" in said) == (day == 9)
+    term.write("o.csv", f"{row}all")
+    assert "submitted again" not in term.grade()
+    assert term.points() == {"ada": 50}
+
+
+def test_an_extension_gives_a_partner_no_due_date(term: Term) -> None:
+    late = DUE.replace(".due", ".extensions.ben")
+    term.write("course.toml", f'{ROSTER}{late}pairs = [["ada", "ben"]]\n')
+    assert "no due date" in term.grade(upload(term, blackboard(day=7), 50))
+    assert term.points() == {"ada": 50, "ben": 50}
+
+
+@pytest.mark.parametrize(
+    ("half", "hour"), [("p. m.", 22), ("p.\xa0m", 22), ("P.M.", 22), ("a. m.", 10)]
+)
+def test_reads_a_dotted_half_of_the_day(term: Term, half: str, hour: int) -> None:
+    term.grade(upload(term, f"1-55 - Ada L - 6 de nov. de 2026 1022 {half}/", 50))
+    assert f"at 2026-11-06 {hour}:22" in term.grade("--explain", "ada")
+
+
+def test_quotes_a_worksheet_time_until_it_is_readable(term: Term) -> None:
+    term.write("course.toml", f'{ROSTER}{DUE}column = "id"\n')
+    sheet = "Identifier,name,id,Last modified (submission)\nParticipant 7,Ada L,ada,"
+    term.write("r.csv", f"{sheet}11/5/26 21:00")
+    said = term.grade(upload(term, "Ada L_7_assignsubmission_file/", 50))
+    assert "'11/5/26 21:00' has an unknown or ambiguous format" in said
+    term.write("r.csv", f"{sheet}2026-11-05 21:00")
+    assert "ambiguous" not in term.grade()
+    assert term.points() == {"ada": 50}
+
+
+@pytest.mark.parametrize("paths", [".", "labs/..", "ada grades labs old"])
+def test_leaves_out_the_course_and_output_folders(term: Term, paths: str) -> None:
+    term.write("course.toml", "")
+    term.write(f"labs/{SLUG}.ipynb", notebook(0))
+    term.write(f"ada/{SLUG}.ipynb", notebook(50))
+    term.grade("ada", "--out", "old")
+    for _ in range(2):
+        said = term.grade(*paths.split())
+        assert term.points() == {"ada": 50}
+        assert said.count("left out: it holds the course or grades") == 2
+        assert "ledger" not in said
+
+
+def test_the_teams_of_ilias_are_one_download(term: Term) -> None:
+    ada, ben, cy = (
+        f"Lab/Abgaben/Team {n}/Li_X_{it}_{n}/"
+        for n, it in enumerate(["ada", "ben", "cy"])
+    )
+    term.grade(upload(term, ada, 50))
+    files = {f"{it}{NEXT}.ipynb": notebook(70) for it in (ben, cy)}
+    files[f"{ada}{SLUG}.ipynb"] = notebook(100)
+    assert "is for another lab" in term.grade(term.download("b.zip", files, 3))
+    assert term.points() == {"ada": 50}
