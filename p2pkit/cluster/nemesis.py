@@ -505,7 +505,9 @@ class ScheduleRunner:
         except Exception as error:  # on sockets, it would only end the timer's thread
             if self._run.is_virtual and not isinstance(error, P2PError | TimeoutError):
                 raise
-            if not self._run.watching.is_closed:
+            if crash := getattr(error, "_crash", None):  # also from `save` or `restore`
+                self._run.record_crash(*crash)
+            elif not self._run.watching.is_closed:
                 self._run.failed_step = self._run.failed_step or error
         self._schedule_next(self._clock)
 

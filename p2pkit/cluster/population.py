@@ -28,7 +28,7 @@ from p2pkit.cluster.live.telemetry import (
 
 from p2pkit.core import (  # isort: skip
     Address, ClusterError, Contact, Counters, Crashed, Dropped, LocalProtocolError,
-    Node, Operation, P2PError, Record, Sighting, Targets,
+    Node, Operation, P2PError, Record, Sighting, Targets, TransportError,
 )  # fmt: skip
 from p2pkit.core.context import done
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
@@ -176,7 +176,7 @@ class Population:
 
     def do_kill(self, name: str) -> bytes | None:
         """Kill a node; return its persistent state."""
-        saved = self.do_save(name)
+        saved = self.do_save(name, is_killed=True)
         self.nodes[name].kill()
         self._fail_pending(name, ClusterError(f"{name} was killed"))
         return saved
@@ -188,11 +188,17 @@ class Population:
         self._fail_pending(name, ClusterError(f"{name} was stopped"))
         return saved
 
-    def do_save(self, name: str) -> bytes | None:
+    def do_save(self, name: str, is_killed: bool = False) -> bytes | None:
         """Return a node's persistent state; None if it is dead."""
         if self.nodes[name].state == "dead":
             return None
-        saved: bytes = self._call_guarded(name, self._protocol(name).save)
+        try:
+            saved: bytes = self._call_guarded(name, self._protocol(name).save)
+        except P2PError as error:
+            if is_killed and self.nodes[name].state != "dead":  # it cannot refuse that
+                self.nodes[name].crash(error)
+                vars(error)["_crash"] = name, Crashed.of(error)  # for `ScheduleRunner`
+            raise
         return saved
 
     def do_pause(self, name: str) -> None:
@@ -311,7 +317,9 @@ class Population:
                 name, kind.protocol_class, listen, config=kind.config, saved=saved,
                 _identity=identity,
             )  # fmt: skip
-        except P2PError:
+        except P2PError as error:
+            if restarts and not isinstance(error, TransportError):  # not its socket
+                vars(error)["_crash"] = name, Crashed.of(error)  # for `ScheduleRunner`
             raise
         except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
             raise crash_error(name, Crashed.of(error)) from None

@@ -325,7 +325,7 @@ class Run:
         if not is_alone:
             node.disk = self.hosts.request(node.host, "kill", node.name)
         elif node.state == "alive":
-            node.disk = self.hosts.request(node.host, "save", node.name)
+            node.disk = self.hosts.request(node.host, "save", node.name, True)
         self.frame_builder.begin_note(node.name, f"{node.name} killed")
         if is_alone:
             node.is_exit_expected = True
