@@ -118,6 +118,7 @@ class _Summary(NamedTuple):
     is_storm: bool
     reached: frozenset[tuple[str, str]]
     exposure: coverage.Exposure
+    keys_overlap: set[bool | None]  # by checker: whether a key was written and read
 
 
 class Trial:
@@ -809,7 +810,8 @@ class Trial:
             holds = played.holds or (False if played.wrong else None)
             attempts = judging.count_attempts(played.history)
             why = f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
-            rest = played.is_storm, played.reached, played.exposure
+            overlap = {one.evidence.get("keys_overlap") for one in played.verdicts}
+            rest = played.is_storm, played.reached, played.exposure, overlap
             found.append(_Summary(seed, holds, attempts, why, *rest))
             if played.is_storm:  # it ends the search
                 break
@@ -976,6 +978,8 @@ def _combine_runs(trial: Trial, planned: int, found: Iterable[_Summary]) -> Seed
     )
     if done and not attempts and trial.calls:  # a client may choose to make none
         never = "The workload made no call: raise rate_hz or lasts_s."
+    elif {False in x.keys_overlap for x in done if x.keys_overlap - {None}} == {True}:
+        never = "No key was both written and read: draw fewer keys, or correct key=."
     tried = {x.seed: None if never and x.holds else x.holds for x in done}
     reason = never or next((one.reason for one in done if one.reason), "")
     limits = coverage.describe_limits(*runs) if done else ""

@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial, wraps
 from math import inf
 from numbers import Real
-from operator import attrgetter
+from operator import attrgetter, length_hint
 from typing import Any
 
 from p2pkit import core
@@ -63,14 +63,12 @@ def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
     >>> linearizable(Register(0))(SimpleNamespace(history=[write, stale])).outcome
     'fails'
     """
-    model = _model("linearizable", single, key)
-    return _check_per_key(
-        "the history is linearizable",
-        lambda calls: (model.unexplained(calls), _reveals_state(model, calls)),
-        key,
-        model,
-        "No read succeeded.",
-    )
+    model, name = _model("linearizable", single, key), "the history is linearizable"
+
+    def check(calls: list[Call]) -> tuple[list[Call], bool]:
+        return model.unexplained(calls), _reveals_state(model, calls)
+
+    return _check_per_key(name, check, key, model, "No read succeeded.")
 
 
 def _reveals_state(model: Single, calls: list[Call]) -> bool:
@@ -86,9 +84,7 @@ def _reveals_state(model: Single, calls: list[Call]) -> bool:
     refused = {one.verb for one in calls} - succeeded
     if refused & reads:
         return bool(succeeded & reads)
-    return any(
-        one.result is not None or not refused or one.verb in reads for one in done
-    )
+    return any(x.result is not None or not refused or x.verb in reads for x in done)
 
 
 def last_write(register: Register | None = None, key: Key = whole) -> Claim:
@@ -192,9 +188,18 @@ def _check_per_key(
             return Verdict(name, right, len(parts), detail, evidence)
         if undecided or not is_tested:
             return Verdict(name, 0, 0, next(iter(undecided), untested), evidence)
+        if key is not whole and _reads_and_writes(model, calls):  # for `Trial.seeds`
+            evidence["keys_overlap"] = any(_reads_and_writes(model, x) for x in parts)
         return Verdict(name, len(parts), len(parts), "", evidence)
 
     return _with_required_methods(model, claim)
+
+
+def _reads_and_writes(model: Single, calls: list[Call]) -> bool:
+    verbs = {one.verb for one in calls}
+    if isinstance(model, Register):
+        return model.read in verbs and bool(verbs & {model.write, model.cas})
+    return isinstance(model, Model) and 0 < len(verbs & model.reads) < len(verbs)
 
 
 def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
@@ -298,8 +303,8 @@ def converges(look: Callable[[Any], Any]) -> Claim:
         with suppress(RecursionError):  # `frozen` reports a cyclic value
             seen = _listed(seen)
         name = "all nodes agree in the end"
-        if not seen:
-            return Verdict(name, 0, 0, "No node is alive.")
+        if not seen or len(seen) == 1 < length_hint(run):  # a survivor has no peer
+            return Verdict(name, 0, 0, f"{'Only one' if seen else 'No'} node is alive.")
         expected = frozen(seen[first := next(iter(seen))])
         others = [node for node, value in seen.items() if frozen(value) != expected]
         if not others:

@@ -54,7 +54,7 @@ def try_seeds(
         if again is not None:
             trials.replay_report(file, only, again)
         elif twice:
-            trials.run_twice(file, only)
+            trials.run_twice(file, only, seeds or 1)
         else:
             trials.run_trials(file, seeds, only, stop)
     except SystemExit as error:

@@ -67,9 +67,10 @@ def replay_report(file: Path, only: str | None, page: Path) -> None:
     _exit_if_failed(not all(one.holds for one in played))
 
 
-def run_twice(file: Path, only: str | None) -> None:
-    """Run one seed in two processes, and report the first difference."""
-    found = [evidence.check_determinism(x, 0) for x in _trials_of(file, only).values()]
+def run_twice(file: Path, only: str | None, seeds: int = 1) -> None:
+    """Run each seed in two processes, and report its first difference."""
+    trials = _trials_of(file, only).values()
+    found = [evidence.check_determinism(x, n) for x in trials for n in range(seeds)]
     say("\n".join(map(repr, found)))
     _exit_if_failed(not all(found))
 
