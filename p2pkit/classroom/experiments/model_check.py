@@ -545,7 +545,7 @@ class RingModel:
         world = self.settle(world, SETTLE_ROUNDS)
         ring = self.ring(world)
         if len(ring) < len(members) or not is_ideal(ring, self.alive(world)):
-            reason = f"the first ring did not come into order: {ring}"
+            reason = f"the initial ring {ring} did not stabilize; start with more nodes"
             raise LocalProtocolError(reason)
         return world._replace(left=events)
 
