@@ -48,17 +48,11 @@ from p2pkit.cluster.processes.launcher import Launcher, Network
 from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.cluster.routers.layout import Layout, Placement
 from p2pkit.cluster.run import Run
-from p2pkit.core import (
-    Address,
-    ClusterError,
-    Counters,
-    P2PError,
-    Sighting,
-    Tally,
-    Targets,
-    brief,
+
+from p2pkit.core import (  # isort: skip
+    Address, ClusterError, Counters, P2PError, Sighting, Tally, Targets, brief,
     format_address,
-)
+)  # fmt: skip
 from p2pkit.core.context import is_public_method
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.errors import close_on_error

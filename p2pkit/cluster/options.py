@@ -34,18 +34,11 @@ from p2pkit.cluster.processes.addresses import (
     require_size,
 )
 from p2pkit.cluster.processes.launcher import Launcher, Network
-from p2pkit.core import (
-    Address,
-    ClusterError,
-    MsgpackCodec,
-    Protocol,
-    Settings,
-    brief,
-    format_address,
-    parse_address,
-    topologies,
-    validate,
-)
+
+from p2pkit.core import (  # isort: skip
+    Address, ClusterError, MsgpackCodec, Protocol, Settings, brief, format_address,
+    parse_address, topologies, validate,
+)  # fmt: skip
 from p2pkit.core.libraries import notebook_shell
 from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.observe import Snapshot, Trace

@@ -14,16 +14,10 @@ import msgspec
 
 from p2pkit.classroom.grading.notebooks import Unreadable
 from p2pkit.classroom.grading.slicing import Program
-from p2pkit.classroom.lab_files.release import (
-    SETUP_TAG,
-    STUB,
-    Mark,
-    check_ids,
-    code_cell_of,
-    mark_of,
-    marked,
-    names_in,
-)
+
+from p2pkit.classroom.lab_files.release import (  # isort: skip
+    SETUP_TAG, STUB, Mark, check_ids, code_cell_of, mark_of, marked, names_in,
+)  # fmt: skip
 from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.child import Cell
 

@@ -20,16 +20,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 import msgspec
 
 from p2pkit.cluster import Cluster
-from p2pkit.core import (
-    Address,
-    Contact,
-    Edge,
-    NodeState,
-    Operation,
-    Protocol,
-    SpawnFailed,
-    brief,
-)
+
+from p2pkit.core import (  # isort: skip
+    Address, Contact, Edge, NodeState, Operation, Protocol, SpawnFailed, brief,
+)  # fmt: skip
 from p2pkit.core.context import done
 from p2pkit.core.driver import NodeTimer, seeded
 from p2pkit.core.errors import close_on_error

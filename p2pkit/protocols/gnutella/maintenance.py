@@ -16,18 +16,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 
-from p2pkit.core import (
-    Address,
-    BothContext,
-    Joined,
-    LocalProtocolError,
-    Operation,
-    PeerUnreachable,
-    RemoteProtocolError,
-    RequestTimeout,
-    Timer,
-    format_address,
-)
+from p2pkit.core import (  # isort: skip
+    Address, BothContext, Joined, LocalProtocolError, Operation, PeerUnreachable,
+    RemoteProtocolError, RequestTimeout, Timer, format_address,
+)  # fmt: skip
 from p2pkit.protocols.gnutella.config import Connected, Disconnected, GnutellaConfig
 from p2pkit.protocols.gnutella.host_cache import (
     MAX_TRY_HOSTS,

@@ -13,17 +13,10 @@ from p2pkit.classroom.labs.lab1_gossip.runs import (
     spread_overlay,
     with_labels,
 )
-from p2pkit.classroom.labs.lab1_gossip.wire import (
-    SPEC,
-    Config,
-    Digest,
-    Known,
-    Learned,
-    Tell,
-    Want,
-    config_of,
-    rumor_id,
-)
+
+from p2pkit.classroom.labs.lab1_gossip.wire import (  # isort: skip
+    SPEC, Config, Digest, Known, Learned, Tell, Want, config_of, rumor_id,
+)  # fmt: skip
 from p2pkit.core import LabError, topologies
 from p2pkit.faults import Constant, Link
 

@@ -15,19 +15,10 @@ from p2pkit.classroom.labs._runs import (
     verdict_on,
 )
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
-from p2pkit.classroom.labs.lab4_kademlia.wire import (
-    BITS,
-    SPEC,
-    Ended,
-    FindNode,
-    FindValue,
-    Nodes,
-    Ping,
-    Pong,
-    Store,
-    Value,
-    config_of,
-)
+
+from p2pkit.classroom.labs.lab4_kademlia.wire import (  # isort: skip
+    BITS, SPEC, Ended, FindNode, FindValue, Nodes, Ping, Pong, Store, Value, config_of,
+)  # fmt: skip
 from p2pkit.core import Contact, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link

@@ -3,18 +3,9 @@
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
-from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
-    ID_BITS,
-    Config,
-    Find,
-    Found,
-    Ping,
-    Pong,
-    Read,
-    Store,
-    Walk,
-    key_of,
-)
+from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (  # isort: skip
+    ID_BITS, Config, Find, Found, Ping, Pong, Read, Store, Walk, key_of,
+)  # fmt: skip
 from p2pkit.core import Address, Contact, Context
 
 MAX_SENDS = 2

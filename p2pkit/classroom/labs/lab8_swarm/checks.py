@@ -14,17 +14,10 @@ from p2pkit.classroom.labs.check import (
     essential,
     together,
 )
-from p2pkit.classroom.labs.lab8_swarm.wire import (
-    SPEC,
-    Ask,
-    Config,
-    Got,
-    Have,
-    Peer,
-    Piece,
-    Slot,
-    hash_of,
-)
+
+from p2pkit.classroom.labs.lab8_swarm.wire import (  # isort: skip
+    SPEC, Ask, Config, Got, Have, Peer, Piece, Slot, hash_of,
+)  # fmt: skip
 from p2pkit.core import Address, LabError, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
