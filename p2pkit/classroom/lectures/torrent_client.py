@@ -95,7 +95,8 @@ class TorrentClient(Closing):
 
     def close(self) -> None:
         """Leave the DHT; the session shuts down in the background."""
-        self._session.pause()
+        if self._session is not None:
+            self._session.pause()
         self._session = None
 
     def __repr__(self) -> str:
