@@ -146,8 +146,8 @@ def group_by_host(nodes: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
     return hosts
 
 
-def warn_of_failed_joins(errors: Sequence[str]) -> None:
-    """Log one warning for these errors, each of the form ``name: reason``."""
+def warn_of_failed_joins(errors: Sequence[str]) -> bool:
+    """Log one warning for errors like ``name: reason``; return whether it did."""
     # A join that a kill or a stop has ended did not fail.
     errors = [one for one in errors if not one.endswith(("was killed", "was stopped"))]
     if errors:
@@ -159,3 +159,4 @@ def warn_of_failed_joins(errors: Sequence[str]) -> None:
             "; ".join(errors[:3]),
             more,
         )
+    return bool(errors)

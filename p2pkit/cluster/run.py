@@ -89,6 +89,7 @@ class Run:
         # The addresses of departed nodes, and the records that their successors have
         self.departed: dict[Address, NodeRecord] = {}
         self._idle_delays = set[tuple[object, ...]]()  # those with nothing in flight
+        self._has_failed_rejoin = False
         self.churns = 0  # number of churn models applied so far
         self.network_model = task.network_model
         # Programs that are not exempt from faults
@@ -428,8 +429,8 @@ class Run:
             # An exception means that the host or the run ended, which is reported.
             failed = None if future.exception() else future.result()
             self.set_joined(node, failed is not None and not failed)
-            for name, why in failed or ():
-                members.warn_of_failed_joins([f"{name}: {why}"])
+            errors = [f"{name}: {why}" for name, why in failed or ()]
+            self._has_failed_rejoin |= members.warn_of_failed_joins(errors)
 
         inside = self.members.indices(but=node.index) or self.running_except([node])
         argument = [(node.name, self.bootstrap_peers(node, inside, rng))]

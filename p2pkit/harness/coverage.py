@@ -24,6 +24,8 @@ MIN_KILL_SEEDS = 10
 MIN_SUCCESS_SHARE = 0.1
 """Minimum share of successful calls, times the nodes: perhaps only a leader serves."""
 
+_MAX_CHANCE = 1e-6  # that a correct protocol leaves a key unread in every seed
+
 
 class Exposure(NamedTuple):
     """How hard one run was."""
@@ -118,6 +120,17 @@ def describe_too_little(
     return ""
 
 
+def _describe_unread_key(runs: Iterable[Mapping[str, bool]]) -> str:
+    """Describe a written key that no run could read, unless chance explains that."""
+    seen = Counter(item for one in runs for item in one.items())
+    total, misses = seen.total(), sum(n for (_, ok), n in seen.items() if not ok)
+    for (key, _), n in seen.items():
+        share = (misses - n + 1) / (total - n + 2)  # of other keys, by Laplace's rule
+        if not seen[key, True] and len(seen) * share**n < _MAX_CHANCE:
+            return f"No read of the key {key} succeeded in {n:,} seeds."
+    return ""
+
+
 def reached(
     cluster: Cluster, faults: Iterable[Step], hit: Iterable[str]
 ) -> CoverageSet:
@@ -160,10 +173,8 @@ def _events_of(protocol: type[Any]) -> set[str]:
 
 def describe_missed_aim(counts: Mapping[str, Mapping[str, int]]) -> str:
     """Describe a targeted fault that fired in no run; return "" if all fired."""
-    for name, runs in counts.get("aims", {}).items():
-        if not runs:
-            return (
-                f"The aim '{name}' never hit: check its trigger, its node and at_s. "
-                "A fault without effect, such as a restart of a live node, is no hit."
-            )
-    return ""
+    name = next((x for x, runs in counts.get("aims", {}).items() if not runs), "")
+    return name and (
+        f"The aim '{name}' never hit: check its trigger, its node and at_s. "
+        "A fault without effect, such as a restart of a live node, is no hit."
+    )

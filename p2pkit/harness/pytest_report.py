@@ -19,7 +19,9 @@ def extend(
     """Record a failed or inconclusive trial's outcome, and write its HTML report."""
     outcome = "fails" if isinstance(error, Broken) else "inconclusive"
     item.user_properties.append(("verdict", outcome))
-    if error.played is not None:
+    if error.played is None:
+        return
+    try:
         given = item.config.getoption("--evidence")
         cache = getattr(item.config, "cache", None)  # absent with -p no:cacheprovider
         folder = Path(given or (cache.mkdir("p2pkit") if cache else mkdtemp("-p2pkit")))
@@ -37,3 +39,6 @@ def extend(
         evidence.save(error.trial, error.played, page, again)
         item.user_properties.append(("evidence", str(page)))
         report.sections.append(("evidence", f"Open {page}\n{again}"))
+    except OSError as problem:  # pytest would end the session with an internal error
+        reason = f"cannot write the report ({problem}): pass --evidence FOLDER"
+        report.sections.append(("evidence", reason))

@@ -55,14 +55,9 @@ def services(calls: Sequence[Call]) -> dict[str, Service]:
         since_s = max(first_s.values())
         # A node may refuse a call because it is busy with one that then succeeds.
         busy_s = {x.node: x.ended_s for x in own if x.outcome == "ok"}
-        later = [
-            x
-            for x in own
-            if x.began_s > since_s
-            and (x.outcome == "ok" or x.began_s >= busy_s.get(x.node, 0.0))
-        ]
-        serving = {x.node for x in later if x.outcome == "ok"}
-        refusers = {x.node for x in later} - serving
+        later = [x for x in own if x.began_s > since_s]
+        idle = {x.node for x in later if x.began_s >= busy_s.get(x.node, 0.0)}
+        refusers = idle - {x.node for x in later if x.outcome == "ok"}
         found[verb] = Service(frozenset(first_s.keys() - refusers), frozenset(refusers))
     return found
 
@@ -130,10 +125,12 @@ def check(
     served: dict[str, Service],
     probe: Probe,
     notes: list[str],
+    needs_setup: bool = True,
 ) -> Verdict:
     """Check that each method works again, also on the nodes that served it.
 
     `verbs` is empty if clients choose the methods. Adds to `notes` what stays open.
+    With `needs_setup`, which a fault may have hit, a method need not begin to work.
     """
     healed_s: dict[int | None, float] = {}
     for one in faults:
@@ -146,6 +143,7 @@ def check(
     def unmet() -> dict[Need, list[Call]]:
         calls, tried = list(cluster.history), dict[Need, list[Call]]()
         worked = {one.verb for one in calls if one.outcome == "ok"}
+        worked.update(() if needs_setup else served.keys() & {x.verb for x in calls})
         for verb in sorted(worked.intersection(verbs or worked)):
             servers, refusers = served.get(verb, Service())
             has_leader = len(servers) == 1 and refusers

@@ -202,14 +202,12 @@ class Played(NamedTuple):
         """Return the steps, and the messages with an unusual delay, as text."""
         case = self.case
         calls = sum(one.do == "call" for one in case.steps)
-        steps = [
-            f"{number}. {one}"
-            for number, one in enumerate(case.steps, 1)
-            if one.do != "call" or calls <= MAX_CALLS
-        ]
+        every = enumerate(case.steps, 1)
+        steps = [f"{n}. {x}" for n, x in every if x.do != "call" or calls <= MAX_CALLS]
         if calls > MAX_CALLS:
             steps.append(f"The other {calls:,} steps are calls.")
-        lines = [f"Seed {case.seed}, {case.nodes} nodes. Steps:", *steps]
+        nodes = "1 node" if case.nodes == 1 else f"{case.nodes} nodes"
+        lines = [f"Seed {case.seed}, {nodes}. Steps:", *steps]
         if case.usual_s is not None:
             end = ", except:" if case.odd else "."
             usual = f"Messages take {case.usual_s:g} s{end}"
@@ -221,11 +219,8 @@ class Played(NamedTuple):
         ways = [self.names.get(one) or format_address(one) for one in (source, to)]
         at_s, place = self.book.sent.get((source, to, number), (inf, 0))
         at_s -= self.began_s
-        kinds = [
-            f" ({one.kind}, sent at {at_s:.3f} s)"
-            for one in self.flights
-            if one.sent_s == at_s and [one.source, one.target] == ways
-        ]
+        own = (one for one in self.flights if [one.source, one.target] == ways)
+        kinds = [f" ({x.kind}, sent at {at_s:.3f} s)" for x in own if x.sent_s == at_s]
         kind = "".join(kinds[place : place + 1])
         fate = " and ".join(f"takes {one:.3f} s" for one in arrive_s) or "is lost"
         flipped = ", with a bit flipped" if corrupt else ""

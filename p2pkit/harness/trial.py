@@ -9,7 +9,7 @@ import gc
 import re
 import warnings
 from bisect import bisect
-from collections import Counter
+from collections import ChainMap, Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import BrokenExecutor
 from contextlib import ExitStack
@@ -27,7 +27,7 @@ from msgspec import structs
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.keywords import resolve, resolves_keywords, unambiguous
-from p2pkit.cluster.nemesis import ScheduleRunner, Step, follow
+from p2pkit.cluster.nemesis import FAULTS, ScheduleRunner, Step, follow
 from p2pkit.cluster.processes.pickling import Packer
 from p2pkit.cluster.run import Run
 from p2pkit.core import ClusterError, Counters, CrashWarning, LabError, Rng
@@ -53,7 +53,7 @@ from p2pkit.harness.judging import Attempts, Claim
 from p2pkit.harness.parallel import _processors, map_parallel
 from p2pkit.harness.recording import Recording
 from p2pkit.harness.results import Both, Case, Played, Seeds
-from p2pkit.harness.search import Nemesis
+from p2pkit.harness.search import FAULT_OPTIONS, Nemesis
 from p2pkit.harness.shrinking import Shrinker
 from p2pkit.harness.survey import FaultMix, ProtocolProfile, profile_protocol
 from p2pkit.harness.verdict import Rate, try_often, wilson
@@ -118,7 +118,7 @@ class _Summary(NamedTuple):
     is_storm: bool
     reached: frozenset[tuple[str, str]]
     exposure: coverage.Exposure
-    keys_overlap: set[bool | None]  # by checker: whether a key was written and read
+    keys_read: list[dict[str, bool]]  # by checker and written key: if a read succeeded
 
 
 class Trial:
@@ -291,9 +291,8 @@ class Trial:
             ends_s = mix.lasts_s + mix.settles_s
         else:
             steps += self.chaos.steps(rng, self.nodes, mix.lasts_s)
-        steps += self._draw_calls(
-            rng, mix.rate_hz, 0.0, partial(gt, mix.lasts_s), mix.favorite, set()
-        )
+        goes_on = partial(gt, mix.lasts_s)
+        steps += self._draw_calls(rng, mix.rate_hz, 0.0, goes_on, mix.favorite, set())
         return structs.replace(empty, steps=_sort_steps(steps), ends_s=ends_s)
 
     def _draw_calls(
@@ -524,9 +523,8 @@ class Trial:
                     clients = self._start_clients(cluster, case, mix, added)
                     aiming = self._start_injector(cluster, case, mix)
                 invariants.advance(case.ends_s or 2 * self.lasts_s)
-            for one in clients:
-                if one.error:
-                    raise one.error
+            if raised := [one.error for one in clients if one.error]:
+                raise raised[0]
             overlay = cluster.snapshot() if watched else None
             verdicts = [judging.judge_at_end(one, cluster) for one in self.claims]
             # The nodes also run while a property calls them or waits.
@@ -536,7 +534,7 @@ class Trial:
         except (Storm, watchdog.Stuck) as error:
             verdicts = [self._runaway_verdict(error)]
         verdicts.insert(0, judging.no_crash(cluster))  # properties call nodes too
-        history = relative_to(began_s, cluster.history)
+        history, gap = relative_to(began_s, cluster.history), cluster.history.incomplete
         if began_s:
             verdicts = [_retime_verdict(x, cluster.history, history) for x in verdicts]
         added += (step for one in clients for step in one.steps)
@@ -562,25 +560,31 @@ class Trial:
         reached, counters = coverage.reached(cluster, struck, hit), cluster.counters
         is_whole = all(one.state == "alive" for one in cluster.run.records)
         probe = self._prober(cluster, case, clients, invariants, notes)
-        if self._is_baseline and not any(x.outcome == "fails" for x in verdicts):
+        notes += filter(None, (one.evidence.get("caveat") for one in verdicts))
+        if cluster.run._has_failed_rejoin:
+            notes.append("a node's bootstrap failed after a restart")
+        if self.calls and self.is_repeatable and self.patience_s != 1.0:
+            notes.append("patience_s had no effect, as only generator clients wait")
+        has_failed = any(one.outcome == "fails" for one in verdicts)
+        if self._is_baseline and not has_failed:
             verdicts += recovery.progress(cluster, began_s, probe)
             self._served = recovery.learn(cluster, self.calls, probe)
         elif faults and not (self.recovers and is_whole and cluster.run.rules == rules):
             why = "a node or link was still down" if self.recovers else "it is off"
             notes.append(f"recovery was not checked, as {why}")
-        elif self.recovers and is_whole and all(verdicts):
+        elif self.recovers and is_whole and not (has_failed or gap):
             book.overrides.clear()  # a shrunk case loses no message of the extra calls
             found, healed_s = [], max(map(recovery.end_s, faults), default=0.0)
             try:
                 if faults:
                     served = self._served_before(cluster, began_s + faults[0].at_s)
-                    recovered = recovery.check(
-                        cluster, began_s, faults, self.calls, served, probe, notes
-                    )
+                    has_setup = not self.calls or any(x.do == "call" for x in self.plan)
+                    rest = self.calls, served, probe, notes, has_setup
+                    recovered = recovery.check(cluster, began_s, faults, *rest)
                     found = [] if recovered else [recovered]
                 found = found or recovery.progress(cluster, began_s + healed_s, probe)
                 # No verdict, as these calls ignore the rate that the trial has set.
-                broken = [x.claim for x in invariants.verdicts() if not x]
+                broken = [x.claim for x in invariants.verdicts() if x.total and not x]
                 notes += (f"the recovery check violated {x!r}" for x in broken)
             except (Storm, watchdog.Stuck) as error:
                 found = [self._runaway_verdict(error)]
@@ -670,16 +674,11 @@ class Trial:
         self, cluster: Cluster, case: Case, mix: FaultMix, added: list[Step]
     ) -> list[ClosedLoopClient]:
         """Start the clients and reactive calls; the latter are appended to `added`."""
-        goes_on = partial(gt, mix.lasts_s)
-        pace = ClientPacing(lambda _: mix.rate_hz, self.patience_s, goes_on)
+        goes_on, final_hz = partial(gt, mix.lasts_s), mix.rate_hz
         if isinstance(self.chaos, Nemesis):
             calls = MAX_FINAL_CALLS * min(case.nodes, 10) * (len(self.calls) or 2)
             final_hz = max(mix.rate_hz, calls / (mix.settles_s or inf))
-            pace = ClientPacing(
-                lambda at_s: mix.rate_hz if at_s < mix.lasts_s else final_hz,
-                self.patience_s,
-                partial(_is_recovering, cluster, cluster.now(), mix),
-            )
+            goes_on = partial(_is_recovering, cluster, cluster.now(), mix)
 
             def call(step: Step) -> None:
                 added.append(step)
@@ -692,16 +691,13 @@ class Trial:
                 draw = partial(self._draw_arguments, written=written)
                 verbs = sorted(self.calls)
                 plan_bursts(cluster.run, mix, _rng(case, "bursts"), verbs, draw, call)
-            more = self._draw_calls(
-                rng, final_hz, mix.lasts_s, pace.goes_on, None, written
-            )
+            more = self._draw_calls(rng, final_hz, mix.lasts_s, goes_on, None, written)
             ScheduleRunner(cluster.run, ((x.at_s, partial(call, x)) for x in more))
+        hz = mix.rate_hz, final_hz  # before and after the end of the faults
+        pace = ClientPacing(lambda x: hz[x >= mix.lasts_s], self.patience_s, goes_on)
         start = partial(ClosedLoopClient, pace, cluster)
-        return [
-            start(node, self.client, _rng(case, "client", node))
-            for node in range(case.nodes)
-            if self.client
-        ]
+        rngs = enumerate(_rng(case, "client", node) for node in range(case.nodes))
+        return [start(n, self.client, x) for n, x in rngs] if self.client else []
 
     def _start_injector(
         self, cluster: Cluster, case: Case, mix: FaultMix
@@ -810,8 +806,9 @@ class Trial:
             holds = played.holds or (False if played.wrong else None)
             attempts = judging.count_attempts(played.history)
             why = f"Seed {seed}: {played.undecided[0].line()}" if holds is None else ""
-            overlap = {one.evidence.get("keys_overlap") for one in played.verdicts}
-            rest = played.is_storm, played.reached, played.exposure, overlap
+            keys = (one.evidence.get("keys_read") for one in played.verdicts)
+            read = [one for one in keys if one is not None]
+            rest = played.is_storm, played.reached, played.exposure, read
             found.append(_Summary(seed, holds, attempts, why, *rest))
             if played.is_storm:  # it ends the search
                 break
@@ -975,14 +972,19 @@ def _combine_runs(trial: Trial, planned: int, found: Iterable[_Summary]) -> Seed
         judging.describe_no_success(attempts)
         or coverage.describe_missed_aim(reached)
         or coverage.describe_too_little(*runs, trial._min_killed(len(done)))
+        or coverage._describe_unread_key(ChainMap(*x.keys_read) for x in done)
     )
     if done and not attempts and trial.calls:  # a client may choose to make none
         never = "The workload made no call: raise rate_hz or lasts_s."
-    elif {False in x.keys_overlap for x in done if x.keys_overlap - {None}} == {True}:
+    elif {all(x.keys_read) for x in done if x.keys_read} == {False}:
         never = "No key was both written and read: draw fewer keys, or correct key=."
     tried = {x.seed: None if never and x.holds else x.holds for x in done}
     reason = never or next((one.reason for one in done if one.reason), "")
     limits = coverage.describe_limits(*runs) if done else ""
+    options = FAULT_OPTIONS if isinstance(trial.chaos, Nemesis) else {}
+    hit = {y for x in reached.get("faults", ()) for y in (x, options.get(x))}
+    if idle := [x for x in FAULTS if getattr(trial.chaos, x, 0) and x not in hit]:
+        limits = f"Enabled but never injected: {', '.join(idle)}.\n{limits}"
     return Seeds(planned, tried, operations, reason, reached=reached, limits=limits)
 
 
@@ -1034,9 +1036,7 @@ def _retime_verdict(
     verdict: Verdict, old: Iterable[Call], new: Iterable[Call]
 ) -> Verdict:
     """Return a verdict whose text quotes the `new` calls in place of the `old` ones."""
-    if verdict.outcome != "fails":
-        return verdict
-    pairs = zip(old, new, strict=True)
+    pairs = zip(old, new, strict=True) if verdict.outcome == "fails" else ()
     texts = {str(a): str(b) for a, b in pairs if str(a) in verdict.detail}
     if not texts:
         return verdict

@@ -8,11 +8,13 @@ the history contains nothing that could have violated the property.
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from dis import get_instructions
 from functools import partial, wraps
+from itertools import pairwise
 from math import inf
 from numbers import Real
 from operator import attrgetter, length_hint
-from typing import Any
+from typing import Any, cast
 
 from p2pkit import core
 from p2pkit.core import LabError, RequestTimeout
@@ -75,10 +77,8 @@ def _reveals_state(model: Single, calls: list[Call]) -> bool:
     """Return whether any call's result revealed the state of the checked object."""
     done = [one for one in calls if one.outcome == "ok"]
     if isinstance(model, Register):
-        return any(
-            one.verb == model.read or (one.verb == model.cas and one.result is not None)
-            for one in done
-        )
+        swaps = (one.result is not None for one in done if one.verb == model.cas)
+        return any(one.verb == model.read for one in done) or any(swaps)
     reads = model.reads if isinstance(model, Model) else frozenset()
     succeeded = {one.verb for one in done}
     refused = {one.verb for one in calls} - succeeded
@@ -170,15 +170,13 @@ def _check_per_key(
         except Undecided as error:
             return Verdict(name, 0, 0, str(error), evidence)
         witnesses, undecided, is_tested = [], [], False
-        for part in parts:
+        for part in parts.values():
             try:
                 witness, could_fail = check(part)
+                is_tested |= could_fail
+                witnesses += [witness] if witness else []
             except Undecided as error:
                 undecided.append(str(error))
-                continue
-            is_tested |= could_fail
-            if witness:
-                witnesses.append(witness)
         if witnesses:
             shortest = min(witnesses, key=len)
             ends_s = (one.ended_s for one in shortest if one.outcome == "ok")
@@ -189,7 +187,10 @@ def _check_per_key(
         if undecided or not is_tested:
             return Verdict(name, 0, 0, next(iter(undecided), untested), evidence)
         if key is not whole and _reads_and_writes(model, calls):  # for `Trial.seeds`
-            evidence["keys_overlap"] = any(_reads_and_writes(model, x) for x in parts)
+            both = (x for x in parts.items() if _reads_and_writes(model, x[1]))
+            evidence["keys_read"] = {repr(k): _reveals_state(model, x) for k, x in both}
+        if isinstance(model, Register) and all(x.verb not in model[2:4] for x in calls):
+            evidence["caveat"] = f"the check that {name} saw no write"
         return Verdict(name, len(parts), len(parts), "", evidence)
 
     return _with_required_methods(model, claim)
@@ -202,12 +203,12 @@ def _reads_and_writes(model: Single, calls: list[Call]) -> bool:
     return isinstance(model, Model) and 0 < len(verbs & model.reads) < len(verbs)
 
 
-def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
+def _by_key(calls: list[Call], key: Key, model: Single) -> dict[Hashable, list[Call]]:
     """Split a history by key; calls that a `Register` cannot model go in each part."""
     if not isinstance(model, (Register, Model)):
         calls = [one for one in calls if one.outcome != "failed"]
     if key is whole:
-        return [calls]
+        return {None: calls}
     parts: dict[Hashable, list[Call]] = {}
     shared: list[Call] = []
     for call in calls:
@@ -218,7 +219,7 @@ def _by_key(calls: list[Call], key: Key, model: Single) -> list[list[Call]]:
             parts[name].append(call)
         else:
             parts[name] = [*shared, call]
-    return list(parts.values())
+    return parts
 
 
 def _key_of(key: Key, call: Call) -> Hashable:
@@ -263,8 +264,7 @@ def _model(name: str, given: Any, *functions: Any) -> Single:
 def _register(name: str, given: Any, *functions: Any) -> Register:
     model = _model(name, given, *functions)
     require(isinstance(model, Register), f"{name} takes a Register", given)
-    assert isinstance(model, Register)
-    return model
+    return cast("Register", model)
 
 
 def eventually(claim: Callable[[Any], Any]) -> Claim:
@@ -284,6 +284,16 @@ def _listed(value: Any) -> Any:
     if isinstance(value, Iterator) or type(value) in (list, tuple):
         return (tuple if type(value) is tuple else list)(map(_listed, value))
     return {k: _listed(x) for k, x in value.items()} if type(value) is dict else value
+
+
+def _lacks_return(function: Any) -> bool:
+    """Return whether a function's code can return nothing but None."""
+    code = getattr(getattr(function, "func", function), "__code__", None)
+    return code is not None and all(
+        (a.opname, a.argval, b.is_jump_target) == ("LOAD_CONST", None, False)
+        for a, b in pairwise(get_instructions(code))
+        if b.opname.startswith("RETURN_") and b.argrepr != "None"
+    )
 
 
 def converges(look: Callable[[Any], Any]) -> Claim:
@@ -307,8 +317,12 @@ def converges(look: Callable[[Any], Any]) -> Claim:
             return Verdict(name, 0, 0, f"{'Only one' if seen else 'No'} node is alive.")
         expected = frozen(seen[first := next(iter(seen))])
         others = [node for node, value in seen.items() if frozen(value) != expected]
+        if seen[first] is None and _lacks_return(look):
+            return Verdict(name, 0, 0, "Its function returns nothing: add a return.")
         if not others:
-            return Verdict(name, len(seen), len(seen))
+            only = "None" if seen[first] is None else "one node" * (len(seen) == 1)
+            evidence = {"caveat": f"converges compared only {only}"} if only else {}
+            return Verdict(name, len(seen), len(seen), "", evidence)
         detail = ", and ".join(f"{x} has {shown(seen[x])}" for x in (first, others[0]))
         return Verdict(name, len(seen) - len(others), len(seen), f"{detail}.", seen)
 

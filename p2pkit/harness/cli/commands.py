@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from p2pkit.cli.guard import fail, guarded
+from p2pkit.cli.guard import fail, guarded, warn
 from p2pkit.cli.options import option
 
 
@@ -52,8 +52,12 @@ def try_seeds(
 
     try:
         if again is not None:
+            if seeds or twice or stop is not None:
+                warn("--again ignores --seeds, --twice, --stop and --no-stop")
             trials.replay_report(file, only, again)
         elif twice:
+            if stop:
+                warn("--twice ignores --stop: it checks every seed")
             trials.run_twice(file, only, seeds or 1)
         else:
             trials.run_trials(file, seeds, only, stop)

@@ -127,11 +127,12 @@ def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
         trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)
         if not isinstance(trial, Trial):
             fail(f"{name} declares no trial: name a file that defines one")
-        return {"trial": trial}
-    if not file.is_file():
+        names = {"trial": trial}
+    elif not file.is_file():
         fail(f"there is no file {file}: name one that defines a p2pkit.harness.Trial")
-    sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do
-    names = _run_file(file)
+    else:
+        sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do
+        names = _run_file(file)
     trials = {name: one for name, one in names.items() if isinstance(one, Trial)}
     found = {name: one for name, one in trials.items() if only in (None, name)}
     for name, value in () if only else names.items():
@@ -139,5 +140,7 @@ def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
             warn(f"the trials in {name} do not run: give each a variable of its own")
     if not found:
         what = f"no trial called {only}" if only else "no trial"
-        fail(f"{file} defines {what}: write trial = Trial(Protocol, calls, claims)")
+        hint = "write trial = Trial(Protocol, calls, claims)"
+        hint = f"choose from {', '.join(trials)}" if trials else hint
+        fail(f"{file} defines {what}: {hint}")
     return found
