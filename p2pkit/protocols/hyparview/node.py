@@ -219,8 +219,10 @@ class HyParView(Protocol):
     def receive(self, stream: Address, message: Any) -> None:
         """Handle one message; calls never overlap."""
         sender = self.links.sender(stream, message)
-        if sender is None:
-            return
+        if sender is not None:
+            self._dispatch(sender, message)
+
+    def _dispatch(self, sender: Address, message: Any) -> None:
         handler = self._handlers.get(type(message))
         if handler is not None:
             handler(sender, message)

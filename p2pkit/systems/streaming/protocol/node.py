@@ -224,8 +224,6 @@ class Relay:
         return self.ctx.now() - self._last_seen_s.get(peer, -inf)
 
     def receive(self, sender: Address, message: Any) -> None:
-        if sender in self.banned:
-            raise core.RemoteProtocolError("has lied before")
         self._last_seen_s[sender] = self.ctx.now()
         if sender in self._silent:  # it was only delayed
             self._add_peer(sender, self._silent.pop(sender))
@@ -332,6 +330,7 @@ class Relay:
         self.ctx.emit(ChunkRefused(sender, number))
         self.banned.put(sender, None)
         self.node.repair.on_failure(sender)
+        self.node.healing.rejoiner.forget(sender)
 
     def _on_round(self) -> None:
         self.stop()
@@ -375,6 +374,13 @@ class Stream(HyParView):
 
     config: StreamConfig
     spreading: Relay
+
+    def _dispatch(self, sender: Address, message: Any) -> None:
+        # Refuse membership messages too, or a banned peer regains a neighbor slot.
+        if sender in self.spreading.banned:
+            self.repair.on_failure(sender)
+            raise core.RemoteProtocolError("has lied before")
+        super()._dispatch(sender, message)
 
     def go_live(self, secret: bytes) -> str:
         """Become a source that signs with 32 secret bytes; return its public key."""
