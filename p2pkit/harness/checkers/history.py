@@ -189,7 +189,8 @@ def _check_per_key(
         if key is not whole and _reads_and_writes(model, calls):  # for `Trial.seeds`
             both = (x for x in parts.items() if _reads_and_writes(model, x[1]))
             evidence["keys_read"] = {repr(k): _reveals_state(model, x) for k, x in both}
-        if isinstance(model, Register) and all(x.verb not in model[2:4] for x in calls):
+        writes = (model.write, model.cas) if isinstance(model, Register) else ()
+        if writes and all(one.verb not in writes for one in calls):
             evidence["caveat"] = f"the check that {name} saw no write"
         return Verdict(name, len(parts), len(parts), "", evidence)
 
