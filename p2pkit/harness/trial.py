@@ -267,6 +267,8 @@ class Trial:
     def of(self, protocol: type[Any], **settings: Any) -> Self:
         """Return the same trial for another protocol, or with other settings."""
         other, settings = copy(self), resolve(Cluster.__init__, protocol, settings)
+        if isinstance(settings.get("link"), Link):  # as a setting, it is not logged
+            other.link = settings.pop("link")
         other._set_protocol(protocol, self.settings | settings)
         return other
 

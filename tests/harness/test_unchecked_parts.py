@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from p2pkit.core import LocalProtocolError, Operation
+from p2pkit.faults import Link
 from p2pkit.harness import (
     Chaos,
     Nemesis,
@@ -19,6 +20,7 @@ from p2pkit.harness import (
 from p2pkit.harness.cli import commands
 from p2pkit.harness.cli.trials import run_trials
 from p2pkit.observe.verdict import Verdict
+from tests.harness import raft
 from tests.harness.test_test_command import write_trial_file
 from tests.harness.test_vacuous_checks import DropsWrites, workload
 from tests.harness.test_verdicts import CALLS, Local, trial
@@ -156,3 +158,12 @@ def test_pytest_goes_on_if_it_cannot_write_a_report(pytester):
     result = pytester.runpytest_inprocess(file, f"--evidence={file}/pages")
     result.assert_outcomes(failed=1, passed=1)
     result.stdout.fnmatch_lines(["cannot write the report*--evidence*"])
+
+
+def test_a_link_given_to_of_gives_the_same_run_as_the_trials_own():
+    link = Link(loss=0.2)
+    direct = raft.right.of(raft.right.protocol)
+    direct.link = link
+    expected, found = direct.play(0), raft.right.of(direct.protocol, link=link).play(0)
+    assert found.history != raft.right.play(0).history
+    assert found.history == expected.history
