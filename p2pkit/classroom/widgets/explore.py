@@ -22,6 +22,9 @@ MAX_CACHED = 64
 MAX_SITE_FRAMES = 16
 """Maximum combinations precomputed for a site; beyond it one slider moves at a time."""
 
+_DEBOUNCE_S = 0.05
+"""How long sliders must rest before a run, so that a drag skips values on its way."""
+
 _SLIDER_JS = (
     "const all=[...this.querySelectorAll('input')],"
     "find=()=>this.querySelector(`[data-at='${all.map(s=>s.value)}']`);"
@@ -162,7 +165,7 @@ class _LiveWidget:
     def __init__(self, explore: Explore, saved: Any, keep: output.Keep) -> None:
         widgets = load("ipywidgets", "notebook")
         self._explore, self._keep, self._shown = explore, keep, explore.start
-        self._lock = threading.Lock()
+        self._lock, self._moved = threading.Lock(), threading.Event()
         self._is_running = False
         width = f"{max(map(len, explore.sliders)) + 2}ch"
         self._sliders = [
@@ -188,6 +191,7 @@ class _LiveWidget:
         return tuple(slider.value for slider in self._sliders)
 
     def _on_move(self, _: object) -> None:
+        self._moved.set()
         with self._lock:
             if not self._is_running:
                 self._is_running = True
@@ -196,8 +200,10 @@ class _LiveWidget:
     def _redraw_loop(self) -> None:
         """Redraw until the plot matches the sliders' current position."""
         while True:
-            position = self._position()
             self._bar.value, self._bar.layout.visibility = 0, "visible"
+            while self._moved.wait(_DEBOUNCE_S):
+                self._moved.clear()
+            position = self._position()
             html = self._run(position)
             with self._lock:
                 if html is not None and position == self._position():
