@@ -6,6 +6,8 @@ import re
 from pathlib import Path
 
 import pytest
+from typer import Typer
+from typer.testing import CliRunner
 
 from p2pkit.harness.cli.commands import try_seeds
 from p2pkit.harness.cli.trials import replay_report, run_trials
@@ -195,3 +197,27 @@ def test_an_unwritable_report_hides_no_result(tmp_path, capsys, monkeypatch):
     assert out.count("Steps:") == 2
     assert re.findall(r"Open (\S+)", out) == ["teller-second.html."]
     assert "cannot write the report teller-trial.html" in err
+
+
+@pytest.mark.parametrize(
+    ("names", "status", "ran"),
+    [
+        (["bad", "trial"], 1, ["trial", "bad"]),
+        (["trial", "good", "trial"], 0, ["trial", "good"]),
+        (["misspelled", "trial"], 1, []),
+    ],
+)
+def test_each_only_option_counts(tmp_path, monkeypatch, names, status, ran):
+    monkeypatch.chdir(tmp_path)
+    file = write_trial_file(tmp_path, "pass")
+    more = "good = trial.of(Teller)\nbad = Trial(Teller, trial.calls, [lambda run: 0])"
+    file.write_text(file.read_text() + more)
+    app = Typer()
+    app.command()(try_seeds)
+
+    options = [f"--only={name}" for name in names]
+    result = CliRunner().invoke(app, [str(file), "--seeds=1", *options])
+
+    assert result.exit_code == status
+    assert re.findall(r"(?m)^(\w+): .* seeds ", result.output) == ran
+    assert ran or "no trial called misspelled:" in result.output

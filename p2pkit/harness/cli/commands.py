@@ -34,7 +34,9 @@ def try_seeds(
             show_default=False,
         ),
     ] = None,
-    only: Annotated[str | None, option("NAME", "Run only this trial.")] = None,
+    only: Annotated[
+        list[str] | None, option("NAME", "Run only this trial; may be repeated.")
+    ] = None,
     again: Annotated[
         Path | None, option("PAGE", "Replay the run of this report.")
     ] = None,

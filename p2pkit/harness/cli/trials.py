@@ -16,9 +16,12 @@ from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 SEARCH_SEEDS, SEARCH_S = 10_000, 100.0
 """Default limits, in seeds and seconds, for testing with a `Nemesis`."""
 
+_Selection = str | list[str] | None
+"""The name or names of the trials to run; None for all."""
+
 
 def run_trials(
-    file: Path, seeds: int | None, only: str | None, stops: bool | None = None
+    file: Path, seeds: int | None, only: _Selection, stops: bool | None = None
 ) -> None:
     """Run many seeds of each trial; write a report for each that does not pass.
 
@@ -57,7 +60,7 @@ def run_trials(
     _exit_if_failed(failed)
 
 
-def replay_report(file: Path, only: str | None, page: Path) -> None:
+def replay_report(file: Path, only: _Selection, page: Path) -> None:
     """Replay the run stored in a report."""
     case = evidence.read(page)
     played = [one.play(case) for one in _trials_of(file, only).values()]
@@ -67,7 +70,7 @@ def replay_report(file: Path, only: str | None, page: Path) -> None:
     _exit_if_failed(not all(one.holds for one in played))
 
 
-def run_twice(file: Path, only: str | None, seeds: int = 1) -> None:
+def run_twice(file: Path, only: _Selection, seeds: int = 1) -> None:
     """Run each seed in two processes, and report its first difference."""
     trials = _trials_of(file, only).values()
     found = [evidence.check_determinism(x, n) for x in trials for n in range(seeds)]
@@ -119,7 +122,7 @@ def _trials_in(value: Any) -> Iterator[Trial]:
             todo += items.values() if isinstance(items, dict) else items
 
 
-def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
+def _trials_of(file: Path, only: _Selection) -> dict[str, Trial]:
     if not file.is_file() and (name := str(file)) in PROTOCOLS:
         from p2pkit.harness.zoo import WHOLE
 
@@ -134,12 +137,14 @@ def _trials_of(file: Path, only: str | None) -> dict[str, Trial]:
         sys.path[:0] = [str(file.parent), str(Path.cwd())]  # as Python and pytest do
         names = _run_file(file)
     trials = {name: one for name, one in names.items() if isinstance(one, Trial)}
-    found = {name: one for name, one in trials.items() if only in (None, name)}
+    wanted = [only] if isinstance(only, str) else only or list(trials)
+    found = {name: one for name, one in trials.items() if name in wanted}
+    missing = [name for name in wanted if name not in trials]
     for name, value in () if only else names.items():
         if any(one not in found.values() for one in _trials_in(value)):
             warn(f"the trials in {name} do not run: give each a variable of its own")
-    if not found:
-        what = f"no trial called {only}" if only else "no trial"
+    if missing or not found:
+        what = f"no trial called {missing[0]}" if missing else "no trial"
         hint = "write trial = Trial(Protocol, calls, claims)"
         hint = f"choose from {', '.join(trials)}" if trials else hint
         fail(f"{file} defines {what}: {hint}")
