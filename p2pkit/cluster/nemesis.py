@@ -160,7 +160,8 @@ class Step(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, args=args)
 
     def __str__(self) -> str:
-        who = ", ".join(x if isinstance(x, str) else f"n{x:02}" for x in self.nodes)
+        nodes: Sequence[int | str] = self.nodes  # a plan may give names
+        who = ", ".join(x if isinstance(x, str) else f"n{x:02}" for x in nodes)
         rest = self.args[len(self.nodes) :]
         if self.do == "call":
             what = f"{who}.{rest[0]}({', '.join(map(shown, rest[1:]))})"

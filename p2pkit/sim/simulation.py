@@ -338,7 +338,7 @@ class Scheduler:
         """Number of pending deliveries and timers."""
         return len(self._heap) + len(self._fifo)
 
-    def next_timer(self) -> Callable[[], None] | None:
+    def next_timer(self) -> Callable[[], object] | None:
         """Return the callback of the next event, if that is a node's timer."""
         first = min([*self._heap[:1], *itertools.islice(self._fifo, 1)], default=None)
         timer = first and first[2]

@@ -130,7 +130,7 @@ def _trials_of(file: Path, only: _Selection) -> dict[str, Trial]:
         trial = load(describe(PROTOCOLS[name]).trial, "the trial") or WHOLE.get(name)
         if not isinstance(trial, Trial):
             fail(f"{name} declares no trial: name a file that defines one")
-        names = {"trial": trial}
+        names: dict[str, Any] = {"trial": trial}
     elif not file.is_file():
         fail(f"there is no file {file}: name one that defines a p2pkit.harness.Trial")
     else:
