@@ -358,7 +358,7 @@ class Cluster:
     @property
     def alive(self) -> list[Node]:
         """The nodes that are alive, in order."""
-        return [one for one in self if one.state == "alive"]
+        return [one for one in self if one._record.state == "alive"]
 
     @property
     def addresses(self) -> list[Address]:

@@ -70,6 +70,8 @@ class Node:
     @property
     def state(self) -> str:
         """One of ``alive``, ``paused`` and ``dead``."""
+        if self._cluster._run is not None:
+            self._cluster._run._was_state_read = True
         return self._record.state
 
     @property

@@ -563,6 +563,8 @@ class Trial:
         is_whole = all(one.state == "alive" for one in cluster.run.records)
         probe = self._prober(cluster, case, clients, invariants, notes)
         notes += filter(None, (one.evidence.get("caveat") for one in verdicts))
+        if cluster.run._was_state_read:
+            notes += unsound._describe_hidden_state(self.protocol)
         if cluster.run._has_failed_rejoin:
             notes.append("a node's bootstrap failed after a restart")
         if self.calls and self.is_repeatable and self.patience_s != 1.0:

@@ -1,5 +1,6 @@
 """Runs in which the properties hold for the wrong reason, and so show nothing."""
 
+import dis
 import inspect
 import re
 import sys
@@ -69,6 +70,19 @@ def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdic
             "without a message, and it survives crashes: set it on self in __init__."
         )
         yield Verdict("each node has its own state", 0, 0, detail)
+
+
+def _describe_hidden_state(protocol: type[Any]) -> Iterator[str]:
+    """Yield a caveat if the protocol has a ``state``, which `Node.state` hides."""
+    members = (x for one in protocol.__mro__ for x in vars(one).values())
+    methods = filter(inspect.isfunction, members)
+    steps = (x for one in methods for x in dis.get_instructions(one))
+    assigned = (x.argval for x in steps if x.opname == "STORE_ATTR")
+    if hasattr(protocol, "state") or "state" in assigned:
+        yield (
+            "a property read node.state, which is 'alive', 'paused' or 'dead': "
+            f"for {protocol.__name__}.state, use node.inspect()['state'] or a method"
+        )
 
 
 def task_errors(trace: Iterable[Record]) -> TaskErrors:

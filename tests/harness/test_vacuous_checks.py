@@ -13,6 +13,7 @@ from p2pkit.harness import (
     Step,
     Trial,
     converges,
+    last_write,
     linearizable,
 )
 from tests.harness.test_verdicts import CALLS, Local
@@ -63,6 +64,32 @@ def test_a_lone_survivor_does_not_show_convergence(fault):
     assert Trial(Local, CALLS, claims, nodes=2).play(0).outcome == "fails"
     played = Trial(Local, CALLS, claims, nodes=2, plan=[Step(1, fault, (0,))]).play(0)
     assert [one.detail for one in played.undecided] == ["Only one node is alive."]
+
+
+class Leader(Local):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self.state = "leader"
+
+
+def nobody_leads(run):
+    return all(node.state != "leader" for node in run.alive)
+
+
+@pytest.mark.parametrize(
+    ("protocol", "claim", "is_named"),
+    [
+        (Leader, nobody_leads, True),
+        (Leader, converges(lambda node: node.state), True),
+        (Leader, lambda run: run.alive[0].inspect()["state"] == "leader", False),
+        (Leader, last_write(Register(0)), False),
+        (Local, nobody_leads, False),
+    ],
+)
+def test_a_pass_names_a_state_that_the_handle_hides(protocol, claim, is_named):
+    found = Trial(protocol, CALLS, [claim], nodes=1).seeds(2, processes=1)
+    assert found.outcome == "holds"
+    assert ("a property read node.state" in repr(found)) == is_named
 
 
 SECOND_SEED_DIFFERS = """

@@ -114,7 +114,7 @@ def _read_back(run: Any, register: Register) -> bool:
     cut = {register.write: -1, register.cas: -2}  # where the values begin
     written = [one.args[: cut[one.verb]] for one in run.history if one.verb in cut]
     keys = list({args and frozen(args): args for args in written}.values())
-    nodes = [number for number, one in enumerate(run) if one.state == "alive"]
+    nodes = [one._index for one in run.alive]
     reads = [(node, register.read, args) for args in keys for node in nodes]
     try:
         results = run.call_many(reads, return_errors=True)
