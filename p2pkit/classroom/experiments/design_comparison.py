@@ -77,11 +77,17 @@ def workload(
     if design not in PROTOCOLS:
         reason = f"unknown design {design!r}; choose from {', '.join(PROTOCOLS)}"
         raise LocalProtocolError(reason)
+    if not 1 <= copies <= nodes - 2:
+        reason = f"copies={copies} must be from 1 to nodes - 2, which is {nodes - 2}"
+        raise LocalProtocolError(reason)
     rng = seeded(seed, "designs")
     names = draw(nodes, FILES, FILES, seed, "uniform").names
     holders = {name: rng.sample(range(1, nodes), copies) for name in names}
     spared = {some[0] for some in holders.values()}
     others = [one for one in range(1, nodes) if one not in spared]
+    if not 0 <= round(dead * nodes) <= len(others):
+        reason = f"dead={dead}: only 0 to {len(others)} of {nodes} nodes can crash"
+        raise LocalProtocolError(reason + "; node 0 and a holder of each file stay")
     crashed = rng.sample(others, round(dead * nodes))
     with settled_cluster(PROTOCOLS[design], nodes, seed) as cluster:
         cluster.advance(20)  # routing tables and roles settle
@@ -93,6 +99,9 @@ def workload(
         before, found, took_s = _loads(cluster), [], []
         for name in rng.choices(names, k=queries):
             askers = sorted(set(range(1, nodes)) - {*crashed, *holders[name]})
+            if not askers:
+                reason = "no live node lacks the file to search: lower copies or dead"
+                raise LocalProtocolError(reason)
             began_s = cluster.now()
             found.append(_search(design, cluster[rng.choice(askers)], name))
             took_s.append(cluster.now() - began_s)

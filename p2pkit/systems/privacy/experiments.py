@@ -192,6 +192,9 @@ def broadcast_cost(
     **settings: Any,
 ) -> BroadcastCost:
     """Spread `rumors` rumors in a random regular graph; return their mean cost."""
+    if not 1 <= rumors <= nodes:
+        reason = f"rumors={rumors}: each needs its own source, so give 1 to {nodes}"
+        raise LabError(reason)
     links = topologies.regular(nodes, degree, seed)
     world = SpiedNetwork(protocol, nodes, seed, 0.0, links=links, **settings)
     setup_bytes, took_s = world.sent_bytes(), []
@@ -365,6 +368,9 @@ def _bytes_of(node: Node) -> int:
 
 def swarm_census(seed: int, nodes: int = 50, members: int = 20) -> float:
     """Return the share of a swarm that a nonmember lists with one `get_peers`."""
+    if not 1 <= members < nodes:
+        reason = f"members={members}: give 1 to {nodes - 1}, to leave an observer"
+        raise LabError(reason)
     rng = seeded(seed, "swarm")
     with settled_cluster(Kademlia, nodes, seed) as dht:
         observer, *swarm = rng.sample(dht.alive, members + 1)

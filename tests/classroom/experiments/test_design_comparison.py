@@ -26,3 +26,17 @@ def test_central_index_handles_every_message_and_is_a_single_failure_point():
 def test_unknown_search_architecture_name_is_rejected():
     with pytest.raises(LocalProtocolError, match="choose from index, DHT"):
         workload("dht", 1)
+
+
+@pytest.mark.parametrize(
+    ("conditions", "cause"),
+    [
+        ({"nodes": 8, "copies": 7}, "copies=7 must be from 1 to nodes - 2, which is 6"),
+        ({"copies": 0}, "copies=0"),
+        ({"dead": 0.95}, "of 32 nodes can crash"),
+        ({"nodes": 12, "copies": 10, "dead": 0.4}, "no live node lacks the file"),
+    ],
+)
+def test_an_impossible_workload_is_rejected_with_its_cause(conditions, cause):
+    with pytest.raises(LocalProtocolError, match=cause):
+        workload("index", 1, **conditions)

@@ -387,3 +387,10 @@ def test_sampling_error_does_not_widen_a_strict_tolerance():
 @pytest.mark.parametrize("variant", table.VARIANTS)
 def test_every_benchmark_result_is_within_tolerance(variant):
     assert failed_quantities(variant) == set()
+
+
+def test_rejects_more_sources_or_members_than_the_network_has():
+    with pytest.raises(LabError, match=r"rumors=5: .* 1 to 4"):
+        privacy.broadcast_cost(1, nodes=4, degree=3)
+    with pytest.raises(LabError, match="members=20: give 1 to 19"):
+        privacy.swarm_census(1, nodes=20)
