@@ -90,6 +90,15 @@ def _host(number: int, port: int) -> Address:
     return f"127.{1 + (number >> 16)}.{number >> 8 & 255}.{number & 255}", port
 
 
+def _crash_count(share: float, nodes: int) -> int:
+    """Return how many nodes crash; one must survive to run the lookups."""
+    count = round(share * nodes)
+    if not 0 <= count < nodes:
+        reason = f"cannot crash a share of {share} of {nodes} nodes: "
+        raise ValueError(reason + "pass a share from 0 to 1 that leaves a node alive")
+    return count
+
+
 def require_no_crash(trace: Iterable[Record]) -> None:
     """Raise `InvariantViolated` if a node crashed, which invalidates the results."""
     for one in trace:
@@ -294,7 +303,7 @@ def one_run(
         Kademlia, nodes, seed=seed, carrier="virtual", progress="none", **settings
     ) as cluster:
         cluster.advance(SETTLE_S)
-        for index in rng.sample(range(nodes), round(dead * nodes)):
+        for index in rng.sample(range(nodes), _crash_count(dead, nodes)):
             cluster.kill(index)
         cluster.link(link or Link(latency=Constant(0.01), loss=loss))
         keys = [rng.getrandbits(ID_BITS) for _ in range(lookups)]

@@ -57,6 +57,9 @@ class GossipNetwork(SmallNetwork):
         places = tuple(node.me.address for node in self.nodes)
         known: list[list[Address]] = [[] for _ in places]
         for a, b in links or ():
+            if max(a, b) >= sites:
+                reason = f"the link {a, b} needs more than {sites} nodes: raise `sites`"
+                raise ValueError(reason)
             known[a].append(places[b])
             known[b].append(places[a])
         for node, view in zip(self.nodes, known, strict=True):
@@ -143,9 +146,9 @@ def unaware(
     world = GossipNetwork(Rumor, sites, seed, **settings)
     world.nodes[0].protocol.publish(PAYLOAD)
     found = [1 - world.informed / sites]
-    world.sim.advance(ROUND_S / 2)
+    world.sim.advance(world.config.round_s / 2)
     for _ in range(rounds):
-        world.sim.advance(ROUND_S)
+        world.sim.advance(world.config.round_s)
         found.append(1 - world.informed / sites)
     return found
 
