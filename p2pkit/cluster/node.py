@@ -70,9 +70,8 @@ class Node:
     @property
     def state(self) -> str:
         """One of ``alive``, ``paused`` and ``dead``."""
-        if self._cluster._run is not None:
-            self._cluster._run._was_state_read = True
-        return self._record.state
+        state, run = self._record.state, self._cluster._run
+        return run._read_state(state) if run else state
 
     @property
     def is_attacker(self) -> bool:

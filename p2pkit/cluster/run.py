@@ -90,7 +90,7 @@ class Run:
         self.departed: dict[Address, NodeRecord] = {}
         self._idle_delays = set[tuple[object, ...]]()  # those with nothing in flight
         self._has_failed_rejoin = False
-        self._was_state_read = False  # `Node.state`, which may hide the protocol's
+        self._read_state: Callable[[str], str] = str  # a trial watches `Node.state`
         self.churns = 0  # number of churn models applied so far
         self.network_model = task.network_model
         # Programs that are not exempt from faults

@@ -507,6 +507,7 @@ class Trial:
         watched: bool,
     ) -> Played:
         began_s, rules = cluster.now(), cluster.run.rules
+        reads = cluster.run._read_state = unsound._StateReads(self.protocol)
         invariants = judging.Invariants(self.always, cluster)
         follow(cluster.run, case.steps)  # the cluster's journal need not copy them
         if self.plan:  # it may refer to nodes by name, and a case does so by index
@@ -563,8 +564,10 @@ class Trial:
         is_whole = all(one.state == "alive" for one in cluster.run.records)
         probe = self._prober(cluster, case, clients, invariants, notes)
         notes += filter(None, (one.evidence.get("caveat") for one in verdicts))
-        if cluster.run._was_state_read:
-            notes += unsound._describe_hidden_state(self.protocol)
+        if reads.is_mistaken:
+            verdicts.append(Verdict("the protocol's state is read", 0, 0, reads.caveat))
+        elif reads.caveat:
+            notes.append(reads.caveat)
         if cluster.run._has_failed_rejoin:
             notes.append("a node's bootstrap failed after a restart")
         if self.calls and self.is_repeatable and self.patience_s != 1.0:

@@ -72,17 +72,45 @@ def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdic
         yield Verdict("each node has its own state", 0, 0, detail)
 
 
-def _describe_hidden_state(protocol: type[Any]) -> Iterator[str]:
-    """Yield a caveat if the protocol has a ``state``, which `Node.state` hides."""
+@lru_cache(maxsize=16)
+def _has_own_state(protocol: Any) -> bool:
     members = (x for one in protocol.__mro__ for x in vars(one).values())
     methods = filter(inspect.isfunction, members)
     steps = (x for one in methods for x in dis.get_instructions(one))
     assigned = (x.argval for x in steps if x.opname == "STORE_ATTR")
-    if hasattr(protocol, "state") or "state" in assigned:
-        yield (
+    return hasattr(protocol, "state") or "state" in assigned
+
+
+class _StateReads:
+    """Watches `Node.state`, which a property may mistake for the protocol's state."""
+
+    def __init__(self, protocol: Any) -> None:
+        self.protocol, self.caveat, self.is_mistaken = protocol, "", False
+
+    def __call__(self, state: str) -> str:
+        if not _has_own_state(self.protocol):
+            return state
+        self.caveat = (
             "a property read node.state, which is 'alive', 'paused' or 'dead': "
-            f"for {protocol.__name__}.state, use node.inspect()['state'] or a method"
+            f"for {self.protocol.__name__}.state, use node.inspect()['state']"
         )
+        watched = _WatchedState(state)
+        watched.reads = self
+        return watched
+
+
+class _WatchedState(str):
+    """A node's state that notices a comparison with a value that it never has."""
+
+    reads: _StateReads
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        self.reads.is_mistaken |= str(other) not in ("alive", "paused", "dead", "None")
+        return str(self) == other
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
 
 
 def task_errors(trace: Iterable[Record]) -> TaskErrors:

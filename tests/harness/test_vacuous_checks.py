@@ -79,7 +79,7 @@ def nobody_leads(run):
 @pytest.mark.parametrize(
     ("protocol", "claim", "is_named"),
     [
-        (Leader, nobody_leads, True),
+        (Leader, lambda run: run[0].state == run[0].state == "alive", True),
         (Leader, converges(lambda node: node.state), True),
         (Leader, lambda run: run.alive[0].inspect()["state"] == "leader", False),
         (Leader, last_write(Register(0)), False),
@@ -90,6 +90,12 @@ def test_a_pass_names_a_state_that_the_handle_hides(protocol, claim, is_named):
     found = Trial(protocol, CALLS, [claim], nodes=1).seeds(2, processes=1)
     assert found.outcome == "holds"
     assert ("a property read node.state" in repr(found)) == is_named
+
+
+def test_comparing_the_handles_state_with_a_role_is_inconclusive():
+    found = Trial(Leader, CALLS, [nobody_leads], nodes=1).seeds(2, processes=1)
+    assert found.outcome == "inconclusive"
+    assert "node.inspect()['state']" in found.reason
 
 
 SECOND_SEED_DIFFERS = """
