@@ -4,8 +4,10 @@ import pytest
 
 from p2pkit.classroom.experiments import dht_comparison, epidemics, one_run
 from p2pkit.classroom.experiments.chord_experiments import failures
+from p2pkit.core import LabError
 from p2pkit.core.topologies import grid
 from p2pkit.protocols import Chord
+from p2pkit.systems.bitcoin.experiments import probabilities
 
 
 @pytest.mark.parametrize(
@@ -34,3 +36,9 @@ def test_push_doubles_per_round_whatever_the_length_of_a_round(round_s):
 def test_gossip_rejects_links_to_missing_nodes():
     with pytest.raises(ValueError, match="more than 8 nodes"):
         epidemics.rumor(1, 8, grid(3, 3))
+
+
+@pytest.mark.parametrize("name", ["selfish_rate", "selfish_revenue"])
+def test_gamma_is_a_share(name):
+    with pytest.raises(LabError, match="gamma=50"):
+        getattr(probabilities, name)(0.3, 50)

@@ -23,6 +23,13 @@ def require_share(share: float, below: float = 1.0) -> None:
         raise LabError(reason)
 
 
+def _require_pool(share: float, gamma: float) -> None:
+    require_share(share, 0.5)
+    if not 0 <= gamma <= 1:
+        reason = f"gamma={gamma} is a share of the honest miners: give 0 to 1"
+        raise LabError(reason)
+
+
 def fork_probability(
     delay_s: float, interval_s: float, miners: int | None = None
 ) -> float:
@@ -90,7 +97,7 @@ def selfish_revenue(share: float, gamma: float) -> float:
     >>> round(selfish_revenue(0.4, 0.5), 3)
     0.526
     """
-    require_share(share, 0.5)
+    _require_pool(share, gamma)
     a = share
     won = a * (1 - a) ** 2 * (4 * a + gamma * (1 - 2 * a)) - a**3
     return won / (1 - a * (1 + (2 - a) * a))
@@ -100,7 +107,7 @@ def selfish_rate(
     share: float, gamma: float, blocks: int = 1_000_000, seed: int = 7
 ) -> float:
     """Estimate `selfish_revenue` by Monte Carlo, with `SelfishMiner`'s strategy."""
-    require_share(share, 0.5)
+    _require_pool(share, gamma)
     rng, pool = seeded(seed, "selfish", share, gamma), SelfishStrategy()
     # Two branches: their heights, and how many of their blocks are the pool's
     own = in_own = theirs = in_theirs = 0
