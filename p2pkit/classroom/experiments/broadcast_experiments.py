@@ -193,15 +193,20 @@ def cost(
 
     The result has `reached` (nodes that received it), `messages` (all messages about
     it), `payloads` (those that carried it), `kilobytes` (of both), `took_ms` and `hops`
-    (to the last node), and `busiest` (the most payloads sent by one node).
+    (to the last node), and `busiest` (the most payloads sent by one node). Time passes
+    in steps of `wait_s` until no new node was reached for three mean hop times.
     """
     before = _sent_counts(cluster)
-    number = tell()
-    cluster.advance(wait_s)
+    number, began_s = tell(), cluster.now()
+    while True:
+        cluster.advance(wait_s)
+        spread = views.delivery(cluster.trace, number)
+        hop_s = spread.took_s / max(1, spread.last_hop)
+        if not wait_s or cluster.now() - began_s >= spread.took_s + 3 * hop_s:
+            break
     pairs = zip(_sent_counts(cluster), before, strict=True)
     spent = [tuple(map(sub, now, then)) for now, then in pairs]
     messages, size, payloads = (sum(column) for column in zip(*spent, strict=True))
-    spread = views.delivery(cluster.trace, number)
     return {
         "reached": len(spread.reached), "messages": messages,
         "payloads": payloads, "kilobytes": size / 1000,

@@ -56,7 +56,8 @@ def keep_alive(period_s: float, calls: int = 20, seed: int = 7) -> tuple[float, 
     ) as cluster:  # fmt: skip
         reached = 0
         for i in range(calls):
-            cluster.advance(max(0, period_s * (1 + (i + 0.5) / calls) - cluster.now()))
+            wait_s = period_s * (1 + (i + 0.5) / calls) - cluster.now()
+            cluster.advance(max(wait_s, wait_s % period_s))  # if late, a period later
             reached += cluster.routers.path(0, 1 + i) == "direct"
         sent = cluster.routers.traffic().sent["keep-alive"]
     exchange_bytes = 2 * (sent.payload_bytes / sent.messages + HEADER_BYTES)

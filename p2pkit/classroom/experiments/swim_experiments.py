@@ -10,7 +10,7 @@ from collections import Counter
 from typing import Any, TypeVar
 
 from p2pkit.classroom.experiments import SmallNetwork
-from p2pkit.core import Address, Event, InvariantViolated, Message, Record
+from p2pkit.core import Address, Event, InvariantViolated, Message, Record, validate
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Partition
 from p2pkit.protocols.swim import Swim
@@ -163,6 +163,7 @@ def first_detection(n: int, trials: int, seed: int, **settings: Any) -> list[int
     In each of `trials` trials, a random one of `n` members stops responding.
     `**settings` are fields of `SwimConfig` that override the paper's.
     """
+    validate(n >= 2, "this experiment needs at least 2 members", n)
     group = Group(n, seed, **(PAPER_CONFIG | {"suspicion_mult": 100} | settings))
     period_s = group.period_s
     waited = []
@@ -236,11 +237,13 @@ def death(n: int, seed: int, **settings: Any) -> dict[str, float]:
     Times are seconds after the crash: `suspected_s` and `dead_s` for the first member,
     `last_s` for the last. `share` is the fraction that learned of it, 0 to 1.
     """
+    validate(n >= 2, "this experiment needs at least 2 members", n)
     group = Group(n, seed, **settings)
     victim = group.rng.choice(group.nodes)
     began_s = group.sim.now()
     victim.kill()
-    group.advance(200 * group.period_s)
+    # An unconfirmed suspicion lasts 6 log10(n) periods times `suspicion_mult`.
+    group.advance(max(200, 25 * settings.get("suspicion_mult", 0)) * group.period_s)
     changes = [
         (record.at_s - began_s, change.state)
         for record, change in group.reports(ViewChanged)
@@ -273,11 +276,12 @@ def slow_members(
     Returns `false`, how often any member declared a healthy member dead, and
     `false_at_healthy`, how often a healthy member did so.
     """
+    validate(0 <= slow <= n, f"slow is a number of members from 0 to {n}", slow)
     group = Group(n, seed, **settings)
     slow_nodes = group.rng.sample(group.nodes, slow)
     until_s = group.sim.now() + seconds
     turns = [(group.sim.now(), i) for i in range(slow)]
-    while turns[0][0] < until_s:
+    while turns and turns[0][0] < until_s:
         at_s, i = heapq.heappop(turns)
         group.advance(at_s - group.sim.now())
         is_stuck = slow_nodes[i].state == "paused"
@@ -304,7 +308,7 @@ def lossy(
     n: int, loss: float, seconds: float, seed: int, **settings: Any
 ) -> dict[str, int]:
     """Inject packet loss while all members stay alive; count the false alarms."""
-    group = Group(n, seed, push_pull_s=1e6, **settings)
+    group = Group(n, seed, **({"push_pull_s": 1e6} | settings))
     group.set_loss(loss)
     group.advance(seconds)
     changes = [change.state for _, change in group.reports(ViewChanged)]
@@ -350,6 +354,7 @@ def outsider(n: int, seed: int) -> tuple[Counter[str], dict[str, int]]:
     rejected : dict of str to int
         One member's rejected messages, by reason.
     """
+    validate(n >= 4, "this experiment needs at least 4 members", n)
     group = Group(n, seed)
     victim = group.nodes[3]
     for node in group.nodes:
@@ -363,6 +368,7 @@ def forged(n: int, seed: int, quarters: int = 12, **settings: Any) -> list[int]:
 
     Returns how many members believe it, every quarter of a second.
     """
+    validate(n >= 6, "this experiment needs at least 6 members", n)
     group = Group(n, seed, **settings)
     recipient, victim, spoofed = group.nodes[0], group.nodes[3], group.nodes[5]
     claim = Dead(1, victim.protocol.name, spoofed.protocol.name)
@@ -380,6 +386,7 @@ def ghost(n: int, seed: int, seconds: int = 60) -> tuple[Counter[str], Counter[s
     Returns the states that the others attribute to it, as two counters: when the
     attacker stops, and 30 s later.
     """
+    validate(n >= 6, "this experiment needs at least 6 members", n)
     group = Group(n, seed)
     victim, spoofed = group.nodes[3], group.nodes[5]
     victim.kill()

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.core import validate
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Bandwidth, Constant, Link, Only, Plan
 from p2pkit.sim import SimNode, Simulation
@@ -106,6 +107,7 @@ def spread(
     seed : int
         The random seed.
     """
+    validate(0 <= free_riders <= leechers, "free_riders is 0 to leechers", free_riders)
     server = server or upload
     line = Link(latency=Constant(0.02), bandwidth=Bandwidth(upload))
     wider = Link(latency=Constant(0.02), bandwidth=Bandwidth(server))
@@ -139,7 +141,8 @@ def spread(
         if sim.now() > size / server:
             seen += _interest_ratios([one.inspect() for one in peers[1:]])
     times_s = tuple(done_s.get(i, inf) for i in range(leechers))
-    bound_s = swarm_bound_s(size, server, [upload] * (leechers - free_riders))
+    uploads = [upload] * (leechers - free_riders) + [0.0] * free_riders
+    bound_s = swarm_bound_s(size, server, uploads)
     return SwarmResult(bound_s, times_s, mean(seen) if seen else 1.0)
 
 
@@ -185,6 +188,7 @@ def steady_interest(
             for one in [one for one in present[1:] if one.protocol.complete.done]:
                 one.stop()
                 present.remove(one)
+    validate(seen, "no two downloads overlapped: use more leechers", leechers)
     return mean(seen)
 
 

@@ -114,6 +114,9 @@ def outage(cluster: Cluster, values: Mapping[Id, bytes], kill: int) -> Outage:
     dead = seeded(cluster.seed, "outage").sample(names, kill)
     left = fragments_left(cluster, without=dead)
     survivable = {key for key in values if left[key] >= k}
+    if (repair_at := cluster.config.repair_at) is not None:
+        skipped = any(repair_at < left[key] < n for key in survivable)
+        validate(not skipped, f"full repair needs repair_at={n - 1}", repair_at)
     damaged = (key for key in survivable if left[key] < n)
     bound = sum(
         (k - 1 + n - left[x]) * fragment_bytes(len(values[x]), k) for x in damaged
