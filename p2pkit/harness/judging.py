@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import lru_cache
 from inspect import iscoroutine, unwrap
 from numbers import Number
+from threading import get_ident
 from types import CodeType
 from typing import Any
 
@@ -226,7 +227,9 @@ class Invariants:
             before = self._verdicts.get(at)
             if before is not None and before.outcome == "fails":
                 continue
+            self._cluster.history._invariant_thread = get_ident()
             found = judge(claim, self._cluster)
+            self._cluster.history._invariant_thread = None
             if found.outcome == "fails":
                 at_s = self._cluster.now()
                 detail = found.detail or "the property is false."

@@ -158,7 +158,7 @@ class Trial:
         hundred more than 500 ms, so that it is overtaken or arrives after a crash.
     always : sequence of callable
         Invariants: properties that are checked after every message, call and timer, or
-        every 50 ms on real sockets. They may inspect the cluster but not call a node.
+        every 50 ms on real sockets. They may read a node but not wait for it.
     max_events_hz : int, optional
         A run fails as a message storm or timer loop if more events than this happen in
         one virtual second, or are pending. By default 50,000 plus, for each node, 100
@@ -261,6 +261,7 @@ class Trial:
         self._survey: ProtocolProfile | None = None
         self._served: dict[str, recovery.Service] | None = None
         self._calm_undecided: tuple[Verdict, ...] = ()
+        self._calm_wrong: tuple[Verdict, ...] = ()
         self._is_baseline = False  # whether its run only finds `_served`
         self._was_stuck = list[str]()  # shared with the copies that survey it
 
@@ -443,7 +444,9 @@ class Trial:
             calm = self._calm()
             calm.claims, calm.always, calm.recovers = (), (), False
             calm._is_baseline = True
-            self._calm_undecided = tuple(calm.play(0).undecided)
+            baseline = calm.play(0)
+            self._calm_undecided = tuple(baseline.undecided)
+            self._calm_wrong = tuple(baseline.wrong)
             self._served = calm._served or {}
         link, usual_s = self.link, case.usual_s
         if case.ends_s and usual_s is not None and not case.odd:
@@ -543,6 +546,8 @@ class Trial:
         added += (step for one in clients for step in one.steps)
         steps = _sort_steps([*case.steps, *added, *(aiming.steps if aiming else ())])
         if all(verdicts):
+            polls = cluster.history._invariant_seqs  # they would count as successes
+            history = tuple(one for one in history if one.began_seq not in polls)
             verdicts += judging.unanswered(history, steps)
             if dropped := cluster.trace.let_go:
                 detail = (
@@ -601,6 +606,9 @@ class Trial:
             # The recovery check takes a node that hangs without faults for no server.
             hung = (x for x in self._calm_undecided if x.claim == recovery._LIVE)
             verdicts += (replace(x, detail=f"In another run, {x.detail}") for x in hung)
+            for wrong in self._calm_wrong:  # inconclusive, as this run cannot show it
+                detail = f"Seed 0 fails without faults: {wrong.detail}"
+                verdicts.append(Verdict(wrong.claim, 0, 0, detail))
         verdicts += judging.asserts_are_off()
         if unmodified.is_asyncio(self.protocol):
             errors = unsound.task_errors(cluster.trace)

@@ -7,6 +7,7 @@ from concurrent.futures import Future
 from functools import partial
 from itertools import count
 from math import inf
+from threading import get_ident
 from typing import Any, Literal, NamedTuple
 from zlib import crc32
 
@@ -155,6 +156,8 @@ class History:
         self._now, self._numbers = now, count(1)
         self._calls: Recent[int, Call] = Recent(limit)
         self._long_bytes = 0
+        self._invariant_thread: int | None = None  # set while invariants are checked
+        self._invariant_seqs = set[int]()  # their calls are not part of the workload
         self.incomplete = ""
 
     def invoke(
@@ -162,9 +165,10 @@ class History:
     ) -> Call:
         """Return a new call with its sequence number, before the node executes it."""
         args = tuple(map(self._store_value, args)) if args else ()
-        return Call(
-            node, verb, args, began_s, inf, "unknown", None, next(self._numbers)
-        )
+        seq = next(self._numbers)
+        if self._invariant_thread == get_ident():
+            self._invariant_seqs.add(seq)
+        return Call(node, verb, args, began_s, inf, "unknown", None, seq)
 
     def record(self, call: Call, answer: Future[Any]) -> None:
         """Store an invoked call, and its outcome when `answer` completes."""
@@ -194,7 +198,7 @@ class History:
         calls = self._calls
         calls[call.began_seq] = call
         if len(calls) > calls.limit:
-            calls.popitem(last=False)
+            self._invariant_seqs.discard(calls.popitem(last=False)[0])
             self.incomplete = f"only its last {calls.limit:,} operations were kept"
 
     def _on_end(self, call: Call, answer: Future[Any]) -> None:

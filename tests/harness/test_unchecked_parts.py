@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from p2pkit.core import LocalProtocolError, Operation
+from p2pkit.core import LocalProtocolError, Message, MsgpackCodec, Operation, Protocol
 from p2pkit.faults import Link
 from p2pkit.harness import (
     Chaos,
@@ -12,6 +12,7 @@ from p2pkit.harness import (
     Register,
     Step,
     Trial,
+    budget,
     converges,
     linearizable,
     monotonic_reads,
@@ -167,3 +168,57 @@ def test_a_link_given_to_of_gives_the_same_run_as_the_trials_own():
     expected, found = direct.play(0), raft.right.of(direct.protocol, link=link).play(0)
     assert found.history != raft.right.play(0).history
     assert found.history == expected.history
+
+
+class Hello(Message, frozen=True):
+    pass
+
+
+class Greeter(Protocol):
+    codec = MsgpackCodec(Hello)
+
+    def greet(self, is_busy=False):
+        if is_busy:
+            raise LocalProtocolError("busy")
+        for peer in self.contacts:
+            self.ctx.send(peer, Hello())
+
+    def is_well(self):
+        return True
+
+    def receive(self, sender, message):
+        pass
+
+
+def all_are_well(cluster):
+    return all(node.is_well() for node in cluster.alive)
+
+
+@pytest.mark.parametrize("carrier", ["virtual", "real"])
+def test_calls_of_an_invariant_do_not_dilute_a_budget(carrier):
+    claims, always = [budget(messages=1)], [all_are_well]
+    one = Trial(Greeter, {"greet": None}, claims, always=always, lasts_s=0.5)
+    [found] = one.play(0, carrier).wrong
+    assert found.detail == "2.0 messages per call, but the limit is 1."
+
+
+def test_calls_of_an_invariant_do_not_hide_that_few_calls_succeed():
+    calls = {"greet": lambda rng: rng.random() > 0.02}
+    make = partial(Trial, Greeter, calls, [], rate_hz=200)
+    plain, checked = make().seeds(2, 1), make(always=[all_are_well]).seeds(2, 1)
+    assert plain.reason.startswith("Only ")
+    assert (checked.outcome, checked.reason) == ("inconclusive", plain.reason)
+
+
+class CrashesWhenOld(Greeter):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        ctx.after(3.9, lambda: 1 / 0)
+
+
+def test_restarts_do_not_hide_a_crash_in_the_run_without_faults():
+    plan = [Step(0.5 + 0.2 * n, "kill", (n,), lasts_s=0.1) for n in range(3)]
+    found = Trial(CrashesWhenOld, {"greet": None}, [], plan=plan).seeds(2, 1)
+    assert found.outcome == "inconclusive"
+    assert "Seed 0 fails without faults" in found.reason
+    assert "ZeroDivisionError" in found.reason

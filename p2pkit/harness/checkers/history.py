@@ -351,7 +351,8 @@ def budget(
         raise LabError(reason)
 
     def claim(run: Any) -> Verdict:
-        calls = [one for one in run.history if one.outcome == "ok"]
+        own = getattr(run.history, "_invariant_seqs", ())
+        calls = [x for x in run.history if x.outcome == "ok" and x.began_seq not in own]
         name = "calls stay within their budget"
         evidence = {"operations": Operations.of(run.history)}
         if not calls:
