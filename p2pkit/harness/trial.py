@@ -270,6 +270,9 @@ class Trial:
         other, settings = copy(self), resolve(Cluster.__init__, protocol, settings)
         if isinstance(settings.get("link"), Link):  # as a setting, it is not logged
             other.link = settings.pop("link")
+        if isinstance(settings.get("chaos"), Chaos | Nemesis):
+            reason = "chaos= is not a setting of the protocol: pass it to a new Trial()"
+            raise LabError(reason)
         other._set_protocol(protocol, self.settings | settings)
         return other
 

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from p2pkit.core import LocalProtocolError, Message, MsgpackCodec, Operation, Protocol
+from p2pkit.core import LabError, LocalProtocolError, Message, MsgpackCodec, Operation, Protocol
 from p2pkit.faults import Link
 from p2pkit.harness import (
     Chaos,
@@ -222,3 +222,8 @@ def test_restarts_do_not_hide_a_crash_in_the_run_without_faults():
     assert found.outcome == "inconclusive"
     assert "Seed 0 fails without faults" in found.reason
     assert "ZeroDivisionError" in found.reason
+
+
+def test_of_says_where_faults_go():
+    with pytest.raises(LabError, match="new Trial"):
+        raft.right.of(raft.right.protocol, chaos=Chaos())
