@@ -4,7 +4,14 @@ from functools import partial
 
 import pytest
 
-from p2pkit.core import LabError, LocalProtocolError, Message, MsgpackCodec, Operation, Protocol
+from p2pkit.core import (
+    LabError,
+    LocalProtocolError,
+    Message,
+    MsgpackCodec,
+    Operation,
+    Protocol,
+)
 from p2pkit.faults import Link
 from p2pkit.harness import (
     Chaos,
