@@ -65,8 +65,8 @@ def root_of(
 ) -> Path:
     """Return the folder to open, with the student's copy of the course up to date.
 
-    That is `folder`; else the current directory or the checkout, if it has notebooks;
-    else a copy of the installed course, made in the current directory.
+    That is `folder`; else the current directory or the checkout, if it has lectures;
+    else the copy of the installed course, in or around the current directory.
     """
     if folder is not None:
         if not Path(folder).is_dir():
@@ -78,11 +78,14 @@ def root_of(
         if (place / "notebooks" / FIRST_LECTURE).is_file():
             _copy(place, place / LECTURES, with_labs=False)
             return place
-        if (place / "notebooks").is_dir():
+        if (place / "notebooks").is_dir() and not course.is_dir():
             return place if (place / "labs").is_dir() else place / "notebooks"
     if not course.is_dir():
         return here
     copy = here if is_copy else here / COPY_FOLDER
+    if not copy.exists():
+        around = (one for one in here.parents if (one / ORIGINALS / LECTURES).is_dir())
+        copy = next(around, copy)
     _copy(course, copy, with_labs=True)
     return copy
 

@@ -151,5 +151,12 @@ def update(folder: Path, files: Mapping[str, bytes]) -> list[str]:
         elif old != new or not path.exists():
             for one in (path, record / name):
                 one.parent.mkdir(parents=True, exist_ok=True)
-                one.write_bytes(new)
+            # Half a file, left by a full disk or Ctrl-C, would count as an edit.
+            draft = path.with_name(f".{os.getpid()}.part")
+            try:
+                draft.write_bytes(new)
+                draft.replace(path)
+            finally:
+                draft.unlink(missing_ok=True)
+            (record / name).write_bytes(new)
     return outdated

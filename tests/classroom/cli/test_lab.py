@@ -151,3 +151,41 @@ def test_on_jupyterhub_the_course_is_copied_and_no_server_starts(
 
     assert (checkout / FIRST).is_file()
     assert f"The course is in {checkout}" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("own", [["notebooks"], ["notebooks", "labs"]])
+def test_unrelated_folders_do_not_hide_an_installed_course(here, checkout, own):
+    for name in own:
+        write(here / name / "statistics.ipynb", "another course")
+
+    assert root_of(None, here / "nowhere", checkout) == here / "p2pkit-course"
+    assert (here / "p2pkit-course" / FIRST).is_file()
+
+
+@pytest.mark.parametrize("below", ["labs", "lectures/1_introduction"])
+def test_the_copy_is_found_from_its_subfolders(here, checkout, below, monkeypatch):
+    copy = root_of(None, here / "nowhere", checkout)
+    monkeypatch.chdir(copy / below)
+
+    assert root_of(None, here / "nowhere", checkout) == copy
+    assert not list(copy.rglob("p2pkit-course"))
+
+
+@pytest.mark.parametrize("is_update", [False, True])
+def test_a_copy_cut_short_by_a_full_disk_is_completed(here, checkout, is_update):
+    resource = pytest.importorskip("resource")
+    if is_update:
+        root_of(None, checkout)
+    write(checkout / "notebooks/07_chord.ipynb", text := "x" * 200_000)
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, limits[1]))
+    try:
+        with pytest.raises(SystemExit):
+            root_of(None, checkout)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+
+    root_of(None, checkout)
+
+    assert text_of(checkout / CHORD) == text
+    assert list((checkout / CHORD).parent.iterdir()) == [checkout / CHORD]
