@@ -6,7 +6,6 @@ updated whenever the notebook is saved, and the widget is dropped once its kerne
 The package installs the configuration file that enables this extension.
 """
 
-import inspect
 import os
 import re
 import tempfile
@@ -24,7 +23,9 @@ STILL_PATTERN = re.compile(
 
 
 def _load_jupyter_server_extension(server: Any) -> None:
-    """Install the save and open hooks on a server; called by Jupyter."""
+    """Install the save, open and rename hooks on a server; called by Jupyter."""
+    from jupyter_core.utils import ensure_async  # not every contents manager is async
+
     # Kernels are children of this server, so they inherit the folder's path.
     folder = tempfile.TemporaryDirectory(prefix="p2pkit-stills-")
     os.environ[FOLDER_ENV_VAR] = folder.name
@@ -40,15 +41,26 @@ def _load_jupyter_server_extension(server: Any) -> None:
             log_work(file)  # Run All may have cleared the outputs that carry it
 
     async def get_with_hook(*args: Any, **options: Any) -> Any:
-        model = get(*args, **options)
-        if inspect.isawaitable(model):  # some contents managers are asynchronous
-            model = await model
+        model = await ensure_async(get(*args, **options))
         keep(model=model)
         if model.get("type") == "notebook" and model.get("content"):
             fill_kernel_metadata(model["content"]["metadata"])
         return model
 
-    files = server.contents_manager
+    async def rename_with_hook(model: Any, path: str) -> Any:
+        renamed = await ensure_async(rename(model, path))
+        after_rename(root / path.strip("/"), root / renamed["path"])
+        return renamed
+
+    def after_rename(old: Path, new: Path) -> None:
+        if old.with_name(f".{old.name}.work").is_file():  # stays, for a fresh copy
+            log_work(new, *log_work(old))
+        for pid in _kernel_pids(server):  # their environment still has the old path
+            with Path(folder.name, f"{pid}.moves").open("a", encoding="utf-8") as moves:
+                moves.write(f"{old}\t{new}\n")
+
+    files, root = server.contents_manager, Path(server.root_dir)
+    rename, files.update = files.update, rename_with_hook
     files.register_pre_save_hook(before_save)
     get, files.get = files.get, get_with_hook  # Jupyter has no hook for opening files
 

@@ -54,7 +54,7 @@ def log_work(notebook: Path, *new: str) -> list[str]:
     log = notebook.with_name(f".{notebook.name}.work")
     logged: list[str] = []
     try:
-        saved = notebook.read_text("utf-8", "replace")
+        saved = notebook.read_text("utf-8", "replace") if notebook.exists() else ""
         logged = log.read_text("utf-8", "replace").split() if log.exists() else []
         carried = re.findall(r'<div data-work=\\"([\w%./~-]+)', saved)
         new = (*(one for one in carried if one not in logged), *new)

@@ -23,7 +23,7 @@ from uuid import uuid4
 
 from p2pkit.classroom.pictures.diagrams import Diagram
 from p2pkit.core.libraries import load, notebook_shell
-from p2pkit.view.autosave import StillSaver, log_work
+from p2pkit.view.autosave import FOLDER_ENV_VAR, StillSaver, log_work
 from p2pkit.view.live import has_front_end
 
 if TYPE_CHECKING:
@@ -62,6 +62,12 @@ def store(text: str, state: Any) -> str:
 
 def _log(*records: str) -> list[str]:
     notebook = Path(os.environ.get("JPY_SESSION_NAME", ""))
+    # The server lists the files and folders renamed since this kernel started.
+    moves = Path(os.environ.get(FOLDER_ENV_VAR, ""), f"{os.getpid()}.moves")
+    for move in moves.read_text("utf-8").splitlines() if moves.is_file() else ():
+        old, _, new = move.partition("\t")
+        if notebook.is_relative_to(old):
+            notebook = new / notebook.relative_to(old)
     return log_work(notebook, *records) if notebook.is_file() else []
 
 

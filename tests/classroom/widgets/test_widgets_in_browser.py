@@ -123,6 +123,41 @@ def test_work_needs_no_save_and_survives_a_save_without_outputs(visitor, tmp_pat
 
 
 @pytest.mark.timeout(300)
+def test_unsaved_work_follows_a_renamed_notebook_and_its_folder(visitor, tmp_path):
+    tab = visitor.tab
+    tab.set_viewport_size({"width": 1280, "height": 1400})
+    tab.set_default_timeout(START_MS)
+    rename = "paths => jupyterapp.serviceManager.contents.rename(...paths)"
+    questions = [f"Predict('Twice {n}?', {2 * n}, '')" for n in (1, 2, 3)]
+
+    def run_all(name):
+        notebook = Notebook(lab, tab, name).open()
+        for place in range(5):
+            notebook.run(place)
+
+    def guess(n):
+        field = tab.locator(".p2pkit-predict input").nth(n - 1)
+        field.fill(str(2 * n))
+        field.press("Enter")
+        tab.get_by_text(f"{n} right, 0 close").wait_for()
+
+    with Lab(tmp_path) as lab:
+        (tmp_path / "notebooks" / "week1").mkdir()
+        lab.write("first.ipynb", CELLS[0], *questions, "Score()")
+        run_all("first.ipynb")
+        guess(1)
+        tab.evaluate(rename, ["first.ipynb", "week1/mine.ipynb"])
+        guess(2)
+        tab.evaluate(rename, ["week1", "done"])
+        guess(3)
+        tab.evaluate(SHUT_DOWN)
+
+        run_all("done/mine.ipynb")
+
+        tab.get_by_text("3 right, 0 close").wait_for()
+
+
+@pytest.mark.timeout(300)
 def test_a_question_whose_text_changes_counts_once(visitor, tmp_path):
     tab = visitor.tab
     tab.set_default_timeout(START_MS)
