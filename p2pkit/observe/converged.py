@@ -106,7 +106,7 @@ def disconnected_nodes(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
     groups = sorted(_components(nodes), key=len, reverse=True)
     return {
         node.name: (
-            f"{node.name} hangs together with {len(group) - 1} other alive nodes "
+            f"{node.name} is connected to {len(group) - 1} other alive nodes "
             f"and not with the {len(groups[0])} of the largest group"
         )
         for group in groups[1:]
