@@ -110,7 +110,9 @@ class TrustsSymmetry(TrustsTransitivity):
         self._heard_s[sender] = message.sent_s
 
     def _is_odd(self, silent, reports, a, b):
-        is_fresh = max(map(self._silence_s, (a, b))) < 0.13  # neither old nor delayed
+        # Neither old nor delayed, nor from a clock that is ahead: trusting that clock
+        # would be a second bug, which skew finds.
+        is_fresh = all(0 <= self._silence_s(peer) < 0.13 for peer in (a, b))
         return is_fresh and reports in (([b], []), ([], [a]))
 
 
