@@ -132,9 +132,10 @@ def update(folder: Path, files: Mapping[str, bytes]) -> list[str]:
     for name in sorted(written.keys() - files.keys()):
         moved = added.get(subject_of(name), name)
         is_notebook = Path(name).suffix == Path(moved).suffix == ".ipynb"
-        if is_notebook and (folder / name).exists() and not (folder / moved).exists():
+        if is_notebook and not (folder / moved).exists():
             for root in (folder, record):
-                os.renames(root / name, root / moved)  # also removes emptied folders
+                if (root / name).exists():  # a deleted copy still has its guesses
+                    os.renames(root / name, root / moved)  # removes emptied folders
             logs = [re.sub(r"[^/]+$", r".\g<0>.work", one) for one in (name, moved)]
             if (folder / logs[0]).exists() and not (folder / logs[1]).exists():
                 os.renames(folder / logs[0], folder / logs[1])  # the reader's guesses

@@ -138,6 +138,17 @@ def test_work_that_a_notebook_brings_along_wins_over_the_log(tmp_path, start_ker
     assert start_kernel() == {"slider": [2]}
 
 
+def test_work_returns_in_a_fresh_copy_of_a_renumbered_lecture(tmp_path, start_kernel):
+    update(tmp_path, {"2_old/06_chord.ipynb": b"{}"})
+    start_kernel("2_old/06_chord.ipynb")
+    output.store("slider", [2])
+    (tmp_path / "2_old/06_chord.ipynb").unlink()
+
+    update(tmp_path, {"3_new/07_chord.ipynb": b"{}"})
+
+    assert start_kernel("3_new/07_chord.ipynb") == {"slider": [2]}
+
+
 def test_unsaved_work_moves_with_a_renumbered_lecture(tmp_path, start_kernel):
     update(tmp_path, {"2_old/06_chord.ipynb": b"{}"})
     start_kernel("2_old/06_chord.ipynb")
