@@ -1054,7 +1054,9 @@ def _retime_verdict(
     verdict: Verdict, old: Iterable[Call], new: Iterable[Call]
 ) -> Verdict:
     """Return a verdict whose text quotes the `new` calls in place of the `old` ones."""
-    pairs = zip(old, new, strict=True) if verdict.outcome == "fails" else ()
+    if verdict.outcome != "fails":
+        return verdict
+    pairs = zip(old, new, strict=True)
     texts = {str(a): str(b) for a, b in pairs if str(a) in verdict.detail}
     if not texts:
         return verdict

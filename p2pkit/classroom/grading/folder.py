@@ -363,7 +363,8 @@ class GradesFolder:
                 if any(it.precedes(to) for it in later if it not in same for to in same)
             )
         finals = [it for it in rows if it.is_final]
-        for row in finals if key in self.histories and len(finals) == 1 else ():
+        if key in self.histories and len(finals) == 1:
+            (row,) = finals
             if not (row.attempt or self._made_for[row.key(*key)]):
                 yield (
                     f"{student}.{slug}: the final grade ({row}) was entered before any "
