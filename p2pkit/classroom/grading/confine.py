@@ -9,6 +9,7 @@ isolation is a second line of defense.
 
 import contextlib
 import ctypes
+import glob
 import os
 import signal
 import struct
@@ -131,16 +132,22 @@ def _set_limits() -> bool:
 
 
 def _code_folders() -> tuple[list[Path], list[Path]]:
-    """Return the readable folders of Python and its packages, and list-only folders.
+    """Return the readable paths of Python and its libraries, and list-only folders.
 
     The parent folder of this package may be a repository with the labs' sources, so
-    only the package itself is readable there.
+    only the package itself is readable there, unless pip manages that folder.
     """
     package = Path(__file__).parents[2]
     prefixes = {sys.prefix, sys.base_prefix, sys.exec_prefix}
     folders = {Path(one).resolve() for one in [*prefixes, *sys.path] if one}
     root = package.parent.resolve()
-    return [package, *(one for one in folders if one != root)], [root]
+    if root.name not in ("site-packages", "dist-packages"):
+        folders.discard(root)
+    libraries: list[Path] = []
+    for folder in os.environ.get("LD_LIBRARY_PATH", "").split(os.pathsep):
+        found = (Path(folder, one) for one in glob.glob("lib*.so*", root_dir=folder))
+        libraries += filter(os.path.isfile, found)
+    return [package, *folders, *libraries], [root]
 
 
 def _fork_as_init() -> None:

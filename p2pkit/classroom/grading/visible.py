@@ -164,7 +164,7 @@ def _pytest() -> list[str]:
 
 
 def _environment(place: Path) -> dict[str, str]:
-    """Return the few variables that a kernel needs; none of the teacher's own."""
+    """Return the few variables that a kernel needs; none of the teacher's secrets."""
     found = [one for one in sys.path if one]
     return {
         "HOME": str(place), "TMPDIR": str(place), "JUPYTER_RUNTIME_DIR": str(place),
@@ -172,6 +172,7 @@ def _environment(place: Path) -> dict[str, str]:
         "PATH": os.path.dirname(sys.executable), "PYTHONPATH": os.pathsep.join(found),
         "PYTHONNOUSERSITE": "1", "PYTHONDONTWRITEBYTECODE": "1",
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", NO_PICTURES: "1",
+        "LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", ""),
     }  # fmt: skip
 
 

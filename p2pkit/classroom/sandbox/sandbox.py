@@ -130,6 +130,8 @@ class Sandbox:
         environment = {"PYTHONHASHSEED": "0", "LANG": "C.UTF-8", "PATH": ""}
         # Threads that numpy starts would not survive a fork, but their locks would.
         environment |= {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1"}
+        # A Python from `module load` may not start without it.
+        environment["LD_LIBRARY_PATH"] = os.environ.get("LD_LIBRARY_PATH", "")
         path = [os.path.abspath(one) for one in sys.path]
         with ExitStack() as theirs:
             ends = []

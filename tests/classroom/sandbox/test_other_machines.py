@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom.grading import confine
+from p2pkit.classroom.grading.visible import why_not_visible
 from p2pkit.classroom.sandbox import isolation
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.sandbox import (
@@ -18,6 +20,7 @@ from p2pkit.classroom.sandbox.sandbox import (
     SandboxSubject,
     SandboxUnavailable,
     require_isolation,
+    why_no_sandbox,
 )
 from tests.support.sandbox import needs_sandbox
 
@@ -124,3 +127,50 @@ def test_allowed_libraries_find_their_lazy_imports(module, code, expected):
         sandbox.load([Cell(1, "a cell", f"import {module}\nanswer = {code}")])
 
         assert SandboxSubject(sandbox).value("answer") == expected
+
+
+@needs_sandbox
+@pytest.mark.slow
+def test_grading_works_with_a_python_that_needs_the_library_path(tmp_path, monkeypatch):
+    if why := why_not_visible():
+        pytest.skip(why)
+    python = tmp_path / "python"
+    start = f'exec {shlex.quote(sys.executable)} "$@"'
+    python.write_text(f'#!/bin/sh\n[ "$LD_LIBRARY_PATH" ] && {start}\n')
+    python.chmod(0o755)
+    monkeypatch.setenv("LD_LIBRARY_PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr(sys, "executable", str(python))
+
+    assert (why_no_sandbox(), why_not_visible()) == ("", "")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not confine.landlock_version(), reason="needs Landlock")
+@pytest.mark.parametrize(
+    ("root", "name", "is_readable"),
+    [
+        ("site-packages", "site-packages/dependency.py", True),
+        ("clone", "clone/solution.py", False),
+        ("clone", "lib/libexample.so.8", True),
+        ("clone", "lib/secret.txt", False),
+    ],
+)
+def test_kernel_reads_only_dependencies_outside_pythons_prefix(
+    tmp_path, monkeypatch, root, name, is_readable
+):
+    for folder in (root, "lib", "place"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / root / "p2pkit").symlink_to(Path(confine.__file__).parents[2])
+    (tmp_path / name).touch()
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / root))
+    monkeypatch.setenv("LD_LIBRARY_PATH", str(tmp_path / "lib"), prepend=os.pathsep)
+    read = [sys.executable, "-c", f"open({str(tmp_path / name)!r}).close()"]
+
+    run = subprocess.run(
+        confine.command_for(read, trust=True),
+        cwd=tmp_path / "place",
+        capture_output=True,
+    )
+
+    assert (run.returncode == 0) == is_readable
+    assert (b"PermissionError" in run.stderr) != is_readable
