@@ -210,7 +210,7 @@ def converged(cluster: Watched, k: int | None = None) -> Verdict:
 def connected(cluster: Watched) -> Verdict:
     """Check that the live nodes form one connected graph, ignoring link direction."""
     nodes = cluster.snapshot().alive
-    return _by_node("all nodes hang together", nodes, rule.disconnected_nodes(nodes))
+    return _by_node("all nodes are connected", nodes, rule.disconnected_nodes(nodes))
 
 
 def _by_node(

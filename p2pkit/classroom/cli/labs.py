@@ -41,7 +41,7 @@ def list_labs(course: CourseFolder = None, settings_file: SettingsFile = None) -
 @labs.command()
 @guarded
 def new(
-    name: Annotated[str, typer.Argument(help="Such as tides or lab12_tides.")],
+    name: Annotated[str, typer.Argument(help="Such as tides or lab14_tides.")],
     course: CourseFolder = None,
     settings_file: SettingsFile = None,
 ) -> None:

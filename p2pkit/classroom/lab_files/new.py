@@ -184,7 +184,7 @@ def new_lab(course: Course, name: str) -> Path:
     if match is None:
         reason = (
             f"cannot name a lab {name!r}: use lowercase letters, digits and "
-            "underscores, as in tides or lab12_tides"
+            "underscores, as in tides or lab14_tides"
         )
         raise LabError(reason)
     taken = [*slugs(), *course.slugs]
