@@ -245,6 +245,11 @@ class GradesFolder:
                 "without a roster, one student may have several of the ids "
                 f"{', '.join(aliases)}; pass --roster, or give their ids in --names"
             )
+        self.notes += [
+            f"{'.'.join(one.entry.key)}: the nbval run did not finish ({run.stopped})"
+            for one in grades
+            if (run := one.entry.record.visible) and run.stopped
+        ]
         term = spreadsheets.term_table(
             in_term, roster, self.settings, unassigned, last_date, self._team, unread,
             aliases,

@@ -157,3 +157,15 @@ def test_trust_notice_appears_in_report_result_and_feedback(
     assert trusted.report == f"{ON_TRUST}student code ran without the sandbox\n"
     assert f"p2pkit: {trusted.report}" in trusted.run.stderr
     assert ON_TRUST in trusted.page("ada")
+
+
+@pytest.mark.slow
+def test_report_names_an_unfinished_nbval_run(tmp_path, monkeypatch):
+    (tmp_path / "nbval.py").write_text("import a_missing_dependency")
+    monkeypatch.syspath_prepend(tmp_path)
+    hand_in(tmp_path, "ada", solved(SLUG))
+
+    graded = Graded(tmp_path, "--trust", "--nbval")
+
+    assert f"ada.{SLUG}: the nbval run did not finish" in graded.report
+    assert graded.failed_checks("ada") == []
