@@ -38,7 +38,7 @@ COPY_FOLDER = "p2pkit-course"
 def run_lab(folder: str | None, args: list[str]) -> None:
     """Run JupyterLab until it exits, on `folder` or the default from `root_of`."""
     if find_spec("jupyterlab") is None:
-        fail(f"JupyterLab is not installed here: {install_line('notebook')}")
+        fail(f"JupyterLab is not installed here: {install_line('student')}")
     root = root_of(folder)
     if is_on_hub():  # a second server could not be reached
         say(f"The course is in {root}; open it in JupyterHub's file browser.")
