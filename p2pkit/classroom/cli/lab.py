@@ -52,6 +52,10 @@ def run_lab(folder: str | None, args: list[str]) -> None:
         command.append("--allow-root")
     paths = filter(None, [os.environ.get("JUPYTER_CONFIG_PATH"), str(CONFIG)])
     os.environ["JUPYTER_CONFIG_PATH"] = os.pathsep.join(paths)
+    # In a virtual environment that another account owns, Jupyter prefers the user's
+    # own `python3` kernel, whose Python may lack p2pkit.
+    if sys.prefix != sys.base_prefix:
+        os.environ.setdefault("JUPYTER_PREFER_ENV_PATH", "1")
     if tour := find_first_lecture(root):
         command.append(f"--LabApp.default_url=/lab/tree/{tour}")
     if os.name == "posix":

@@ -1,6 +1,8 @@
 """`p2pkit lab` opens the student's copy of the course and preserves edits."""
 
 import json
+import os
+import sys
 
 import pytest
 from nbformat import v4
@@ -151,6 +153,25 @@ def test_on_jupyterhub_the_course_is_copied_and_no_server_starts(
 
     assert (checkout / FIRST).is_file()
     assert f"The course is in {checkout}" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("choice", [{}, {"JUPYTER_PREFER_ENV_PATH": "0"}])
+def test_a_shared_environment_precedes_the_users_kernels_by_default(
+    checkout, monkeypatch, choice
+):
+    pytest.importorskip("jupyterlab")
+    paths = pytest.importorskip("jupyter_core.paths")
+    monkeypatch.chdir(checkout)
+    monkeypatch.setattr(os, "environ", dict(choice))
+    monkeypatch.setattr(sys, "base_prefix", "/another/python")
+    monkeypatch.setattr(paths, "_do_i_own", lambda _: False)
+    monkeypatch.setattr("os.execv", lambda *_: sys.exit())
+
+    with pytest.raises(SystemExit):
+        run_lab(None, [])
+
+    first = paths.jupyter_data_dir() if choice else paths.ENV_JUPYTER_PATH[0]
+    assert paths.jupyter_path()[0] == first
 
 
 @pytest.mark.parametrize("own", [["notebooks"], ["notebooks", "labs"]])
