@@ -94,7 +94,7 @@ def probe_grading() -> tuple[str, str, str]:
     from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
 
     if why := why_no_sandbox():
-        return "missing", why, "Grade on Linux, or in a virtual machine of Linux."
+        return "missing", why, "Grade on Linux; there, check the limits in ulimit -a."
     if why := why_not_visible():
         return "limited", "grades are the same, but nbval cannot run notebooks", why
     return "ok", "sandbox for code and for notebooks", ""
