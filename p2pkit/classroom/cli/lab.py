@@ -104,7 +104,8 @@ def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
     except ValueError as error:
         fail(str(error))
     except OSError as error:
-        fail(f"cannot copy the course to {target}: {error}; use a writable folder")
+        advice = "use a writable folder with free space"
+        fail(f"cannot copy the course to {target}: {error}; {advice}")
 
 
 def find_first_lecture(root: Path) -> str:
