@@ -48,6 +48,7 @@ class Walk:
         self.overdue: set[Candidate] = set()
         self.has_reply = False
         self.resend_s = node.peers.round_trips.resend_s()
+        self._rejected = 0  # peers with an invalid reply; they stay in the table
         self._outdated = 0  # peers that refused a store for its sequence number
         self.tokens: dict[int, bytes] = {}  # write tokens, by node id
         self.lookup = make_lookup(target, node.ctx.me, node.config, alpha)
@@ -58,7 +59,7 @@ class Walk:
         self._step()
 
     def _initial_contacts(self) -> list[Contact]:
-        count = self.lookup.k + len(self.overdue)
+        count = self.lookup.k + len(self.overdue) + self._rejected
         return self.node.peers.table.closest(self.lookup.target, count)
 
     def _end(self) -> None:
@@ -115,6 +116,7 @@ class Walk:
         try:
             found = self.on_reply is not None and self.on_reply(reply)
         except RemoteProtocolError:
+            self._rejected += 1
             self._on_failure(peer)
             raise
         if reply.token:
