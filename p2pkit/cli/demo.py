@@ -5,7 +5,6 @@ import json
 import shlex
 import signal
 import threading
-import webbrowser
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -20,7 +19,7 @@ from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import PROTOCOLS, describe, find
 from p2pkit.view import LiveView, watch
-from p2pkit.view.live import has_display
+from p2pkit.view.live import _open_browser
 
 EXAMPLE_METHODS = (
     "put", "film", "publish", "refresh", "broadcast", "list_members", "sample",
@@ -54,8 +53,8 @@ def run_demo(
     timer = threading.Timer(seconds or 0, ended.set)
     try:
         view = scenes.open(virtual=virtual)
-        if browser and view.url and has_display():
-            webbrowser.open(view.url)
+        if browser:
+            _open_browser(view.url)
         if seconds is not None:
             timer.start()
         # A signal that another thread receives is handled only when this one wakes.

@@ -650,7 +650,8 @@ def progress(
     `wanted` ("auto", "none" or a bool) says whether to show it, `what` is a short
     label, and `total` is the number of steps.
     """
-    if wanted in ("none", False) or not (notebook_shell() or sys.stderr.isatty()):
+    is_terminal = sys.stderr is not None and sys.stderr.isatty()  # None under pythonw
+    if wanted in ("none", False) or not (notebook_shell() or is_terminal):
         return NullBar()
     from tqdm.auto import tqdm
 

@@ -10,7 +10,6 @@ import itertools
 import logging
 import signal
 import socket
-import sys
 import warnings
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
@@ -614,7 +613,7 @@ class Run:
         Identical crashes share one warning: a bug usually crashes every node.
         Raises `ClusterError` if a scheduled step has failed since the last report.
         """
-        sys.stdout.write(self.carrier.take_output())
+        print(self.carrier.take_output(), end="")  # noqa: T201 (stdout may be None)
         if self.socket_shortage is not None:
             why, self.socket_shortage = self.socket_shortage.why, None
             warnings.warn(f"nodes lack sockets for streams: {why}", stacklevel=3)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import atexit
 import os
 import secrets
-import sys
+import threading
 import warnings
 import webbrowser
 from collections.abc import Callable, Mapping
@@ -219,10 +219,8 @@ class LiveView(Closing):
     def show(self) -> None:
         """Show the view: in this cell, or in a browser if there is one."""
         if self._page is not None:
-            sys.stdout.write(f"The overlay is at {self._page.url}\n")
-            sys.stdout.flush()
-            if has_display():
-                webbrowser.open(self._page.url)
+            print(f"The overlay is at {self._page.url}", flush=True)  # noqa: T201
+            _open_browser(self._page.url)
         else:
             self._cell.show()
 
@@ -447,6 +445,14 @@ def has_front_end(shell: Any) -> bool:
     ):
         shell._p2pkit_has_front_end = True
     return hasattr(shell, "_p2pkit_has_front_end")
+
+
+def _open_browser(url: str | None, wait_s: float = 1.0) -> None:
+    # With a browser that it does not know, `webbrowser.open` blocks until that exits.
+    if url and has_display():
+        opening = threading.Thread(target=webbrowser.open, args=[url], daemon=True)
+        opening.start()
+        opening.join(wait_s)
 
 
 def has_display() -> bool:

@@ -204,7 +204,8 @@ def _is_interactive() -> bool:
     if parent_process() is not None or _report.get():
         return False  # a worker starts no workers, and Explore has its own bar
     shell = notebook_shell()
-    return sys.stderr.isatty() if shell is None else has_front_end(shell)
+    is_terminal = sys.stderr is not None and sys.stderr.isatty()
+    return is_terminal if shell is None else has_front_end(shell)
 
 
 def sweep_rows(

@@ -202,12 +202,9 @@ def _replay_command(seed: int) -> str:
 
 @contextmanager
 def _live_view(cluster: Cluster) -> Iterator[None]:
-    import webbrowser
-
-    from p2pkit.view.live import has_display, watch
+    from p2pkit.view.live import _open_browser, watch
 
     with closing(watch(cluster, layout="loop", where="browser", show=False)) as view:
         say(f"Live view: {view.url}")
-        if view.url and has_display():
-            webbrowser.open(view.url)
+        _open_browser(view.url)
         yield

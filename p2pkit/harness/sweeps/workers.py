@@ -116,7 +116,8 @@ def _run_forked(work: bytes, packed: bytes) -> bytes:
 def _forked_main(work: bytes, packed: bytes, writer: Connection) -> None:
     _exit_after(parent_process().join)  # type: ignore[union-attr]
     data = _run(work, packed)
-    sys.stdout.flush()
+    if sys.stdout is not None:
+        sys.stdout.flush()
     modules = [k for k, v in list(sys.modules.items()) if getattr(v, "__file__", None)]
     writer.send((data, modules))
 
@@ -143,7 +144,8 @@ def _spawned_main() -> None:
         work, packed = pickle.load(sys.stdin.buffer)
         _exit_after(partial(os.read, 0, 1))
         results.write(_run(work, packed))
-    sys.stdout.flush()
+    if sys.stdout is not None:
+        sys.stdout.flush()
     os._exit(0)
 
 

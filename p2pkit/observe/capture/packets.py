@@ -476,7 +476,7 @@ def save_and_report(packets: Packets, note: Note) -> None:
         write(packets.path, note)
     except OSError as error:
         summary += f"; the note beside it could not be written: {error.strerror}"
-    sys.stdout.write(summary + "\n")
+    print(summary)  # noqa: T201 (stdout may be None)
 
 
 def require_free_path(path: Path, *, overwrite: bool) -> None:
