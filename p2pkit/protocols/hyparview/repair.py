@@ -17,12 +17,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, RemoteProtocolError, Timer
-from p2pkit.protocols.hyparview.messages import (
-    Disconnect,
-    Join,
-    Neighbor,
-    NeighborReply,
-)
+
+from p2pkit.protocols.hyparview.messages import (  # isort: skip
+    Disconnect, Join, Neighbor, NeighborReply,
+)  # fmt: skip
 from p2pkit.protocols.rejoining import Rejoiner
 
 if TYPE_CHECKING:
@@ -211,4 +209,6 @@ class Healing:
         repair = self.node.repair
         has_room = len(repair.pending) < min(self.views.free_slots + 1, MAX_PENDING)
         if repair.is_on and has_room:
-            repair.ask(peer, Neighbor(urgent=True))
+            # A new node needs the walks of a join, or this peer is its only neighbor.
+            request = Neighbor(urgent=True) if self.views.had_neighbors else Join()
+            repair.ask(peer, request)

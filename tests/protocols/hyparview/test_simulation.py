@@ -283,3 +283,20 @@ def test_run_is_determined_by_the_seed():
         digests.append(network.sim.wire_digest)
 
     assert digests[0] == digests[1] != digests[2]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_node_whose_first_join_failed_gets_several_neighbors_at_its_retry(seed):
+    network = Network(HyParView, 30, seed=seed)
+    contact, late = network.nodes[0].protocol, network.add().protocol
+    contact.shuffling.stop()  # which would reset the count
+    contact.joining.join_count = contact.config.max_joins
+    late.bootstrap([contact.ctx.me.address])
+    network.sim.advance(late.config.answer_s)
+    assert not late.views.active
+
+    contact.joining.join_count = 0
+    network.sim.advance(3)
+
+    assert late.healing.round == 0  # no shuffle has helped
+    assert len(late.views.active) >= 3
