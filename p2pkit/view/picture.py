@@ -19,16 +19,11 @@ from p2pkit.core import Finished, LocalProtocolError, Record, brief, short
 from p2pkit.observe.frames import NodeLook, Scene
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.paths import Hop, hops_of
-from p2pkit.view.layout import (
-    ID_LAYOUTS,
-    Position,
-    choose_layout,
-    id_bits,
-    key_position,
-    layout_name,
-    places,
+
+from p2pkit.view.layout import (  # isort: skip
+    ID_LAYOUTS, Position, choose_layout, id_bits, key_position, layout_name, places,
     prefix_branches,
-)
+)  # fmt: skip
 
 if TYPE_CHECKING:
     import networkx as nx

@@ -12,16 +12,10 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
-from p2pkit.core import (
-    Address,
-    Codec,
-    Event,
-    Message,
-    MsgpackCodec,
-    RemoteProtocolError,
-    Settings,
+from p2pkit.core import (  # isort: skip
+    Address, Codec, Event, Message, MsgpackCodec, RemoteProtocolError, Settings,
     parse_address,
-)
+)  # fmt: skip
 from p2pkit.protocols.traversal.stun import Stun, StunCodec, is_stun, long_term_key
 
 Seconds = Annotated[float, Meta(gt=0.0, le=86_400.0)]

@@ -18,27 +18,17 @@ from tqdm import tqdm
 
 from p2pkit import core
 from p2pkit.cli.guard import say, warn
-from p2pkit.cli.node import (
-    NAME,
-    NodePlan,
-    Service,
-    loopback_for,
-    on_signals,
-    require_loopback,
-    run_loop,
-)
+
+from p2pkit.cli.node import (  # isort: skip
+    NAME, NodePlan, Service, loopback_for, on_signals, require_loopback, run_loop,
+)  # fmt: skip
 from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_address
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode, stream_socket
-from p2pkit.systems.bittorrent.protocol import (
-    BitTorrent,
-    File,
-    Magnet,
-    Metainfo,
-    PieceRefused,
-    PieceVerified,
-    untrusted,
-)
+
+from p2pkit.systems.bittorrent.protocol import (  # isort: skip
+    BitTorrent, File, Magnet, Metainfo, PieceRefused, PieceVerified, untrusted,
+)  # fmt: skip
 from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
 from p2pkit.systems.bittorrent.service import torrents
 from p2pkit.systems.bittorrent.service.trackers import join_dht, run_announcers

@@ -15,15 +15,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from p2pkit.core import Message
-from p2pkit.systems.bitcoin.protocol.encoding import (
-    NO_HASH,
-    Reader,
-    counted,
-    require,
-    sha256d,
-    uint,
-    var_bytes,
-)
+
+from p2pkit.systems.bitcoin.protocol.encoding import (  # isort: skip
+    NO_HASH, Reader, counted, require, sha256d, uint, var_bytes,
+)  # fmt: skip
 
 COIN = 100_000_000
 """Satoshis in a bitcoin; all amounts are whole satoshis."""
