@@ -156,7 +156,7 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
     "packet capture": packet_socket,
     "browser": browser,
     "tshark": tshark,
-    "JupyterLab": lambda: package("jupyterlab", "notebook", "the notebooks"),
+    "JupyterLab": lambda: package("jupyterlab", "student", "the notebooks"),
     "pandas": lambda: package("pandas", "view", "tables"),
     "matplotlib": lambda: package("matplotlib", "view", "plots"),
     "scapy": lambda: package("scapy", "capture", "packets"),

@@ -26,6 +26,9 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
 
     @functools.wraps(command)
     def run(*args: P.args, **kwargs: P.kwargs) -> None:
+        for name in ("stdout", "stderr"):
+            if getattr(sys, name) is None:  # closed, or under pythonw
+                setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))  # noqa: SIM115
         try:
             command(*args, **kwargs)
         except KeyboardInterrupt:

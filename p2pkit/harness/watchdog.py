@@ -176,5 +176,4 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
 
 
 def _warn(message: str) -> None:
-    sys.stderr.write(f"p2pkit: {message}\n")
-    sys.stderr.flush()
+    print(f"p2pkit: {message}", file=sys.stderr, flush=True)  # noqa: T201 (may be None)

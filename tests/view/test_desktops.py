@@ -1,5 +1,6 @@
 """Scripts run with any browser, and without a console."""
 
+import subprocess
 import sys
 import threading
 import webbrowser
@@ -42,3 +43,9 @@ def test_cluster_and_view_run_without_standard_streams(monkeypatch, options):
         closing(watch(cluster.wait_ready(), where="browser")),
     ):
         assert cluster[2].get(cluster[0].put(b"hello")) == b"hello"
+
+
+def test_a_command_runs_with_closed_standard_streams():
+    command = '"$0" -m p2pkit demo --nodes 4 --seconds 0.1 >&- 2>&-'
+
+    assert subprocess.call(["sh", "-c", command, sys.executable]) == 0
