@@ -5,9 +5,9 @@ import pickle
 import signal
 import sys
 from collections import deque
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import lru_cache
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
@@ -47,7 +47,8 @@ def map_parallel(
     context = get_context("spawn")  # the caller may have threads
     reader, writer = context.Pipe(duplex=False)
     others = max(1, min(most or _processors(), len(cases)) - here_too)
-    pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
+    with _safe_path():  # this starts the resource tracker
+        pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
     left, running = deque(enumerate(cases)), dict[Future[bytes], int]()
     try:
         while left or running:
@@ -80,6 +81,21 @@ def _processors() -> int:
     return os.cpu_count() or 1
 
 
+@contextmanager
+def _safe_path() -> Iterator[None]:
+    """Keep new interpreters from importing the current folder's ``queue.py``, say."""
+    os.environ.setdefault("PYTHONSAFEPATH", __name__)  # the value marks it as ours
+    try:
+        yield
+    finally:
+        _unset_safe_path()
+
+
+def _unset_safe_path() -> None:
+    if os.environ.get("PYTHONSAFEPATH") == __name__:
+        del os.environ["PYTHONSAFEPATH"]
+
+
 def _submit(
     pool: ProcessPoolExecutor, work: bytes, case: bytes, hash_seed: int | None
 ) -> Future[bytes]:
@@ -87,7 +103,7 @@ def _submit(
 
     The worker must not import the main script, which would run again, nor get Ctrl-C.
     """
-    with ExitStack() as undo:
+    with _safe_path(), ExitStack() as undo:
         if sys.platform != "win32":
             mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
             undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
@@ -104,6 +120,7 @@ def _submit(
 def _init_worker(pipe: Connection) -> None:
     """Set up a worker: ignore Ctrl-C, and exit when the caller closes the pipe."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    _unset_safe_path()  # a script that a case starts may import from its own folder
 
     def watch_parent() -> None:
         try:

@@ -44,7 +44,7 @@ def run_lab(folder: str | None, args: list[str]) -> None:
         say(f"The course is in {root}; open it in JupyterHub's file browser.")
         return
     say(f"JupyterLab on {root}; its address follows. Ctrl-C twice ends it.")
-    command = [sys.executable, "-m", "jupyterlab", f"--ServerApp.root_dir={root}"]
+    command = [sys.executable, "-P", "-m", "jupyterlab", f"--ServerApp.root_dir={root}"]
     command += OFFLINE
     # In a container root is often the only user. The server listens on loopback and
     # requires a token, so refusing root would protect nothing.

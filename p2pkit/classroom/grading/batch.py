@@ -28,6 +28,7 @@ from p2pkit.classroom.grading.results import Record, Store
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
+from p2pkit.harness.parallel import _safe_path
 
 SLOW_TO_LOAD = ("nbformat", "p2pkit.sim", "p2pkit.net")
 """Modules that grading imports lazily; preloaded once for all submissions."""
@@ -174,10 +175,11 @@ class Batch:
             on_begin(task.submission)
             processor = self._least_used()
             process = self._context.Process(target=grade, args=(task, processor))
-            resource_tracker.ensure_running()  # first, as starting it unblocks SIGINT
-            # Block SIGINT until the child has its handler, in the fork server too.
-            usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
-            process.start()
+            with _safe_path():
+                resource_tracker.ensure_running()  # first, as it unblocks SIGINT
+                # Block SIGINT until the child has its handler, in the fork server too.
+                usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+                process.start()
             signal.pthread_sigmask(signal.SIG_SETMASK, usual)
             job = _Job(process, task, time.monotonic(), processor)
             self._running[process.sentinel] = job

@@ -127,7 +127,7 @@ def _exit_after(wait: Callable[[], object]) -> None:
 
 
 def _run_spawned(work: bytes, packed: bytes) -> bytes:
-    command = [sys.executable, "-c", f"import {__name__} as m; m._spawned_main()"]
+    command = [sys.executable, "-P", "-c", f"import {__name__} as m; m._spawned_main()"]
     env = {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
     pipe = subprocess.PIPE
     with subprocess.Popen(command, 0, None, pipe, pipe, env=os.environ | env) as child:
