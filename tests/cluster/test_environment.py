@@ -234,3 +234,17 @@ def test_modules_import_and_nodes_pause_without_unix_names(tmp_path):
             print(cluster[1].get(key))
     """
     assert run(tmp_path, code) == ["paused", "b'works'"]
+
+
+@pytest.mark.slow
+def test_a_programs_exit_is_seen_with_over_1024_open_files(tmp_path):
+    code = """
+    import os
+    from p2pkit.cluster.processes.programs import start_program
+    from p2pkit.cluster.processes.supervisor import raise_file_limit
+    raise_file_limit()
+    files = [os.open(os.devnull, os.O_RDONLY) for _ in range(1024)]
+    with start_program(["sh", "-c", "sleep 5 & echo hi"], os.environ, ".") as program:
+        print(program.wait(10), program.lines())
+    """
+    assert run(tmp_path, code) == ["0 ['hi']"]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import selectors
 import signal
 import socket
@@ -13,6 +12,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
+from multiprocessing import connection
 from typing import Any, Self
 
 from p2pkit.cluster.processes import keeper
@@ -350,7 +350,7 @@ class OutputBuffer:
     def drain(self) -> None:
         """Read what is in the pipe now; other processes may keep writing to it."""
         for _ in range(PIPE_BYTES // READ_BYTES):
-            if self.is_complete or not select.select([self], [], [], 0)[0]:
+            if self.is_complete or not connection.wait([self._pipe], 0):
                 return
             self.read()
 

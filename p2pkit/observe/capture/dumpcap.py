@@ -8,13 +8,13 @@ import contextlib
 import os
 import re
 import secrets
-import select
 import shutil
 import signal
 import socket
 import subprocess
 import time
 from collections.abc import Iterator
+from multiprocessing import connection
 from pathlib import Path
 
 from p2pkit.core import Address, CaptureError
@@ -114,11 +114,11 @@ class DumpcapRecording:
 
     def _wait_until_started(self) -> None:
         assert self._process.stderr is not None
-        stderr_fd = self._process.stderr.fileno()  # select cannot see buffered data
+        stderr_fd = self._process.stderr.fileno()  # polling cannot see buffered data
         output, deadline_s = b"", time.monotonic() + START_TIMEOUT_S
         while b"File:" not in output:
             left_s = max(0.0, deadline_s - time.monotonic())
-            ready, _, _ = select.select([stderr_fd], [], [], left_s)
+            ready = connection.wait([stderr_fd], left_s)
             more = os.read(stderr_fd, 4096) if ready else b""
             if not more:
                 text = output.decode(errors="replace")

@@ -7,13 +7,13 @@ them while scapy is busy, and counts those that it drops.
 """
 
 import operator
-import select
 import socket
 import threading
 import time
 from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
+from multiprocessing import connection
 from typing import Any, Self
 
 from scapy.error import Scapy_Exception
@@ -94,7 +94,7 @@ class RingSocket(SuperSocket):
         ready = [one for one in sockets if one.has_packet()]
         if not ready:
             wait_s = MAX_WAIT_S if remain is None else min(max(remain, 0), MAX_WAIT_S)
-            select.select(list(sockets), [], [], wait_s)
+            connection.wait(list(sockets), wait_s)
             ready = [one for one in sockets if one.has_packet()]
         return ready
 
