@@ -255,6 +255,7 @@ class Joiner:
 
         def end() -> None:
             # Do not gossip members that all contacts listed: they know them already.
+            del self.mentions[node.name]  # but they may list us as dead
             known = (name for name, n in self.mentions.items() if n == self.tables)
             node.gossip.queue.drop(known)
             self.tables = 0

@@ -51,9 +51,10 @@ def test_all_detect_a_killed_member_in_time_without_false_positives(
 @pytest.mark.timeout(120)  # 64 processes, and suspicions in real time
 def test_64_processes_agree_after_partition_mass_failure_and_restart() -> None:
     half = NODES // 2
-    with Cluster(
-        Swim, NODES, NODES, seed=7, progress="none", dead_probe_s=2.0, **FAST
-    ) as cluster:
+    # Gossip can miss a member, and only push/pull corrects that. Its period doubles
+    # above 32 members, and must be shorter than the waits below.
+    timers = FAST | {"dead_probe_s": 2.0, "push_pull_s": 15.0}
+    with Cluster(Swim, NODES, NODES, seed=7, progress="none", **timers) as cluster:
         cluster.wait_ready()
         with cluster.partition([range(half), range(half, NODES)]):
             cluster.wait_until(lambda c: listed(c) == {half - 1}, 60)
@@ -96,3 +97,19 @@ def test_membership_checks_describe_violations() -> None:
         wrong = membership.false_deaths(cluster.trace, cluster.snapshot())
         assert not wrong
         assert wrong.evidence["name"] == "n02"
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_member_that_lost_its_state_refutes_its_death_as_it_joins(seed: int) -> None:
+    # Only gossip spreads the news, with enough copies to miss no member.
+    gossip = {"rejoin": False, "push_pull_s": 3600.0, "retransmit_mult": 12}
+    with Cluster(Swim, 8, carrier="virtual", seed=seed, **gossip) as cluster:
+        cluster.wait_ready()
+        cluster.kill(1)
+        cluster.advance(60)
+        assert agree(cluster)
+
+        cluster.restart(1, keep_state=False)
+        cluster.advance(2)
+
+        assert agree(cluster)
