@@ -45,7 +45,7 @@ def run_lab(folder: str | None, args: list[str]) -> None:
         return
     say(f"JupyterLab on {root}; its address follows. Ctrl-C twice ends it.")
     command = [sys.executable, "-P", "-m", "jupyterlab", f"--ServerApp.root_dir={root}"]
-    command += OFFLINE
+    defaults = [*OFFLINE]
     # In a container root is often the only user. The server listens on loopback and
     # requires a token, so refusing root would protect nothing.
     if hasattr(os, "geteuid") and os.geteuid() == 0:
@@ -57,7 +57,10 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     if sys.prefix != sys.base_prefix:
         os.environ.setdefault("JUPYTER_PREFER_ENV_PATH", "1")
     if tour := find_first_lecture(root):
-        command.append(f"--LabApp.default_url=/lab/tree/{tour}")
+        defaults.append(f"--LabApp.default_url=/lab/tree/{tour}")
+    # JupyterLab ignores all of its options if one is repeated.
+    given = {one.partition("=")[0] for one in args}
+    command += [one for one in defaults if one.partition("=")[0] not in given]
     if os.name == "posix":
         # No second process in between: signals and the exit status are Jupyter's.
         os.execv(sys.executable, [*command, *args])

@@ -210,3 +210,18 @@ def test_a_copy_cut_short_by_a_full_disk_is_completed(here, checkout, is_update)
 
     assert text_of(checkout / CHORD) == text
     assert list((checkout / CHORD).parent.iterdir()) == [checkout / CHORD]
+
+
+@pytest.mark.parametrize("option", ["--LabApp.news_url=", "--LabApp.default_url="])
+def test_an_option_replaces_the_default_of_its_name(checkout, monkeypatch, option):
+    pytest.importorskip("jupyterlab")
+    monkeypatch.chdir(checkout)
+    monkeypatch.setattr(os, "environ", {})
+    monkeypatch.setattr("os.execv", lambda _, command: sys.exit(command))
+
+    with pytest.raises(SystemExit) as started:
+        run_lab(None, [f"{option}/mine"])
+
+    command = started.value.code
+    assert [one for one in command if one.startswith(option)] == [f"{option}/mine"]
+    assert "--LabApp.extension_manager=readonly" in command
