@@ -68,10 +68,10 @@ class P2pkitDht(AsyncioDht):
 
     def __init__(self) -> None:
         from p2pkit import net, protocols
-        from p2pkit.cluster.processes.host import _loop_factory
         from p2pkit.core.driver import infrequent_gc
+        from p2pkit.core.libraries import uvloop_factory
 
-        self.loop = _loop_factory()()
+        self.loop = (uvloop_factory() or asyncio.SelectorEventLoop)()
         self.net, self.kademlia = net, protocols.Kademlia
         self.collector = infrequent_gc()
         self.collector.__enter__()  # loop and collector as in every host process
