@@ -21,6 +21,11 @@ CODE_OR_MATH = re.compile(
 )
 """Formulas as Jupyter finds them, and the places where a dollar sign starts none."""
 
+LOGARITHM = re.compile(
+    r"(?<!<msub>)(?<!<msup>)(?<!<msubsup>)<mi>l(n|og)</mi>(?=<m[in]>)"
+)
+"""A logarithm right before its argument; browsers put no space between them."""
+
 FOLDED = ("# Diagram:", "# Plot:")
 """First lines of the collapsed cells that a reader may open; others hold answers."""
 
@@ -80,7 +85,7 @@ class Page:
         if unknown := re.search(r">(\\[A-Za-z]+)<", mathml):
             reason = f"the site cannot typeset {unknown[1]} in {latex}; use plain LaTeX"
             raise ValueError(reason)
-        self.formulas.append(mathml)
+        self.formulas.append(LOGARITHM.sub(r'\g<0><mspace width="0.17em"/>', mathml))
         return f"⟦{len(self.formulas) - 1}⟧"
 
     def _html(self, output: dict[str, Any]) -> str:

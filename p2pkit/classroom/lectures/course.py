@@ -36,7 +36,7 @@ LECTURES = "lectures"
 ORIGINALS = ".copied"
 """Subfolder in which `update` keeps a copy of each file, to detect edits."""
 
-LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
+LINK = re.compile(r"(?s)(?P<code>`+).*?(?P=code)|(?<=\]\()(?![a-z]+:)[^)#\s]+")
 _CHECK = re.compile(r"\n*<!-- check\n.*?-->", re.DOTALL)
 _NBVAL_MARK = re.compile(r"^# NBVAL_\w+\n+", re.MULTILINE)
 
@@ -78,6 +78,8 @@ def rewrite_links(text: str, old: str, new: str, moved: Mapping[str, str]) -> st
     """
 
     def link(found: re.Match[str]) -> str:
+        if found["code"]:  # a call such as `rules[name](graph)` is no link
+            return found[0]
         target = posixpath.normpath(posixpath.join(posixpath.dirname(old), found[0]))
         folder = posixpath.dirname(new) or "."
         return posixpath.relpath(moved.get(target, target), folder)

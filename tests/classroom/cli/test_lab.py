@@ -8,6 +8,7 @@ import pytest
 from nbformat import v4
 
 from p2pkit.classroom.cli.lab import FIRST_LECTURE, find_first_lecture, root_of, run_lab
+from p2pkit.classroom.lectures.course import rewrite_links
 
 FIRST = "lectures/1_introduction/00_start_here.ipynb"
 CHORD = "lectures/3_distributed_hash_tables/07_chord.ipynb"
@@ -225,3 +226,10 @@ def test_an_option_replaces_the_default_of_its_name(checkout, monkeypatch, optio
     command = started.value.code
     assert [one for one in command if one.startswith(option)] == [f"{option}/mine"]
     assert "--LabApp.extension_manager=readonly" in command
+
+
+@pytest.mark.parametrize("code", ["`a[k](x)`", "````python\n# `b`\na[k](x)\n````"])
+def test_moving_a_page_rewrites_its_links_but_not_its_code(code):
+    moved = rewrite_links(f"{code}\n[`x`](x)", "page.md", "folder/page.md", {})
+
+    assert moved == f"{code}\n[`x`](../x)"
