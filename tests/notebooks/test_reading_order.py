@@ -65,6 +65,10 @@ def test_prerequisites_come_earlier():
         assert {*re.findall(r"\]\((\w+)\.ipynb", line)} <= {*ORDER[:at]}, name
 
 
+def links(markdown):
+    return [found[0] for found in LINK.finditer(markdown) if not found["code"]]
+
+
 def test_the_students_copy_has_no_outputs_checks_or_dead_links():
     files = student_files(ROOT, with_labs=True)
     lectures = [name for name in files if name.startswith("lectures/")]
@@ -80,6 +84,6 @@ def test_the_students_copy_has_no_outputs_checks_or_dead_links():
             if cell["cell_type"] == "code":
                 nodes = ast.walk(ast.parse(TransformerManager().transform_cell(source)))
                 assert not any(isinstance(node, ast.Assert) for node in nodes), name
-            for link in LINK.findall(source) if cell["cell_type"] == "markdown" else ():
+            for link in links(source) if cell["cell_type"] == "markdown" else ():
                 target = posixpath.join(posixpath.dirname(name), link)
                 assert posixpath.normpath(target) in files, name
