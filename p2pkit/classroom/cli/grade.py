@@ -16,6 +16,7 @@ from p2pkit.classroom.cli.course import (  # isort: skip
     settings_of,
 )  # fmt: skip
 from p2pkit.cli.guard import fail, guarded, say, warn
+from p2pkit.core.libraries import load
 
 if TYPE_CHECKING:
     from p2pkit.classroom.grading.batch import Batch
@@ -106,6 +107,8 @@ def grade(
     policy = Policy(secret_of(settings.secret_file), settings.personal, trust)
     caveats = _caveats(policy) if submissions else []
     group = Classroom(settings)
+    if visible:
+        load("nbval", "student")  # or every notebook would seem to fail
     if explain and submissions:
         fail("--explain grades nothing: grade the submissions first")
     if fresh and not submissions:
@@ -142,7 +145,8 @@ def grade(
     caveats = _caveats(policy) if todo else caveats
     for line in caveats:
         warn(line)
-    if todo and visible and not trust and (why := why_not_visible()):
+    confidential = [settings.secret_file, settings.course, out, *(submissions or ())]
+    if todo and visible and not trust and (why := why_not_visible(confidential)):
         warn(f"notebooks are graded, but not run from top to bottom: {why}")
         visible = False
     rules = {slug: key_of(b"", slug, group.course, policy) for slug in group.slugs}

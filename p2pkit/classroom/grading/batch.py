@@ -16,6 +16,7 @@ from contextlib import contextmanager, suppress
 from multiprocessing import connection, get_context, resource_tracker
 from multiprocessing.process import BaseProcess
 from pathlib import Path
+from tempfile import gettempdir
 from typing import Any, NamedTuple
 
 import msgspec
@@ -179,8 +180,15 @@ class Batch:
                 resource_tracker.ensure_running()  # first, as it unblocks SIGINT
                 # Block SIGINT until the child has its handler, in the fork server too.
                 usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
-                process.start()
-            signal.pthread_sigmask(signal.SIG_SETMASK, usual)
+                try:
+                    process.start()
+                except OSError as error:
+                    if "AF_UNIX" not in str(error):  # the fork server's socket
+                        raise
+                    reason = f"{gettempdir()} is too long for a socket: set TMPDIR=/tmp"
+                    raise LabError(reason) from None
+                finally:
+                    signal.pthread_sigmask(signal.SIG_SETMASK, usual)
             job = _Job(process, task, time.monotonic(), processor)
             self._running[process.sentinel] = job
 

@@ -37,8 +37,10 @@ MS_REC, MS_PRIVATE = 0x4000, 0x40000
 PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS = 1, 38  # <sys/prctl.h>
 PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL = 47, 4
 SYSTEM_DIRS = ("/usr", "/lib", "/lib64", "/bin", "/sbin", "/etc", "/opt", "/sys")
+_PIP_FOLDERS = ("site-packages", "dist-packages")
 DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 SHARED_MEMORY = Path("/dev/shm")
+_PACKAGE = Path(__file__).parents[2]
 WALLS_FILE = "walls.txt"
 LIMITS = "limits"
 NETWORK, PROCESSES_APART = "a network of its own", "no other process in sight"
@@ -84,12 +86,10 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
         call_libc("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
     if landlock_version():
         proc = [Path("/proc")] if PROCESSES_APART in layers else []
-        system = [Path(one) for one in SYSTEM_DIRS]
-        code, listed = _code_folders()
         writes = [place, *(Path(one) for one in DEVICES)]
         writes += [SHARED_MEMORY] if has_memory else []
         with contextlib.suppress(OSError):  # reported as a missing layer
-            restrict_paths([*system, *proc, *code], writes, listed)
+            restrict_paths([*proc, *_readable_paths()], writes, [_PACKAGE.parent])
             layers.add(FOLDERS)
     active = [one for one in ISOLATION_LAYERS if one in layers]
     (place / WALLS_FILE).write_text("\n".join(active), encoding="utf-8")
@@ -131,23 +131,19 @@ def _set_limits() -> bool:
     return refused == 0
 
 
-def _code_folders() -> tuple[list[Path], list[Path]]:
-    """Return the readable paths of Python and its libraries, and list-only folders.
+def _readable_paths() -> list[Path]:
+    """Return the paths of the system, of Python and of its libraries.
 
-    The parent folder of this package may be a repository with the labs' sources, so
-    only the package itself is readable there, unless pip manages that folder.
+    Of ``sys.path``, only the folders that pip manages count: any other may be the
+    teacher's current folder, or a repository with the labs' sources.
     """
-    package = Path(__file__).parents[2]
-    prefixes = {sys.prefix, sys.base_prefix, sys.exec_prefix}
-    folders = {Path(one).resolve() for one in [*prefixes, *sys.path] if one}
-    root = package.parent.resolve()
-    if root.name not in ("site-packages", "dist-packages"):
-        folders.discard(root)
-    libraries: list[Path] = []
+    prefixes = sys.prefix, sys.base_prefix, sys.exec_prefix
+    paths = [_PACKAGE, *map(Path, [*SYSTEM_DIRS, *prefixes])]
+    paths += [Path(one) for one in sys.path if Path(one).name in _PIP_FOLDERS]
     for folder in os.environ.get("LD_LIBRARY_PATH", "").split(os.pathsep):
         found = (Path(folder, one) for one in glob.glob("lib*.so*", root_dir=folder))
-        libraries += filter(os.path.isfile, found)
-    return [package, *folders, *libraries], [root]
+        paths += filter(os.path.isfile, found)
+    return [one.resolve() for one in paths]
 
 
 def _fork_as_init() -> None:

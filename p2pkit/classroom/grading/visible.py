@@ -15,6 +15,7 @@ import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
+from itertools import product
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
@@ -99,12 +100,15 @@ def run_visible(
         return _read_report(place / "report.xml", walls)
 
 
-def why_not_visible() -> str:
+def why_not_visible(confidential: Sequence[Path | None] = ()) -> str:
     """Return why notebooks cannot be run here, and the remedy; empty if they can.
 
     This isolates a command that does nothing, since no system setting predicts whether
-    isolation will succeed.
+    isolation will succeed. No notebook may be able to read a `confidential` path.
     """
+    for path, folder in product(confidential, confine._readable_paths()):
+        if path and path.resolve().is_relative_to(folder):
+            return f"they could read {path}; move it out of {folder}"
     with _temp_folder() as place:
         _run(command_for([sys.executable, "-c", ""]), place, TIMEOUT_S)
         walls = _read_layers(place / WALLS_FILE)

@@ -6,6 +6,9 @@ Small submissions of lab 0 are released, submitted, graded and reported end to e
 from __future__ import annotations
 
 import json
+import os
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -161,11 +164,40 @@ def test_trust_notice_appears_in_report_result_and_feedback(
 
 @pytest.mark.slow
 def test_report_names_an_unfinished_nbval_run(tmp_path, monkeypatch):
-    (tmp_path / "nbval.py").write_text("import a_missing_dependency")
-    monkeypatch.syspath_prepend(tmp_path)
+    (tmp_path / "site-packages").mkdir()
+    (tmp_path / "site-packages/jupyter_client.py").write_text("import a_missing_one")
+    monkeypatch.syspath_prepend(tmp_path / "site-packages")
     hand_in(tmp_path, "ada", solved(SLUG))
 
     graded = Graded(tmp_path, "--trust", "--nbval")
 
     assert f"ada.{SLUG}: the nbval run did not finish" in graded.report
     assert graded.failed_checks("ada") == []
+
+
+def test_missing_nbval_is_named_before_anything_is_graded(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "nbval", None)
+    hand_in(tmp_path, "ada", solved(SLUG))
+
+    with pytest.raises(AssertionError, match=r"needs nbval.*\[student\]"):
+        Graded(tmp_path, "--trust", "--nbval")
+
+    assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.slow
+def test_a_long_temporary_folder_works_or_is_named(tmp_path):
+    """Recent releases of Python put the socket elsewhere by themselves."""
+    (long := tmp_path / ("t" * 100)).mkdir()
+    hand_in(tmp_path, "ada", solved(SLUG))
+    words = ["grade", "in", "--course", str(COURSE.root), "--trust"]
+
+    run = subprocess.run(
+        [sys.executable, "-m", "p2pkit", *words],
+        cwd=tmp_path,
+        env=os.environ | {"TMPDIR": str(long)},
+        capture_output=True,
+        text=True,
+    )
+
+    assert "1 graded" in run.stdout or f"{long} is too long" in run.stderr

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -12,7 +13,7 @@ import pytest
 
 from p2pkit.classroom.grading import confine, visible
 from p2pkit.classroom.grading.confine import SHARED_MEMORY
-from p2pkit.classroom.grading.visible import VisibleRun, run_visible
+from p2pkit.classroom.grading.visible import VisibleRun, run_visible, why_not_visible
 from tests.classroom.grading.cheats.builders import insert_cell, stub
 from tests.support.private_network import needs_private_network
 
@@ -59,7 +60,8 @@ def test_dead_kernel_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @needs_landlock
-def test_notebook_cannot_access_the_teachers_files(tmp_path: Path) -> None:
+def test_notebook_cannot_access_the_teachers_files(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)  # as `python -m p2pkit` does in that folder
     secret = tmp_path / "secret"
     secret.write_text("of the course")
 
@@ -71,6 +73,18 @@ def test_notebook_cannot_access_the_teachers_files(tmp_path: Path) -> None:
 
     assert (found.ran, found.failed) == (1, 2)
     assert all("PermissionError" in one.why for one in found.failures)
+
+
+def test_notebooks_are_not_run_if_they_could_read_the_secret(tmp_path, monkeypatch):
+    (tmp_path / "link").symlink_to(tmp_path / "class")
+    secret = tmp_path / "link/secret.txt"
+    assert "could read" not in why_not_visible([None, secret])
+
+    monkeypatch.setattr(sys, "prefix", str(tmp_path / "class"))  # python -m venv .
+
+    assert why_not_visible([None, secret]) == (
+        f"they could read {secret}; move it out of {tmp_path / 'class'}"
+    )
 
 
 @needs_private_network
