@@ -16,7 +16,6 @@ from p2pkit.classroom.cli.course import (  # isort: skip
     settings_of,
 )  # fmt: skip
 from p2pkit.cli.guard import fail, guarded, say, warn
-from p2pkit.core.libraries import load
 
 if TYPE_CHECKING:
     from p2pkit.classroom.grading.batch import Batch
@@ -94,6 +93,7 @@ def grade(
     from p2pkit.classroom.grading.grader import Policy, key_of
     from p2pkit.classroom.grading.overrides import overrides_in
     from p2pkit.classroom.grading.visible import why_not_visible
+    from p2pkit.core.libraries import load
 
     settings = settings_of(
         settings_file, course=course, out=out, secret_file=secret_file
