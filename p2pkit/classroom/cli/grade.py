@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -146,11 +147,14 @@ def grade(
     for line in caveats:
         warn(line)
     confidential = [settings.secret_file, settings.course, out, *(submissions or ())]
+    confidential += [settings.roster, settings.names, settings.overrides]
     if todo and visible and not trust and (why := why_not_visible(confidential)):
         warn(f"notebooks are graded, but not run from top to bottom: {why}")
         visible = False
     rules = {slug: key_of(b"", slug, group.course, policy) for slug in group.slugs}
     tasks = [Task(it, settings.course, store, policy, visible) for it, store in todo]
+    if len(bytes(Path(tempfile.gettempdir()))) > 60:  # too long for a Unix socket in it
+        tempfile.tempdir = "/tmp"
     folder.report(["grading has not finished: run the same command again"])
     try:
         _grade_all(Batch(tasks, jobs, fresh=fresh), rules, caveats, folder)

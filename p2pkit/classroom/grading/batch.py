@@ -16,7 +16,6 @@ from contextlib import contextmanager, suppress
 from multiprocessing import connection, get_context, resource_tracker
 from multiprocessing.process import BaseProcess
 from pathlib import Path
-from tempfile import gettempdir
 from typing import Any, NamedTuple
 
 import msgspec
@@ -28,6 +27,8 @@ from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.results import Record, Store
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
+from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
+from p2pkit.cluster.processes.supervisor import raise_file_limit
 from p2pkit.core import LabError
 from p2pkit.harness.parallel import _safe_path
 
@@ -81,7 +82,12 @@ def grade(task: Task, processor: int | None = None) -> Record:
     submission, course = task.submission, Course(task.course)
     data = notebooks.content(submission.path)
     grader = Grader(course, submission.slug, task.policy)
-    result = grader.grade(submission, data)
+    raise_file_limit()  # each node's process has a socket here
+    try:
+        result = grader.grade(submission, data)
+    except (SandboxUnavailable, OSError) as error:
+        why = f"cannot grade {submission.name}: {error}; raise ulimit -n and ulimit -u"
+        raise SystemExit(why + ", or lower --jobs") from None
     visible = None
     if task.visible and not result.refused:
         notebook = grader.restore(grader.ticket_holder(submission, data), data).notebook
@@ -174,21 +180,15 @@ class Batch:
                 yield known
                 continue
             on_begin(task.submission)
-            processor = self._least_used()
+            taken = Counter(job.processor for job in self._running.values())
+            processor = min(self._processors, key=lambda one: taken[one], default=None)
             process = self._context.Process(target=grade, args=(task, processor))
             with _safe_path():
                 resource_tracker.ensure_running()  # first, as it unblocks SIGINT
                 # Block SIGINT until the child has its handler, in the fork server too.
                 usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
-                try:
-                    process.start()
-                except OSError as error:
-                    if "AF_UNIX" not in str(error):  # the fork server's socket
-                        raise
-                    reason = f"{gettempdir()} is too long for a socket: set TMPDIR=/tmp"
-                    raise LabError(reason) from None
-                finally:
-                    signal.pthread_sigmask(signal.SIG_SETMASK, usual)
+                process.start()
+            signal.pthread_sigmask(signal.SIG_SETMASK, usual)
             job = _Job(process, task, time.monotonic(), processor)
             self._running[process.sentinel] = job
 
@@ -202,7 +202,8 @@ class Batch:
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
         is_this_file = record and record.result.content == notebooks.digest(data)
-        if record and is_this_file and _is_complete(record, task):
+        lacks_run = record and task.visible and not record.visible
+        if record and is_this_file and (record.result.refused or not lacks_run):
             return Outcome(submission, record, was_kept=True)
         record = self._team_records.get(key) if submission.team else None
         if record is None:
@@ -233,11 +234,6 @@ class Batch:
             raise KeyboardInterrupt
         return ready
 
-    def _least_used(self) -> int | None:
-        """Return the processor with the fewest jobs; None without CPU affinity."""
-        taken = Counter(job.processor for job in self._running.values())
-        return min(self._processors, key=lambda one: taken[one], default=None)
-
     def _outcome(self, process: BaseProcess, task: Task, took_s: float) -> Outcome:
         submission, code = task.submission, process.exitcode
         why = f"grading it took more than {TIMEOUT_S:g} s"
@@ -258,7 +254,3 @@ class Batch:
 
 def _refusal(submission: Submission, data: bytes, why: str) -> Record:
     return Record("", refused_result(submission, data, why))
-
-
-def _is_complete(record: Record, task: Task) -> bool:
-    return bool(not task.visible or record.visible or record.result.refused)

@@ -139,7 +139,7 @@ def _readable_paths() -> list[Path]:
     """
     prefixes = sys.prefix, sys.base_prefix, sys.exec_prefix
     paths = [_PACKAGE, *map(Path, [*SYSTEM_DIRS, *prefixes])]
-    paths += [Path(one) for one in sys.path if Path(one).name in _PIP_FOLDERS]
+    paths += [one for one in map(Path, sys.path) if one.name in _PIP_FOLDERS]
     for folder in os.environ.get("LD_LIBRARY_PATH", "").split(os.pathsep):
         found = (Path(folder, one) for one in glob.glob("lib*.so*", root_dir=folder))
         paths += filter(os.path.isfile, found)
@@ -243,5 +243,5 @@ def _syscall(*arguments: int | bytes) -> int:
 
 
 if __name__ == "__main__":
-    told = sys.argv[1:]
-    main(told[told[:1] == [TRUST_FLAG] :], trust=told[:1] == [TRUST_FLAG])
+    is_trusted = sys.argv[1:2] == [TRUST_FLAG]
+    main(sys.argv[1 + is_trusted :], trust=is_trusted)

@@ -6,6 +6,7 @@ import gc
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from errno import EMFILE, ENFILE, ENOMEM
 from functools import cache
 from hashlib import sha256
 from importlib import import_module
@@ -322,7 +323,9 @@ class Examiner:
         )
         try:
             return check.examine(subject, case)
-        except Exception as error:  # noqa: BLE001  # a check tripped over an answer
+        except Exception as error:  # a check tripped over an answer
+            if isinstance(error, OSError) and error.errno in (EMFILE, ENFILE, ENOMEM):
+                raise  # the machine's fault, which must not cost points
             text = f"{type(error).__name__}: {error}"[:200]
             self.sandbox.add_notice(f"check {check.id} itself failed: {text}")
             reason = "the check could not interpret what your code did"

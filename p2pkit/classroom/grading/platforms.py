@@ -120,7 +120,8 @@ def labels_of(
             }
             for platform, form in forms.items()
         }  # fmt: skip
-        best = max(readings, key=lambda one: _rank(readings[one]))
+        ends = {k: [it.end("text") for it in v.values()] for k, v in readings.items()}
+        best = max(ends, key=lambda one: (len(ends[one]), -sum(ends[one])))
         found |= _labeled(best, readings[best])
         del forms[best]
     return found
@@ -161,10 +162,6 @@ def _fits_platform(platform: Platform, path: Path) -> bool:
         return path.is_dir()
     # A teacher may have unpacked a student's zip into a folder of the same name.
     return platform != "canvas" or not path.is_dir() or not path.name[-1:].isdigit()
-
-
-def _rank(matches: Mapping[Path, re.Match[str]]) -> tuple[int, int]:
-    return len(matches), -sum(one.end("text") for one in matches.values())
 
 
 def _labeled(

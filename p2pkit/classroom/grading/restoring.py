@@ -130,7 +130,9 @@ def _find_unmarked(
             continue
         wanted = names_in(original.source)
         for place in sorted(places, key=lambda one: one.cell.cell_type != "code"):
-            if place.mark is None and wanted and wanted <= _names_of(place.cell):
+            if place.mark is not None or not wanted:
+                continue
+            if wanted <= names_in(code_cell_of("", place.cell.source).source):
                 place.name, place.mark = name, mark
                 title = place.title
                 notes.append(f"{title} had lost its metadata; it was found by name")
@@ -146,10 +148,6 @@ def _find_unmarked(
             notes.append(
                 f"{place.title} was a {kind} cell; it is read as {original.cell_type}"
             )
-
-
-def _names_of(cell: Any) -> set[str]:
-    return names_in(code_cell_of("", cell.source).source)
 
 
 def _require_lab(places: list[_Cell], originals: _Originals, slug: str) -> None:

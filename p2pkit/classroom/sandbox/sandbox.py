@@ -166,6 +166,9 @@ class Sandbox:
             # The kernel kills its children too (see `die_with_parent`).
             self._process.kill()
             self._process.wait()
+        # A check or a driver may have taken this for a fault of the student's code.
+        if failure := self._node_zygote._failure or self._check_zygote._failure:
+            raise failure
 
     def open_account(self, allowance: Allowance | None = None) -> UsageAccount:
         """Start and return a new resource account for the next check."""
@@ -372,6 +375,7 @@ class ZygoteClient:
         self._socks: dict[int, socket.socket] = {}  # of running children
         self._released: dict[int, socket.socket] = {}  # of children to terminate
         self._index_of: dict[bytes, int] = {}
+        self._failure: SandboxUnavailable | None = None
 
     def close(self) -> None:
         """Close all sockets, which makes the zygote and its children exit."""
@@ -398,7 +402,11 @@ class ZygoteClient:
 
     def fork(self, order: zygote.ZygoteCommand) -> socket.socket:
         """Fork a child; return the socket connected to it."""
-        ours, theirs = socket.socketpair()
+        try:
+            ours, theirs = socket.socketpair()
+        except OSError as error:
+            self._failure = SandboxUnavailable(f"cannot start a node: {error}")
+            raise self._failure from error
         self._socks[order.child] = ours
         with theirs:
             self.order(order, theirs)
@@ -432,8 +440,10 @@ class ZygoteClient:
             while part := self._control.recv(1 << 16):
                 output += part
         text = output.removeprefix(zygote.CRASH_MARKER).decode("utf-8", "replace")
-        reason = f"the process that makes sandboxed nodes has ended: {text[-2000:]}"
-        return SandboxUnavailable(reason)
+        cause = text.strip().rpartition("\n")[2] or "no cause is known"
+        reason = f"the sandbox's fork server has ended ({cause})"
+        self._failure = self._failure or SandboxUnavailable(reason)
+        return self._failure
 
 
 class SandboxSubject:

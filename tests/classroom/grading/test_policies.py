@@ -186,8 +186,7 @@ def test_missing_nbval_is_named_before_anything_is_graded(tmp_path, monkeypatch)
 
 
 @pytest.mark.slow
-def test_a_long_temporary_folder_works_or_is_named(tmp_path):
-    """Recent releases of Python put the socket elsewhere by themselves."""
+def test_grades_with_a_temporary_folder_too_long_for_sockets(tmp_path):
     (long := tmp_path / ("t" * 100)).mkdir()
     hand_in(tmp_path, "ada", solved(SLUG))
     words = ["grade", "in", "--course", str(COURSE.root), "--trust"]
@@ -200,4 +199,25 @@ def test_a_long_temporary_folder_works_or_is_named(tmp_path):
         text=True,
     )
 
-    assert "1 graded" in run.stdout or f"{long} is too long" in run.stderr
+    assert "1 graded" in run.stdout, run.stderr
+
+
+@needs_sandbox
+@pytest.mark.slow
+@pytest.mark.parametrize(("option", "is_graded"), [("-Sn", True), ("-n", False)])
+def test_a_limit_on_open_files_never_costs_points(tmp_path, option, is_graded):
+    """Lab 1 has more nodes than that, each with a socket; a soft limit is raised."""
+    (folder := tmp_path / "in/ada").mkdir(parents=True)
+    (folder / "lab.ipynb").write_bytes(bytes_of(solved("lab1_gossip")))
+    words = [sys.executable, "-m", "p2pkit", "grade", "in", "--course", COURSE.root]
+
+    run = subprocess.run(
+        ["sh", "-c", f'ulimit {option} 40 && exec "$@"', "sh", *words],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+    )
+
+    assert "Traceback" not in run.stderr
+    assert ("100 of 100 points" if is_graded else "not graded") in run.stderr
+    assert ("ulimit -n" in run.stderr, run.returncode) == (not is_graded, not is_graded)
