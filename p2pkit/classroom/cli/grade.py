@@ -147,7 +147,8 @@ def grade(
     for line in caveats:
         warn(line)
     confidential = [settings.secret_file, settings.course, out, *(submissions or ())]
-    confidential += [settings.roster, settings.names, settings.overrides]
+    confidential += [settings.roster, settings.names, settings.overrides, settings_file]
+    confidential += [one.gradebook for one in settings.labs.values()]
     if todo and visible and not trust and (why := why_not_visible(confidential)):
         warn(f"notebooks are graded, but not run from top to bottom: {why}")
         visible = False

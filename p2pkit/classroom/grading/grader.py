@@ -324,9 +324,10 @@ class Examiner:
         try:
             return check.examine(subject, case)
         except Exception as error:  # a check tripped over an answer
-            if isinstance(error, OSError) and error.errno in (EMFILE, ENFILE, ENOMEM):
-                raise  # the machine's fault, which must not cost points
             text = f"{type(error).__name__}: {error}"[:200]
+            code = getattr(error.__cause__ or error, "errno", None)
+            if code in (EMFILE, ENFILE, ENOMEM) or "can't start new thread" in text:
+                raise OSError(text) from error  # the machine must not cost points
             self.sandbox.add_notice(f"check {check.id} itself failed: {text}")
             reason = "the check could not interpret what your code did"
             return Verdict(seed=case.seed, stopped=reason)

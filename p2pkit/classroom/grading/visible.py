@@ -159,8 +159,7 @@ def _run(command: list[str], place: Path, limit_s: float) -> bool:
 
 def _pytest() -> list[str]:
     return [
-        sys.executable, "-c", PYTEST_SCRIPT, "-q", "-p", "no:cacheprovider", "-p",
-        "nbval",
+        sys.executable, "-c", PYTEST_SCRIPT, "-q", "-p", "no:cacheprovider", "-pnbval",
         "--nbval-lax", "--nbval-current-env", f"--nbval-cell-timeout={CELL_TIMEOUT_S}",
         "-c", os.devnull, "--rootdir=.", "--confcutdir=.", "--junitxml=report.xml",
         "lab.ipynb",
@@ -169,13 +168,12 @@ def _pytest() -> list[str]:
 
 def _environment(place: Path) -> dict[str, str]:
     """Return the few variables that a kernel needs; none of the teacher's secrets."""
-    found = [one for one in sys.path if one]
     return {
         "HOME": str(place), "TMPDIR": str(place), "JUPYTER_RUNTIME_DIR": str(place),
         "IPYTHONDIR": str(place), "MPLCONFIGDIR": str(place), "LANG": "C.UTF-8",
-        "PATH": os.path.dirname(sys.executable), "PYTHONPATH": os.pathsep.join(found),
-        "PYTHONNOUSERSITE": "1", "PYTHONDONTWRITEBYTECODE": "1",
-        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", NO_PICTURES: "1",
+        "PATH": os.path.dirname(sys.executable), "PYTHONNOUSERSITE": "1",
+        "PYTHONPATH": os.pathsep.join(filter(None, sys.path)), NO_PICTURES: "1",
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONDONTWRITEBYTECODE": "1",
         "LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", ""),
     }  # fmt: skip
 

@@ -5,6 +5,7 @@ Small submissions of lab 0 are released, submitted, graded and reported end to e
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import subprocess
@@ -16,11 +17,14 @@ import nbformat
 import pytest
 from typer.testing import CliRunner
 
-from p2pkit.classroom.grading.grader import WRONG_TICKET
+from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
+from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
 from p2pkit.classroom.labs import find
+from p2pkit.classroom.labs.check import Check
 from p2pkit.classroom.labs.lab import ticket_of
 from p2pkit.cli.app import app
+from p2pkit.core import TransportError
 from tests.classroom.grading.cheats.builders import COURSE, bytes_of, cell, solved
 from tests.support.sandbox import needs_sandbox
 
@@ -221,3 +225,23 @@ def test_a_limit_on_open_files_never_costs_points(tmp_path, option, is_graded):
     assert "Traceback" not in run.stderr
     assert ("100 of 100 points" if is_graded else "not graded") in run.stderr
     assert ("ulimit -n" in run.stderr, run.returncode) == (not is_graded, not is_graded)
+
+
+@needs_sandbox
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        (RuntimeError("can't start new thread"), None),
+        (TransportError("no socket is left"), OSError(errno.EMFILE, "too many")),
+    ],
+)
+def test_a_limit_that_a_check_meets_gives_no_grade(monkeypatch, error, cause):
+    def examine(*_):
+        raise error from cause
+
+    monkeypatch.setattr(Check, "examine", examine)
+    submission = Submission(student="ada", slug=SLUG, path=Path("lab.ipynb"))
+
+    with pytest.raises(OSError, match=str(error)):
+        Grader(COURSE, SLUG, Policy()).grade(submission, bytes_of(solved(SLUG)))
