@@ -364,8 +364,7 @@ def _in_same_format(page: str, name: str, submitted: str) -> str | bytes:
     """Return a page in the submitted file's format, since Canvas reuses its name."""
     if submitted.lower().endswith(".zip"):
         return zipped({name: page})
-    body = page.partition("<body>")[2].rpartition("</body>")[0]
-    data = {"text/html": body}
+    data = {"text/html": page.partition("<body>")[2].rpartition("</body>")[0]}
     output = {"output_type": "display_data", "metadata": {}, "data": data}
     cell: dict[str, object] = {
         "cell_type": "code", "execution_count": None, "metadata": {},

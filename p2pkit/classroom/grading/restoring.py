@@ -154,8 +154,7 @@ def _require_lab(places: list[_Cell], originals: _Originals, slug: str) -> None:
     """Reject a notebook of another lab; cell names alone are not unique to a lab."""
     answers = {name for name, (_, mark) in originals.items() if mark.solution}
     found = answers & {one.name for one in places}
-    text = "\n".join(one.cell.source for one in places)
-    labs = set(LAB_NAME.findall(text))
+    labs = set(LAB_NAME.findall("\n".join(one.cell.source for one in places)))
     enough = 1 if slug in labs else MIN_SHARE * len(answers)
     if len(found) < enough or (labs and slug not in labs):
         reason = f"not a notebook of {slug}: the lab's exercise cells are missing"

@@ -138,8 +138,7 @@ def settings_in(path: Path | None = None) -> Settings:
         settings = msgspec.convert(_with_times(data), Settings, dec_hook=decode)
         for slug, lab in settings.labs.items():
             if lab.late:
-                given = data["labs"][slug]["late"]
-                late = structs.replace(settings.late, **given)
+                late = structs.replace(settings.late, **data["labs"][slug]["late"])
                 settings.labs[slug] = structs.replace(lab, late=late)
     except (ValueError, msgspec.ValidationError) as error:
         reason = f"{path} is invalid: {error}; docs/teachers.md lists the settings"

@@ -440,8 +440,7 @@ class ZygoteClient:
             while part := self._control.recv(1 << 16):
                 output += part
         text = output.removeprefix(zygote.CRASH_MARKER).decode("utf-8", "replace")
-        cause = text.strip().rpartition("\n")[2] or "no cause is known"
-        reason = f"the sandbox's fork server has ended ({cause})"
+        reason = ": ".join(["the sandbox's fork server ended", *text.splitlines()[-1:]])
         self._failure = self._failure or SandboxUnavailable(reason)
         return self._failure
 

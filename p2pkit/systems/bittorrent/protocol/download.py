@@ -67,7 +67,7 @@ class Downloader:
                 return
             if not peer.outstanding:
                 peer.last_block_s = self.ctx.now()  # its timeout starts now
-                if any(request in one.outstanding for one in self.neighbors.values()):
+                if self._is_requested(request):
                     self._duplicated.add(request)
             peer.outstanding[request] = self.ctx.now()
             self.ctx.send(peer.stream, request)
@@ -87,6 +87,9 @@ class Downloader:
                     self._duplicated.add(request)
                     self.picker.release(request)
         self._request_from_idle()
+
+    def _is_requested(self, request: m.Request) -> bool:
+        return any(request in one.outstanding for one in self.neighbors.values())
 
     def on_piece(self, peer: Neighbor, message: m.Piece) -> bool:
         """Store a missing block; return whether it completes a verified piece."""
