@@ -103,7 +103,8 @@ def _copy(source: Path, target: Path, *, with_labs: bool) -> None:
         if not with_labs:
             files = {k.removeprefix(f"{LECTURES}/"): v for k, v in files.items()}
         for name in update(target, files):
-            warn(f"kept your edited {target / name}; rename it to get the new version")
+            why = "rename it to get the new one" if name in files else "it is obsolete"
+            warn(f"kept your edited {target / name}; {why}")
     except ValueError as error:
         fail(str(error))
     except OSError as error:

@@ -12,7 +12,7 @@ import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from multiprocessing import connection, get_context, resource_tracker
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -183,12 +183,12 @@ class Batch:
             taken = Counter(job.processor for job in self._running.values())
             processor = min(self._processors, key=lambda one: taken[one], default=None)
             process = self._context.Process(target=grade, args=(task, processor))
-            with _safe_path():
+            with _safe_path(), ExitStack() as stack:
                 resource_tracker.ensure_running()  # first, as it unblocks SIGINT
                 # Block SIGINT until the child has its handler, in the fork server too.
                 usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+                stack.callback(signal.pthread_sigmask, signal.SIG_SETMASK, usual)
                 process.start()
-            signal.pthread_sigmask(signal.SIG_SETMASK, usual)
             job = _Job(process, task, time.monotonic(), processor)
             self._running[process.sentinel] = job
 
@@ -238,7 +238,7 @@ class Batch:
         submission, code = task.submission, process.exitcode
         why = f"grading it took more than {TIMEOUT_S:g} s"
         if took_s < TIMEOUT_S:
-            why = f"the grader failed with exit status {code}: grade it again"
+            why = f"the grader exited with status {code}: see stderr and grade it again"
             if code == 0:
                 why = "the lab or the file changed during grading: grade it again"
         try:

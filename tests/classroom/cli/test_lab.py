@@ -68,13 +68,14 @@ def copied_earlier(checkout, name, text):
         (checkout / folder / name).write_text(content)
 
 
-def test_copies_of_dropped_lectures_are_removed_unless_edited(here, checkout):
+def test_copies_of_dropped_lectures_are_removed_unless_edited(here, checkout, capsys):
     copied_earlier(checkout, "pastry.ipynb", "mine")
     copied_earlier(checkout, "tapestry.ipynb", "as copied")
 
     root_of(None, checkout)
 
     assert [one.read_text() for one in checkout.glob("lectures/*.ipynb")] == ["mine"]
+    assert "pastry.ipynb; it is obsolete" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("old", ["chord.ipynb", "2_tables/06_chord.ipynb"])

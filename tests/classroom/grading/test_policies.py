@@ -179,6 +179,24 @@ def test_report_names_an_unfinished_nbval_run(tmp_path, monkeypatch):
     assert graded.failed_checks("ada") == []
 
 
+@needs_sandbox
+@pytest.mark.slow
+def test_notebooks_are_not_run_if_they_could_read_a_gradebook(tmp_path, monkeypatch):
+    (readable := tmp_path / "site-packages").mkdir()
+    for table in (tmp_path / "roster.csv", readable / "book.csv"):
+        table.write_text("id,name\nada,Ada\n")
+    lab = f'labs.{SLUG}.gradebook = "site-packages/book.csv"'
+    (tmp_path / "course.toml").write_text(f'roster = "roster.csv"\n{lab}\n')
+    monkeypatch.syspath_prepend(readable)
+    monkeypatch.chdir(tmp_path)
+    hand_in(tmp_path, "ada", solved(SLUG))
+
+    graded = Graded(tmp_path, "--nbval")
+
+    assert f"book.csv; move it out of {readable}" in graded.run.stderr
+    assert graded.results["ada"]["earned"] == 100
+
+
 def test_missing_nbval_is_named_before_anything_is_graded(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "nbval", None)
     hand_in(tmp_path, "ada", solved(SLUG))
