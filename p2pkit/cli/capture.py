@@ -54,8 +54,7 @@ def capture_cluster(
             cluster.add(nodes - first)
         cluster.wait_ready()
         if verb is not None:
-            result = cluster.call(nodes // 2, verb, tuple(args))
-            say(json.dumps(to_json(result)))
+            say(json.dumps(to_json(cluster.call(nodes // 2, verb, tuple(args)))))
         if verb is None or seconds is not None:
             _wait(seconds)
     _print_summary(packets)

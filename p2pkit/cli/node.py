@@ -72,8 +72,7 @@ class NodePlan:
         at = parse_address(listen) if listen is not None else loopback_for(contacts)
         for address in (at, *contacts):
             require_loopback(address, outside=outside)
-        config = settings(kind.Config, given)
-        return cls(protocol, kind, at, contacts, config, outside)
+        return cls(protocol, kind, at, contacts, settings(kind.Config, given), outside)
 
     def address(self, text: str | None) -> Address | None:
         """Parse an optional extra listen address, with the same loopback check."""

@@ -185,8 +185,7 @@ class RealCarrier:
         try:
             # Paused hosts cannot answer; the others do so in milliseconds.
             hosts = sorted(self._up - self._paused)
-            last = [self.begin(host, "flush") for host in hosts]
-            self.wait(last, FLUSH_TIMEOUT_S)
+            self.wait([self.begin(host, "flush") for host in hosts], FLUSH_TIMEOUT_S)
             self._programs.close()
         finally:
             self._controller.close()

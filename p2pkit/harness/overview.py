@@ -73,8 +73,7 @@ class Overview(Chart):
 
     def _layers(self, diagram: list[str]) -> list[str]:
         below = [*self._faults(), *self._draw_roles(), *self._draw_highlights()]
-        above = [*self._draw_events(), *self._draw_violation()]
-        return [*below, *diagram, *above]
+        return [*below, *diagram, *self._draw_events(), *self._draw_violation()]
 
     def _draw_axis(self) -> list[str]:
         floor, shapes, free = self._bottom, list[str](), 0.0

@@ -146,8 +146,7 @@ def _states_html(timeline: Timeline) -> Iterator[str]:
     when = "at the violation" if timeline.broke_s < inf else "at the end"
     yield f"<h2>State {when}</h2>"
     titles = [f"{x.node} (down)" if x.is_down else x.node for x in states]
-    heads = "".join(f"<th>{escape(one)}</th>" for one in ("attribute", *titles))
-    rows = [heads]
+    rows = ["".join(f"<th>{escape(one)}</th>" for one in ("attribute", *titles))]
     for name in names:
         values = (truncate(format_value(x.values.get(name)), 1000) for x in states)
         cells = "".join(f"<td>{escape(one)}</td>" for one in values)

@@ -184,8 +184,7 @@ class Shrinker:
         Removing a step changes the timing of later messages, so the remaining steps
         may fail only with other delays.
         """
-        sent = self.played.counters.sent.values()
-        messages = 1 + sum(one.messages for one in sent)
+        messages = 1 + sum(one.messages for one in self.played.counters.sent.values())
         affordable = MESSAGE_BUDGET // (messages * (1 + len(self.played.case.steps)))
         return [self.played.case.luck, *range(sorted([*SEED_LIMITS, affordable])[1])]
 

@@ -205,8 +205,7 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
 
 def labels(snapshot: Snapshot) -> dict[Any, str]:
     """Return the name of each node by its id and by its address, for `hops_of`."""
-    by_address = {node.address: node.name for node in snapshot.nodes}
-    return {**by_address, **names(snapshot)}
+    return {node.address: node.name for node in snapshot.nodes} | names(snapshot)
 
 
 def hops_of(

@@ -138,8 +138,7 @@ class Simulation:
 
     def advance(self, seconds: float) -> None:
         """Advance virtual time by `seconds`."""
-        until_s = self.scheduler.now_s + seconds
-        self._run_batches(until_s, lambda: False)
+        self._run_batches(self.scheduler.now_s + seconds, lambda: False)
 
     def run_until(self, condition: Callable[[], bool], limit_s: float) -> bool:
         """Run until `condition` holds, checking it after every event.

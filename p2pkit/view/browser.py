@@ -198,8 +198,7 @@ def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any
         place = _scaled(places.get(node.name, (0.0, 0.0)))
         title = f"{node.name} {short(node.id)}"
         network.add_node(node.name, label=" ", title=title, **place)
-    pairs = dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges)
-    for a, b in pairs:
+    for a, b in dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges):
         if a in scene.nodes and b in scene.nodes:
             network.add_edge(a, b, id=f"{a}\n{b}", width=1, arrows="")
     nodes, edges, *_ = network.get_network_data()

@@ -57,8 +57,7 @@ class Replay:
         pair = {self._nodes[a].name, self._nodes[b].name}
         mine = table[table.source.isin(pair) & table.destination.isin(pair)]
         groups = mine.groupby("type", observed=True).payload_bytes
-        sums = groups.agg(["size", "sum"]).reset_index()
-        rows = sums.itertuples(index=False)
+        rows = groups.agg(["size", "sum"]).reset_index().itertuples(index=False)
         return {str(kind): Tally(int(count), int(size)) for kind, count, size in rows}
 
     def __iter__(self) -> Iterator[NodeFrame]:

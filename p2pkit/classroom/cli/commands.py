@@ -92,9 +92,12 @@ def probe_grading() -> tuple[str, str, str]:
     """Check whether `p2pkit grade` can isolate student code."""
     from p2pkit.classroom.grading.visible import why_not_visible
     from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
+    from p2pkit.cli.doctor import package
 
     if why := why_no_sandbox():
         return "missing", why, "Grade on Linux; there, check the limits in ulimit -a."
+    if (found := package("nbformat", "student", "grading"))[0] != "ok":
+        return found
     if why := why_not_visible():
         return "limited", "grades are the same, but nbval cannot run notebooks", why
     return "ok", "sandbox for code and for notebooks", ""

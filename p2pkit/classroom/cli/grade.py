@@ -93,6 +93,7 @@ def grade(
     from p2pkit.classroom.grading.folder import GradesFolder
     from p2pkit.classroom.grading.grader import Policy, key_of
     from p2pkit.classroom.grading.overrides import overrides_in
+    from p2pkit.classroom.grading.settings import FILE
     from p2pkit.classroom.grading.visible import why_not_visible
     from p2pkit.core.libraries import load
 
@@ -147,8 +148,9 @@ def grade(
     for line in caveats:
         warn(line)
     confidential = [settings.secret_file, settings.course, out, *(submissions or ())]
-    confidential += [settings.roster, settings.names, settings.overrides, settings_file]
+    confidential += [settings.roster, settings.names, settings.overrides]
     confidential += [one.gradebook for one in settings.labs.values()]
+    confidential += [settings_file or (FILE if FILE.is_file() else None)]
     if todo and visible and not trust and (why := why_not_visible(confidential)):
         warn(f"notebooks are graded, but not run from top to bottom: {why}")
         visible = False

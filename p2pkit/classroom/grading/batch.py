@@ -13,6 +13,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import pairwise
 from multiprocessing import connection, get_context, resource_tracker
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -40,6 +41,8 @@ INTERRUPTED = 130
 
 TIMEOUT_S = 2400.0
 """Total time limit for one submission; its checks have their own limits."""
+
+_MAX_PAUSE_S = 5.0  # a grader that stood still for longer may have missed time limits
 
 
 class Task(msgspec.Struct, frozen=True):
@@ -83,11 +86,18 @@ def grade(task: Task, processor: int | None = None) -> Record:
     data = notebooks.content(submission.path)
     grader = Grader(course, submission.slug, task.policy)
     raise_file_limit()  # each node's process has a socket here
+    idle = [_idle_s()]  # sampled each second, so a suspension shows as a jump
+    signal.signal(signal.SIGALRM, lambda *_: idle.append(_idle_s()))
+    signal.setitimer(signal.ITIMER_REAL, 1.0, 1.0)
     try:
         result = grader.grade(submission, data)
     except (SandboxUnavailable, OSError) as error:
-        why = f"cannot grade {submission.name}: {error}; raise ulimit -n and ulimit -u"
-        raise SystemExit(why + ", or lower --jobs") from None
+        why = f"cannot grade {submission.name}: {error}; free memory, raise ulimit -n"
+        raise SystemExit(why + " and ulimit -u, or lower --jobs") from None
+    pause_s = max(b - a for a, b in pairwise([*idle, _idle_s()]))
+    if pause_s > _MAX_PAUSE_S and result.earned < result.points:
+        why = f"grading {submission.name} stood still for {pause_s:.0f} s"
+        raise SystemExit(why + ", which may have cost points; grade it again")
     visible = None
     if task.visible and not result.refused:
         notebook = grader.restore(grader.ticket_holder(submission, data), data).notebook
@@ -96,6 +106,10 @@ def grade(task: Task, processor: int | None = None) -> Record:
     record = Record(task.key(data), result, visible)
     Store(task.store).put(submission, record)
     return record
+
+
+def _idle_s() -> float:
+    return time.monotonic() - time.process_time()
 
 
 class _Job(NamedTuple):

@@ -234,8 +234,7 @@ def _allow(ruleset: int, path: Path, access: int) -> None:
 
 
 def _syscall(*arguments: int | bytes) -> int:
-    libc = ctypes.CDLL(None, use_errno=True)
-    result = int(libc.syscall(*arguments))
+    result = int(ctypes.CDLL(None, use_errno=True).syscall(*arguments))
     if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, f"landlock: {os.strerror(number)}")

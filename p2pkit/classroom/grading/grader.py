@@ -257,8 +257,7 @@ class Examiner:
         """
         hidden, ticket = self.hidden.get(check.id, ()), self.tickets.visible
         at_once = bool(hidden) and check.kind != "sockets"
-        visible = self.lab.case(check.id, ticket)
-        cases = [self._examine(check, visible, within, at_once)]
+        cases = [self._examine(check, self.lab.case(check.id, ticket), within, at_once)]
         if cases[0].verdict.share > 0:
             for one in hidden:
                 case = self.lab.case(check.id, ticket, self.tickets.hidden, one.given)

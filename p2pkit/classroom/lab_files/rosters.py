@@ -159,8 +159,7 @@ def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
     known = ID_HEADINGS | OTHER_HEADINGS | ROLE_HEADINGS
     for wanted in [{plain_word(column)}] if column else [ID_HEADINGS, {"student"}]:
         for at, row in enumerate(rows[:MAX_TITLE_ROWS]):
-            words = [plain_word(cell) for cell in row]
-            if not wanted & {*words}:
+            if not wanted & {plain_word(cell) for cell in row}:
                 continue
             # "Student" may be a value of the column Role, below the real headings.
             is_data = any(

@@ -163,8 +163,7 @@ def _graph(seed: int, n: int) -> nx.Graph[str]:
 def _giant_share(seed: int, n: int, share: float) -> float:
     """Return the largest component's share of a regular graph after node failures."""
     graph = _graph(seed, n)
-    gone = seeded(seed, "dead").sample(list(graph), round(share * n))
-    graph.remove_nodes_from(gone)
+    graph.remove_nodes_from(seeded(seed, "dead").sample(list(graph), round(share * n)))
     parts = [len(part) for part in nx.connected_components(graph)]
     return max(parts, default=0) / max(1, len(graph))
 

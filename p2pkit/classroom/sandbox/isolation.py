@@ -229,7 +229,7 @@ class Isolation:
         The child is then killed when its zygote exits, and can make only the allowed
         system calls.
         """
-        set_rlimit("RLIMIT_CPU", cpu_s)
+        set_rlimit("RLIMIT_CPU", cpu_s, 1)  # SIGXCPU, unlike SIGKILL, names the cause
         if self._mapped_bytes:
             set_rlimit("RLIMIT_AS", self._mapped_bytes + memory_bytes)
         die_with_parent(self._zygote_pid)
@@ -283,15 +283,15 @@ def _drop_root() -> None:
         os.setresuid(NOBODY_UID, NOBODY_UID, NOBODY_UID)
 
 
-def set_rlimit(name: str, value: int) -> None:
-    """Set a resource limit, capped at the current hard limit.
+def set_rlimit(name: str, value: int, _margin: int = 0) -> None:
+    """Set a soft limit, and the hard one `_margin` above; neither exceeds the old one.
 
     Raises `ValueError` if the system rejects it, as macOS does for ``RLIMIT_AS``.
     """
     which = getattr(resource, name)
     _, hard = resource.getrlimit(which)
-    value = value if hard == resource.RLIM_INFINITY else min(value, hard)
-    resource.setrlimit(which, (value, value))
+    most = sys.maxsize if hard == resource.RLIM_INFINITY else hard
+    resource.setrlimit(which, (min(value, most), min(value + _margin, most)))
 
 
 def _mapped_bytes() -> int:

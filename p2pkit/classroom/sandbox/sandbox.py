@@ -339,12 +339,14 @@ class ChildConnection:
         """Terminate the process now; return how it died, or else the given reason."""
         death, limit_s = self.sandbox.end(self.number), self.limits.cpu_s
         # The kernel accounts CPU time differently for the limit and for the report.
-        was_spent = death.signal == signal.SIGKILL and not death.was_ours
-        if was_spent or death.cpu_s > limit_s - 0.5:
+        if death.signal == signal.SIGXCPU or death.cpu_s > limit_s - 0.5:
             self.was_fatal = True
             return f"used more than {limit_s} s of processor time: {ENDLESS_HINT}"
         if death.signal and not death.was_ours:
-            return f"was ended by {signal_name(death.signal)}"
+            why = f"was ended by {signal_name(death.signal)}"
+            if death.signal in (signal.SIGKILL, signal.SIGTERM):  # no child sends these
+                failure = SandboxUnavailable(f"a node {why} from outside")
+                self.sandbox._node_zygote._failure = failure  # raised when it closes
         return why or f"ended itself with status {death.status}"
 
     def _validate(self, answer: wire.Answer) -> None:

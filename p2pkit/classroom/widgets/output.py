@@ -120,8 +120,7 @@ def column(kind: str, children: list[Any]) -> Any:
 
 def html_widget(html: str = "") -> Any:
     """Return an HTML widget styled like a Markdown cell."""
-    widget = load("ipywidgets", "notebook").HTML(html)
-    return widget.add_class("jp-RenderedHTMLCommon")
+    return load("ipywidgets", "notebook").HTML(html).add_class("jp-RenderedHTMLCommon")
 
 
 def markdown(text: str) -> str:

@@ -530,8 +530,7 @@ class Sampler:
 
     def _sample_sent(self, name: str, to: Address, message: Any, data: bytes) -> None:
         kind, at_s = message.__class__.__name__, self._now()
-        seen = Sighting(at_s, name, to, "sent", kind, data)
-        self._store_sighting(seen)
+        self._store_sighting(Sighting(at_s, name, to, "sent", kind, data))
         if self._window_left:
             self._window_left -= 1
         if self._send_quota:

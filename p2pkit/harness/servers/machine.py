@@ -82,8 +82,7 @@ class Machine:
             raise ServerFailed(str(error)) from None
         self._loop.add_reader(self.interface.fileno(), self._forward)
         self._poll(self.program)
-        until_s = self._ctx.now() + server.start_timeout_s
-        self._probe(started, until_s, is_restart)
+        self._probe(started, self._ctx.now() + server.start_timeout_s, is_restart)
         started.then(lambda _: self._poll_status())
         return started
 

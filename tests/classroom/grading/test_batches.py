@@ -6,6 +6,7 @@ import csv
 import io
 import json
 import os
+import pickle
 import signal
 import subprocess
 import sys
@@ -13,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.batch import Batch, Outcome, Task
+from p2pkit.classroom.grading.batch import _MAX_PAUSE_S, Batch, Outcome, Task
 from p2pkit.classroom.grading.grader import Policy
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
@@ -23,6 +24,7 @@ from tests.classroom.grading.cheats.builders import (
     COURSE,
     SLUG,
     bytes_of,
+    solved,
     stub,
     table_of,
 )
@@ -105,6 +107,39 @@ def test_killed_batch_resumes_with_identical_results(tmp_path: Path) -> None:
     assert "(0 unchanged" not in output
     for name in ("grades.csv", "grades.json", "junit.xml"):
         assert (cut / "out" / name).read_bytes() == (whole / "out" / name).read_bytes()
+
+
+STOPS_ITSELF = """
+import pickle, signal, sys
+from p2pkit.classroom.grading import batch
+
+def grade(*args, usual=batch.Grader.grade):
+    signal.raise_signal(signal.SIGSTOP)
+    return usual(*args)
+
+batch.Grader.grade = grade
+batch.grade(pickle.loads(bytes.fromhex(sys.argv[1])))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_solved", [False, True])
+def test_a_suspended_grader_stores_nothing_but_full_points(tmp_path, is_solved):
+    slug = "lab0_wire" if is_solved else SLUG
+    path = tmp_path / "ada.ipynb"
+    path.write_bytes(bytes_of(solved(slug) if is_solved else stub()))
+    task = Task(Submission(path, "ada", slug), COURSE.root, tmp_path, Policy(), False)
+    command = [sys.executable, "-c", STOPS_ITSELF, pickle.dumps(task).hex()]
+
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as grader:
+        os.waitpid(grader.pid, os.WUNTRACED)
+        with pytest.raises(subprocess.TimeoutExpired):
+            grader.wait(_MAX_PAUSE_S + 0.5)
+        grader.send_signal(signal.SIGCONT)
+        said = grader.communicate()[1]
+
+    assert ("stood still" in said, grader.returncode) == (not is_solved, not is_solved)
+    assert any(tmp_path.glob("*.json")) == is_solved
 
 
 class InterruptOnDelete:

@@ -197,6 +197,18 @@ def test_notebooks_are_not_run_if_they_could_read_a_gradebook(tmp_path, monkeypa
     assert graded.results["ada"]["earned"] == 100
 
 
+@needs_sandbox
+@pytest.mark.slow
+def test_notebooks_are_not_run_if_they_could_read_the_settings(tmp_path, monkeypatch):
+    (readable := tmp_path / "site-packages").mkdir()
+    (readable / "course.toml").touch()
+    monkeypatch.syspath_prepend(readable)
+    monkeypatch.chdir(readable)
+    hand_in(tmp_path, "ada", solved(SLUG))
+
+    assert "could read course.toml" in Graded(tmp_path, "--nbval").run.stderr
+
+
 def test_missing_nbval_is_named_before_anything_is_graded(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "nbval", None)
     hand_in(tmp_path, "ada", solved(SLUG))

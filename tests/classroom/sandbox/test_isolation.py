@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import signal
 from collections.abc import Iterator
 
 import psutil
@@ -10,9 +11,10 @@ import pytest
 
 from p2pkit.classroom.sandbox import isolation
 from p2pkit.classroom.sandbox.isolation import Allowance
-from p2pkit.classroom.sandbox.sandbox import SandboxSubject
+from p2pkit.classroom.sandbox.sandbox import SandboxSubject, SandboxUnavailable
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError
+from tests.support.leaks import until
 from tests.support.sandbox import needs_sandbox, sandbox_of
 
 needs_x86 = pytest.mark.skipif(
@@ -198,6 +200,24 @@ def test_closing_the_sandbox_terminates_all_processes() -> None:
     assert zygote.poll() is not None
     gone, alive = psutil.wait_procs(tree, timeout=5)
     assert (len(gone), alive) == (4, [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+def test_a_kill_from_outside_is_not_the_students_fault(number):
+    def kill_a_node():
+        with sandbox_of("x = 1") as sandbox:
+            child = sandbox.child()
+            child.ask(0.0, "value", "x")
+            tree = psutil.Process(sandbox._process.pid).children()
+            node = max(tree, key=lambda one: (one.create_time(), one.pid))
+            node.send_signal(number)
+            until(lambda: node.status() == psutil.STATUS_ZOMBIE, 10.0)
+            with pytest.raises(StudentError):  # which a check takes for a mistake
+                child.ask(0.0, "value", "x")
+
+    with pytest.raises(SandboxUnavailable, match=f"{number.name} from outside"):
+        kill_a_node()
 
 
 EVERY_CALL = f"""

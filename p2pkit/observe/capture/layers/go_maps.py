@@ -66,8 +66,7 @@ class GoMap(KeyedPacket):
         if end == INCOMPLETE:
             reason = "the map does not end here"
             raise IncompleteMessage(reason)
-        found = msgspec.msgpack.decode(data[:end], type=dict[str, Msgpack])
-        return found, data[end:]
+        return msgspec.msgpack.decode(data[:end], type=dict[str, Msgpack]), data[end:]
 
     @classmethod
     def pack(cls, values: dict[str, Any]) -> bytes:
