@@ -5,7 +5,9 @@ import sys
 
 import pytest
 
+from p2pkit.classroom.cli.commands import probe_grading
 from p2pkit.cli import doctor
+from tests.support.sandbox import needs_sandbox
 
 
 def test_table_keeps_the_bracketed_name_of_a_pip_extra(monkeypatch, capsys):
@@ -48,3 +50,14 @@ def test_advice_says_that_pip_may_skip_a_package(monkeypatch, name):
     monkeypatch.setattr(doctor, "find_spec", lambda _: None)
 
     assert "not built for every platform" in doctor.CHECKS[name]()[2]
+
+
+@needs_sandbox
+@pytest.mark.slow
+def test_grading_names_its_extra_on_a_plain_install(monkeypatch):
+    monkeypatch.setattr(doctor, "find_spec", lambda _: None)
+
+    state, _, advice = probe_grading()
+
+    assert state == "missing"
+    assert "[student]" in advice
