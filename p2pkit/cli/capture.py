@@ -54,7 +54,8 @@ def capture_cluster(
             cluster.add(nodes - first)
         cluster.wait_ready()
         if verb is not None:
-            say(json.dumps(to_json(cluster.call(nodes // 2, verb, tuple(args)))))
+            result = cluster.call(nodes // 2, verb, tuple(args))
+            say(json.dumps(to_json(result)))
         if verb is None or seconds is not None:
             _wait(seconds)
     _print_summary(packets)

@@ -81,7 +81,8 @@ def _message_rates(
         row = sums.setdefault(flight.kind or "not decoded", [0.0] * steps)
         amount = 1 if what == "messages" else len(flight.data)
         row[min(int((flight.at_s - first_s) / step_s), steps - 1)] += amount / step_s
-    return Rates([first_s + i * step_s for i in range(steps + 1)], _largest_first(sums))
+    edges_s = [first_s + i * step_s for i in range(steps + 1)]
+    return Rates(edges_s, _largest_first(sums))
 
 
 def _sample_rates(samples: Sequence[tuple[float, Mapping[str, float]]]) -> Rates:

@@ -42,7 +42,7 @@ INTERRUPTED = 130
 TIMEOUT_S = 2400.0
 """Total time limit for one submission; its checks have their own limits."""
 
-_MAX_PAUSE_S = 5.0  # a grader that stood still for longer may have missed time limits
+_MAX_PAUSE_S = 1.0  # if the grader stands still for longer, a check on sockets may fail
 
 
 class Task(msgspec.Struct, frozen=True):
@@ -86,18 +86,23 @@ def grade(task: Task, processor: int | None = None) -> Record:
     data = notebooks.content(submission.path)
     grader = Grader(course, submission.slug, task.policy)
     raise_file_limit()  # each node's process has a socket here
-    idle = [_idle_s()]  # sampled each second, so a suspension shows as a jump
+    idle: list[float] = []  # sampled, so that a suspension shows as a jump
     signal.signal(signal.SIGALRM, lambda *_: idle.append(_idle_s()))
-    signal.setitimer(signal.ITIMER_REAL, 1.0, 1.0)
-    try:
-        result = grader.grade(submission, data)
-    except (SandboxUnavailable, OSError) as error:
-        why = f"cannot grade {submission.name}: {error}; free memory, raise ulimit -n"
-        raise SystemExit(why + " and ulimit -u, or lower --jobs") from None
-    pause_s = max(b - a for a, b in pairwise([*idle, _idle_s()]))
-    if pause_s > _MAX_PAUSE_S and result.earned < result.points:
-        why = f"grading {submission.name} stood still for {pause_s:.0f} s"
-        raise SystemExit(why + ", which may have cost points; grade it again")
+    signal.setitimer(signal.ITIMER_REAL, 0.1, 0.1)
+    for _ in range(3):
+        idle[:] = [_idle_s()]
+        try:
+            result = grader.grade(submission, data)
+        except (SandboxUnavailable, OSError) as error:
+            why = f"cannot grade {submission.name}: {error}; free memory, raise ulimit"
+            raise SystemExit(why + " -n and ulimit -u, or lower --jobs") from None
+        pause_s = max(b - a for a, b in pairwise([*idle, _idle_s()]))
+        if pause_s < _MAX_PAUSE_S or result.earned == result.points:
+            break
+    else:
+        why = f"cannot grade {submission.name}: the grader stood still in three tries"
+        raise SystemExit(why + ", which may cost points; use a less busy machine")
+    signal.setitimer(signal.ITIMER_REAL, 0)
     visible = None
     if task.visible and not result.refused:
         notebook = grader.restore(grader.ticket_holder(submission, data), data).notebook

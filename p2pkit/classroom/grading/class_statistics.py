@@ -153,5 +153,6 @@ def _failures(result: Result) -> list[tuple[str, str]]:
         findings = [one for verdict in verdicts for one in verdict.findings]
         claims = [one.claim for one in findings if not one.holds]
         stopped = [f"not examined: {one.stopped}" for one in verdicts if one.stopped]
-        found += [(check.id, what) for what in claims or stopped or [check.sentence]]
+        whats = claims or stopped or [check.sentence]
+        found += [(check.id, what) for what in whats]
     return found

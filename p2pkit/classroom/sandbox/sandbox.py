@@ -27,14 +27,10 @@ from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
 from p2pkit.core.context import StreamContext
 from p2pkit.core.driver import signal_name
 from p2pkit.harness.scenario import ProtocolSpec
-from p2pkit.harness.subject import (
-    Examined,
-    NeverEnds,
-    NotWritten,
-    StudentError,
-    is_within,
-    with_face,
-)
+
+from p2pkit.harness.subject import (  # isort: skip
+    Examined, NeverEnds, NotWritten, StudentError, is_within, with_face,
+)  # fmt: skip
 from p2pkit.net.node import NetContext
 
 TOTAL_MEMORY_BYTES = 1024 * MIB

@@ -24,7 +24,6 @@ from tests.classroom.grading.cheats.builders import (
     COURSE,
     SLUG,
     bytes_of,
-    solved,
     stub,
     table_of,
 )
@@ -112,34 +111,46 @@ def test_killed_batch_resumes_with_identical_results(tmp_path: Path) -> None:
 STOPS_ITSELF = """
 import pickle, signal, sys
 from p2pkit.classroom.grading import batch
+from p2pkit.classroom.grading.results import Result
 
-def grade(*args, usual=batch.Grader.grade):
-    signal.raise_signal(signal.SIGSTOP)
-    return usual(*args)
+task, earned, stops = pickle.loads(bytes.fromhex(sys.argv[1]))
+tries = iter(earned)
+
+def grade(self, submission, data):
+    if stops.pop(0):
+        signal.raise_signal(signal.SIGSTOP)
+    return Result(submission.student, submission.slug, "", 100.0, next(tries))
 
 batch.Grader.grade = grade
-batch.grade(pickle.loads(bytes.fromhex(sys.argv[1])))
+print(batch.grade(task).result.earned)
 """
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_solved", [False, True])
-def test_a_suspended_grader_stores_nothing_but_full_points(tmp_path, is_solved):
-    slug = "lab0_wire" if is_solved else SLUG
-    path = tmp_path / "ada.ipynb"
-    path.write_bytes(bytes_of(solved(slug) if is_solved else stub()))
-    task = Task(Submission(path, "ada", slug), COURSE.root, tmp_path, Policy(), False)
-    command = [sys.executable, "-c", STOPS_ITSELF, pickle.dumps(task).hex()]
+@pytest.mark.parametrize(
+    ("earned", "stops", "said"),
+    [
+        ([100], [True], "100"),
+        ([50, 80, 80], [True, False, False], "80"),
+        ([50, 50, 50], [True, True, True], "stood still in three tries"),
+    ],
+)
+def test_points_lost_in_a_pause_are_not_stored(tmp_path, earned, stops, said):
+    words = pickle.dumps((*tasks_in(tmp_path, ["ada"]), earned, stops)).hex()
+    command = [sys.executable, "-c", STOPS_ITSELF, words]
 
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as grader:
-        os.waitpid(grader.pid, os.WUNTRACED)
-        with pytest.raises(subprocess.TimeoutExpired):
-            grader.wait(_MAX_PAUSE_S + 0.5)
-        grader.send_signal(signal.SIGCONT)
-        said = grader.communicate()[1]
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as grader:
+        for _ in range(sum(stops)):
+            os.waitpid(grader.pid, os.WUNTRACED)
+            with pytest.raises(subprocess.TimeoutExpired):
+                grader.wait(_MAX_PAUSE_S + 0.2)
+            grader.send_signal(signal.SIGCONT)
+        output = grader.communicate()[0]
 
-    assert ("stood still" in said, grader.returncode) == (not is_solved, not is_solved)
-    assert any(tmp_path.glob("*.json")) == is_solved
+    assert said in output
+    assert any(tmp_path.glob("journal/*.json")) == said.isdigit()
 
 
 class InterruptOnDelete:
