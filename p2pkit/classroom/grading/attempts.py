@@ -135,8 +135,7 @@ class Attempt(msgspec.Struct, frozen=True):
     def id(self) -> str:
         """A hash, with a letter first so that spreadsheets keep it as text."""
         submitter = self.sightings[0].label.text or self.students  # none in 0.1.0
-        parts = self.lab, submitter, self.content
-        return "a" + digest(ascii(parts).encode())[:11]
+        return "a" + digest(ascii((self.lab, submitter, self.content)).encode())[:11]
 
 
 class History(NamedTuple):

@@ -902,11 +902,12 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     )
     rounds = [range(i, i + UDP_LOOKUPS) for i in range(0, len(acts), UDP_LOOKUPS)]
 
-    def most_right(run: Run) -> int:
-        return max(count_correct(run, one, range(nodes)) for one in rounds)
+    def state(run: Run) -> tuple[int, bool]:
+        most_right = max(count_correct(run, one, range(nodes)) for one in rounds)
+        return most_right, is_closed(run, range(nodes))
 
-    run = on_sockets(lasting, scenario, lambda run: most_right(run) == UDP_LOOKUPS)
-    found, closed = most_right(run), is_closed(run, range(nodes))
+    run = on_sockets(lasting, scenario, lambda run: state(run) == (UDP_LOOKUPS, True))
+    found, closed = state(run)
     finding = ask(
         f"{nodes} members on sockets close their ring, and lookups find owners",
         closed and found == UDP_LOOKUPS,
