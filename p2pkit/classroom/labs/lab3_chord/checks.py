@@ -903,8 +903,8 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     rounds = [range(i, i + UDP_LOOKUPS) for i in range(0, len(acts), UDP_LOOKUPS)]
 
     def state(run: Run) -> tuple[int, bool]:
-        most_right = max(count_correct(run, one, range(nodes)) for one in rounds)
-        return most_right, is_closed(run, range(nodes))
+        correct = max(count_correct(run, one, range(nodes)) for one in rounds)
+        return correct, is_closed(run, range(nodes))
 
     run = on_sockets(lasting, scenario, lambda run: state(run) == (UDP_LOOKUPS, True))
     found, closed = state(run)
