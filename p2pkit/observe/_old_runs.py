@@ -29,15 +29,10 @@ import msgspec
 from p2pkit.core import Delivered, Event, Id, Joined, Record
 from p2pkit.core.events import canonical, decode_big_int
 from p2pkit.observe._annotations import Unresolved, call_hints, field_hints, substitute
-from p2pkit.observe._stored_values import (
-    COLLECTIONS,
-    OLD_FIELD_COUNTS,
-    TEXT_TYPES,
-    Unread,
-    build,
-    field_names,
-    subclasses,
-)
+
+from p2pkit.observe._stored_values import (  # isort: skip
+    COLLECTIONS, OLD_FIELD_COUNTS, TEXT_TYPES, Unread, build, field_names, subclasses,
+)  # fmt: skip
 from p2pkit.observe.calls import Call
 from p2pkit.protocols.registry import package_of
 

@@ -18,15 +18,10 @@ from p2pkit.core import P2PError
 from p2pkit.core.libraries import load
 from p2pkit.harness.arguments import require, require_counts
 from p2pkit.harness.sweeps.cache import Cache
-from p2pkit.harness.sweeps.cells import (
-    Grid,
-    Rows,
-    describe,
-    distinct_labels,
-    make_cells,
-    refuse_parameters,
-    tabulate,
-)
+
+from p2pkit.harness.sweeps.cells import (  # isort: skip
+    Grid, Rows, describe, distinct_labels, make_cells, refuse_parameters, tabulate,
+)  # fmt: skip
 from p2pkit.harness.sweeps.workers import run_cells
 
 if TYPE_CHECKING:

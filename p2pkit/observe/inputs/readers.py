@@ -28,16 +28,11 @@ from p2pkit.observe.inputs.edge_tables import (
     edges_in_text,
     edges_of,
 )
-from p2pkit.observe.inputs.tables import (
-    MAX_CELLS,
-    FormatError,
-    TextTable,
-    archive_format,
-    decoded,
-    parse_table,
-    require_size,
-    table_from,
-)
+
+from p2pkit.observe.inputs.tables import (  # isort: skip
+    MAX_CELLS, FormatError, TextTable, archive_format, decoded, parse_table,
+    require_size, table_from,
+)  # fmt: skip
 
 if TYPE_CHECKING:
     Graph = nx.Graph[str]
