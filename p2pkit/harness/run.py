@@ -23,7 +23,7 @@ from p2pkit.harness.playback import MAX_MESSAGES, Change, Label, Playback, mark_
 from p2pkit.harness.scenario import Act, Cut, Fate, NodeAt, Scenario
 from p2pkit.harness.subject import Examined, StudentError
 from p2pkit.harness.verdict import Finding, ask
-from p2pkit.net import Network
+from p2pkit.net.network import Network, _StallFreeClock
 from p2pkit.observe.frames import HUES, MessageTransit, NodeFrame, Note, State, pair
 from p2pkit.observe.values import copied
 from p2pkit.sim import Simulation
@@ -331,15 +331,18 @@ def play_on_sockets(
 ) -> Run:
     """Run a scenario like `play`, but on real sockets and in real time.
 
-    All nodes run in this process, each on a port of 127.0.0.1.
+    All nodes run in this process, each on a port of 127.0.0.1. Their clock stops while
+    the process is blocked, suspended or waiting for a processor.
     """
 
     async def main() -> Run:
         network = Network(seed=scenario.seed, faults=Plan(link=scenario.link))
         run = Run(scenario, Journal({}, network.now, scenario.most_messages))
         network.on_record, network.tap = run.records.append, run.journal
+        network.wheel._clock = clock = _StallFreeClock()
 
         def is_over() -> bool:
+            clock.poll()
             return run.was_cut_short or (until is not None and until(run))
 
         async with network:

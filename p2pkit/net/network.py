@@ -39,6 +39,26 @@ MAX_ENDPOINTS = 65_536
 POLL_S = 0.001
 """Polling interval of `run_until`: no event signals that a condition changed."""
 
+_MAX_WAIT_S = 0.02 if sys.platform == "win32" else 2 * POLL_S  # Windows sleeps 16 ms
+
+
+class _StallFreeClock:
+    """Real time, without the stalls that would expire a correct protocol's timeouts.
+
+    Between two calls of `poll` it counts our processor time and one short wait.
+    """
+
+    def __init__(self) -> None:
+        self._last_poll = time.monotonic(), time.monotonic(), time.process_time()
+
+    def __call__(self) -> float:
+        at_s, real_s, cpu_s = self._last_poll
+        limit_s = time.process_time() - cpu_s + _MAX_WAIT_S
+        return at_s + min(time.monotonic() - real_s, limit_s)
+
+    def poll(self) -> None:
+        self._last_poll = self(), time.monotonic(), time.process_time()
+
 
 class Network:
     """Nodes on real sockets; an async context manager that closes them on exit.
@@ -127,7 +147,7 @@ class Network:
         await self._tasks.__aexit__(kind, error, trace)
 
     def now(self) -> float:
-        return time.monotonic() - self._began_s
+        return self.wheel._clock() - self._began_s
 
     def add(
         self,
@@ -188,9 +208,9 @@ class Network:
 
         Returns whether it held within `limit_s` seconds. Safe to cancel.
         """
-        deadline_s = time.monotonic() + limit_s
+        deadline_s = self.now() + limit_s
         while not condition():
-            if time.monotonic() > deadline_s:
+            if self.now() > deadline_s:
                 return False
             await asyncio.sleep(POLL_S)
         return True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 import pytest
@@ -166,6 +167,28 @@ def test_same_scenario_runs_on_sockets() -> None:
     assert run.failure is None
     assert run.ask(0, "count") == 3
     assert set(run.journal.first_heard(Ping)) == {"n1", "n2", "n3"}
+
+
+def compute(seconds):
+    until_s = time.process_time() + seconds
+    while time.process_time() < until_s:
+        pass
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("delay", "pongs"), [(time.sleep, 1), (compute, 0)])
+def test_time_on_sockets_counts_computing_but_not_stalls(delay, pongs):
+    class Delayed(Echo):
+        def receive(self, sender, message):
+            if isinstance(message, Ping):
+                delay(0.4)
+            super().receive(sender, message)
+
+    short = scenario(nodes=2, link=Link(latency=Constant(0.02)), lasts_s=0.3)
+
+    run = play_on_sockets(protocol(Delayed), short)
+
+    assert run.ask(0, "count") == pongs
 
 
 def test_dependence_on_set_order_is_detected() -> None:

@@ -333,6 +333,7 @@ def _findings(
     """Yield what the teacher should check before publishing the grades of each lab."""
     from p2pkit.classroom.grading.grader import WRONG_TICKET
     from p2pkit.classroom.labs.lab import in_order
+    from p2pkit.classroom.sandbox.sandbox import _TIMED_OUT
 
     seen = {one.lab for one in folder.ledger.attempts.values() if not one.students}
     seen |= {slug for _, slug in folder.chooser.ignored}
@@ -395,6 +396,11 @@ def _findings(
             "a check itself raised an error for {}; see their feedback pages": [
                 one.student for one in results
                 if any(" itself failed: " in note for note in one.notes)
+            ],
+            "a limit on real time stopped the code of {}; if the machine was "
+            "overloaded, grade them again with --fresh": [
+                one.student for one in results if one.earned < one.points
+                and any(note.startswith(_TIMED_OUT) for note in one.notes)
             ],
             "an exercise cell is missing for {}; they may have an earlier release": [
                 one.student for one in results if one.earned < one.points

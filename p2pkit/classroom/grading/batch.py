@@ -13,7 +13,6 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from itertools import pairwise
 from multiprocessing import connection, get_context, resource_tracker
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -41,8 +40,6 @@ INTERRUPTED = 130
 
 TIMEOUT_S = 2400.0
 """Total time limit for one submission; its checks have their own limits."""
-
-_MAX_PAUSE_S = 1.0  # if the grader stands still for longer, a check on sockets may fail
 
 
 class Task(msgspec.Struct, frozen=True):
@@ -86,23 +83,13 @@ def grade(task: Task, processor: int | None = None) -> Record:
     data = notebooks.content(submission.path)
     grader = Grader(course, submission.slug, task.policy)
     raise_file_limit()  # each node's process has a socket here
-    idle: list[float] = []  # sampled, so that a suspension shows as a jump
-    signal.signal(signal.SIGALRM, lambda *_: idle.append(_idle_s()))
-    signal.setitimer(signal.ITIMER_REAL, 0.1, 0.1)
-    for _ in range(3):
-        idle[:] = [_idle_s()]
-        try:
-            result = grader.grade(submission, data)
-        except (SandboxUnavailable, OSError) as error:
-            why = f"cannot grade {submission.name}: {error}; free memory, raise ulimit"
-            raise SystemExit(why + " -n and ulimit -u, or lower --jobs") from None
-        pause_s = max(b - a for a, b in pairwise([*idle, _idle_s()]))
-        if pause_s < _MAX_PAUSE_S or result.earned == result.points:
-            break
-    else:
-        why = f"cannot grade {submission.name}: the grader stood still in three tries"
-        raise SystemExit(why + ", which may cost points; use a less busy machine")
-    signal.setitimer(signal.ITIMER_REAL, 0)
+    try:
+        result = grader.grade(submission, data)
+    except (SandboxUnavailable, OSError, MemoryError) as error:
+        why = f"the machine could not grade it ({str(error) or 'out of memory'}); free "
+        why += "memory, raise ulimit -n and -u or lower --jobs, and grade it again"
+        Store(task.store).put(submission, record := _refusal(submission, data, why))
+        return record  # without a key, so it is not reused
     visible = None
     if task.visible and not result.refused:
         notebook = grader.restore(grader.ticket_holder(submission, data), data).notebook
@@ -111,10 +98,6 @@ def grade(task: Task, processor: int | None = None) -> Record:
     record = Record(task.key(data), result, visible)
     Store(task.store).put(submission, record)
     return record
-
-
-def _idle_s() -> float:
-    return time.monotonic() - time.process_time()
 
 
 class _Job(NamedTuple):
@@ -265,9 +248,12 @@ class Batch:
             key = task.key(data)
         except LabError as error:
             return Outcome(submission, _refusal(submission, b"", str(error)))
-        record = Store(task.store).get(submission, key) if code == 0 else None
+        store = Store(task.store)
+        record = store.get(submission, key) if code == 0 else None
         if record is not None and submission.team:
             self._team_records[key] = record
+        if code == 0:
+            record = record or store.get(submission, "")  # why the machine could not
         return Outcome(submission, record or _refusal(submission, data, why), took_s)
 
 

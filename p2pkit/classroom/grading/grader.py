@@ -24,19 +24,17 @@ from p2pkit.classroom.grading.slicing import Program, imported
 from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, released
 from p2pkit.classroom.lab_files.verify import valid_cases
 from p2pkit.classroom.labs.check import Case, Check, earned
-from p2pkit.classroom.labs.lab import (
-    GENERIC_TICKET,
-    LABS_PACKAGE,
-    Lab,
-    find,
-    hidden_ticket_of,
-    skip_verdict,
-    slugs,
+
+from p2pkit.classroom.labs.lab import (  # isort: skip
+    GENERIC_TICKET, LABS_PACKAGE, Lab, find, hidden_ticket_of, skip_verdict, slugs,
     ticket_of,
-)
+)  # fmt: skip
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits
-from p2pkit.classroom.sandbox.sandbox import Sandbox, SandboxSubject, decode_value
+
+from p2pkit.classroom.sandbox.sandbox import (  # isort: skip
+    _TIMED_OUT, Sandbox, SandboxSubject, decode_value,
+)  # fmt: skip
 from p2pkit.classroom.sandbox.wire import CellReport
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError, Verdict
@@ -274,6 +272,8 @@ class Examiner:
         judge = self._judge_in_process if at_once else self._judge_isolated
         verdict = self._unmet_prerequisite(check, case) or judge(check, case, within)
         self._waited_s += account.wall_s
+        if account.wall_s > account.allowance.wall_s:
+            self.sandbox.add_notice(_TIMED_OUT)
         gc.collect()  # runs have reference cycles, and hold a process per node
         if check.kind == "sockets":
             # Real timing varies, but the same grade must give the same output bytes.

@@ -97,7 +97,7 @@ def content(path: Path) -> bytes:
             )
             raise Unreadable(reason)
         with open(handle, "rb", closefd=False) as file:
-            return file.read(MAX_BYTES)
+            return file.read(status.st_size)
     finally:
         os.close(handle)
 

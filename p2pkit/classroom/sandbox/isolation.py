@@ -341,9 +341,9 @@ class UsageAccount:
             self.close(f"more than {self.allowance.calls:,} calls of your code")
         return time.monotonic()
 
-    def on_answer(self, began_s: float) -> float:
-        """Charge a reply's duration to the check's budget; return it in seconds."""
-        took_s = time.monotonic() - began_s
+    def on_answer(self, began_s: float, limit_s: float = 30.0) -> float:
+        """Charge and return a reply's duration; any beyond `limit_s` is a pause."""
+        took_s = min(time.monotonic() - began_s, limit_s)
         self.wall_s += took_s
         if self.wall_s > self.allowance.wall_s:
             self.close(f"your code took more than {self.allowance.wall_s:g} s")

@@ -44,6 +44,8 @@ COLLECT_THRESHOLD = 128
 
 ENDLESS_HINT = "does a loop never stop?"
 
+_TIMED_OUT = "it reached a limit on real time"  # a notice; the machine may be the cause
+
 START_TIMEOUT_S = 60.0
 """Timeout for a zygote to finish its imports, even on a heavily loaded machine."""
 
@@ -272,7 +274,7 @@ class ChildConnection:
         self, sandbox: Sandbox, number: int, sock: socket.socket, limits: Limits
     ) -> None:
         self.sandbox, self.number, self.limits = sandbox, number, limits
-        sock.settimeout(limits.reply_s)
+        sock.settimeout(limits.reply_s / 2)  # see `wire.Channel`
         self.channel = wire.Channel(sock, limits.reply_bytes)
         self.calls, self.waited_s = 0, 0.0  # totals over the process's lifetime
         self.dead, self.was_fatal, self.has_exited = "", False, False
@@ -295,6 +297,7 @@ class ChildConnection:
             account.on_bytes(len(frame))
             answer = wire.decode_answer(frame)
         except TimeoutError:
+            self.sandbox.add_notice(_TIMED_OUT)
             self._fail(f"gave no answer in {self.limits.reply_s:g} s", True)
         except wire.FrameTooLong as error:
             self._fail(f"gave {error}")
@@ -303,7 +306,7 @@ class ChildConnection:
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             self._fail(f"sent what is no answer: {error}")
         finally:
-            self.waited_s += account.on_answer(began_s)
+            self.waited_s += account.on_answer(began_s, self.limits.reply_s)
         self._validate(answer)
         if answer.raised is not None and answer.raised.kind == NeverEnds.__name__:
             account.on_death(answer.raised.text, is_grave=True)
@@ -317,8 +320,10 @@ class ChildConnection:
                 reports.append(wire.decode_report(self.channel.receive()))
         except (wire.ChannelClosed, ConnectionError):
             self.has_exited = True
+        except TimeoutError:
+            self.sandbox.add_notice(_TIMED_OUT)
         except (OSError, wire.FrameTooLong, msgspec.MsgspecError, ValueError):
-            pass  # still running, but silent or sending garbage
+            pass  # still running, but sending garbage
         return reports
 
     def close(self) -> None:

@@ -305,7 +305,8 @@ class Descriptor:
 class Channel:
     """One end of a stream that carries frames of at most `max_bytes`.
 
-    A socket's timeout applies to each read, not to a whole frame.
+    Each read of a frame may take twice the socket's timeout: one expiry alone may mean
+    that both ends were suspended.
     """
 
     def __init__(self, line: socket | Descriptor, max_bytes: int) -> None:
@@ -334,7 +335,11 @@ class Channel:
 
     def _read_exact(self, count: int) -> bytes:
         while len(self._buffer) < count:
-            if not (part := self.stream.recv(RECEIVE_BYTES)):
+            try:
+                part = self.stream.recv(RECEIVE_BYTES)
+            except TimeoutError:
+                part = self.stream.recv(RECEIVE_BYTES)
+            if not part:
                 reason = "the other end closed"
                 raise ChannelClosed(reason)
             self._buffer += part

@@ -6,7 +6,6 @@ import csv
 import io
 import json
 import os
-import pickle
 import signal
 import subprocess
 import sys
@@ -14,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.batch import _MAX_PAUSE_S, Batch, Outcome, Task
+from p2pkit.classroom.grading.batch import Batch, Outcome, Task
 from p2pkit.classroom.grading.grader import Policy
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
@@ -106,51 +105,6 @@ def test_killed_batch_resumes_with_identical_results(tmp_path: Path) -> None:
     assert "(0 unchanged" not in output
     for name in ("grades.csv", "grades.json", "junit.xml"):
         assert (cut / "out" / name).read_bytes() == (whole / "out" / name).read_bytes()
-
-
-STOPS_ITSELF = """
-import pickle, signal, sys
-from p2pkit.classroom.grading import batch
-from p2pkit.classroom.grading.results import Result
-
-task, earned, stops = pickle.loads(bytes.fromhex(sys.argv[1]))
-tries = iter(earned)
-
-def grade(self, submission, data):
-    if stops.pop(0):
-        signal.raise_signal(signal.SIGSTOP)
-    return Result(submission.student, submission.slug, "", 100.0, next(tries))
-
-batch.Grader.grade = grade
-print(batch.grade(task).result.earned)
-"""
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("earned", "stops", "said"),
-    [
-        ([100], [True], "100"),
-        ([50, 80, 80], [True, False, False], "80"),
-        ([50, 50, 50], [True, True, True], "stood still in three tries"),
-    ],
-)
-def test_points_lost_in_a_pause_are_not_stored(tmp_path, earned, stops, said):
-    words = pickle.dumps((*tasks_in(tmp_path, ["ada"]), earned, stops)).hex()
-    command = [sys.executable, "-c", STOPS_ITSELF, words]
-
-    with subprocess.Popen(
-        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-    ) as grader:
-        for _ in range(sum(stops)):
-            os.waitpid(grader.pid, os.WUNTRACED)
-            with pytest.raises(subprocess.TimeoutExpired):
-                grader.wait(_MAX_PAUSE_S + 0.2)
-            grader.send_signal(signal.SIGCONT)
-        output = grader.communicate()[0]
-
-    assert said in output
-    assert any(tmp_path.glob("journal/*.json")) == said.isdigit()
 
 
 class InterruptOnDelete:

@@ -10,19 +10,24 @@ import json
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
 import nbformat
 import pytest
+from msgspec.structs import replace
 from typer.testing import CliRunner
 
+from p2pkit.classroom.grading.batch import Batch
 from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.check import Check
 from p2pkit.classroom.labs.lab import ticket_of
+from p2pkit.classroom.sandbox.isolation import Allowance
+from p2pkit.classroom.sandbox.sandbox import Sandboxed
 from p2pkit.cli.app import app
 from p2pkit.core import TransportError
 from tests.classroom.grading.cheats.builders import COURSE, bytes_of, cell, solved
@@ -254,7 +259,47 @@ def test_a_limit_on_open_files_never_costs_points(tmp_path, option, is_graded):
 
     assert "Traceback" not in run.stderr
     assert ("100 of 100 points" if is_graded else "not graded") in run.stderr
-    assert ("ulimit -n" in run.stderr, run.returncode) == (not is_graded, not is_graded)
+    report = (tmp_path / "grades/report.txt").read_text("utf-8")
+    assert ("ulimit -n" in report, run.returncode) == (not is_graded, not is_graded)
+
+
+@needs_sandbox
+@pytest.mark.slow
+def test_a_stall_in_a_check_on_sockets_costs_no_points(monkeypatch):
+    """The stall outlasts the run's 4 s."""
+    stalls, call = [4.5], Sandboxed._call_plain
+
+    def stall_once(node, verb, *args):
+        if node._is_on_sockets and stalls:
+            time.sleep(stalls.pop())
+        return call(node, verb, *args)
+
+    monkeypatch.setattr(Sandboxed, "_call_plain", stall_once)
+    submission = Submission(student="ada", slug=SLUG, path=Path("lab.ipynb"))
+
+    result = Grader(COURSE, SLUG, Policy()).grade(submission, bytes_of(solved(SLUG)))
+
+    assert (stalls, result.earned) == ([], result.points)
+
+
+@needs_sandbox
+@pytest.mark.slow
+def test_points_lost_to_a_limit_on_real_time_are_reported(tmp_path, monkeypatch):
+    (folder := tmp_path / "in/ada").mkdir(parents=True)
+    (folder / "lab.ipynb").write_bytes(bytes_of(solved(SLUG)))
+    hasty = Policy(SECRET, allowance=Allowance(wall_s=0.001))
+    init = Batch.__init__
+
+    def with_little_time(batch, tasks, *args, **options):
+        init(batch, [replace(it, policy=hasty) for it in tasks], *args, **options)
+
+    monkeypatch.setattr(Batch, "__init__", with_little_time)
+    monkeypatch.chdir(tmp_path)
+
+    CliRunner().invoke(app, ["grade", "in", "--course", str(COURSE.root)])
+
+    report = (tmp_path / "grades/report.txt").read_text("utf-8")
+    assert "a limit on real time stopped the code of ada" in report
 
 
 @needs_sandbox
