@@ -167,8 +167,13 @@ CHECKS: dict[str, Callable[[], tuple[str, str, str]]] = {
 
 def run_doctor(*, as_json: bool) -> None:
     """Run all checks and print them; exit with 1 if p2pkit cannot run at all."""
-    checks = CHECKS | loaded(PROBES)
-    findings = [Finding(name, *check()) for name, check in checks.items()]
+    findings = []
+    for name, check in (CHECKS | loaded(PROBES)).items():
+        try:
+            findings.append(Finding(name, *check()))
+        except OSError as error:
+            advice = "Check ulimit -a, and that TMPDIR names a writable folder."
+            findings.append(Finding(name, "missing", f"cannot test: {error}", advice))
     if as_json:
         say(json.dumps([one._asdict() for one in findings]))
     else:

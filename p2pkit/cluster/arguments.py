@@ -18,15 +18,9 @@ from typing import Any, Literal, NamedTuple, get_args, get_origin
 
 import msgspec
 
-from p2pkit.core import (
-    Address,
-    Contact,
-    Id,
-    LocalProtocolError,
-    brief,
-    format_address,
-    parse_address,
-)
+from p2pkit.core import (  # isort: skip
+    Address, Contact, Id, LocalProtocolError, brief, format_address, parse_address,
+)  # fmt: skip
 
 FindNode = Callable[[Any], Contact | None]
 """Returns the node that a handle, name, index or address refers to, if there is one."""

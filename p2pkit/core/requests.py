@@ -8,7 +8,6 @@ is accepted until the deadline.
 
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
-from itertools import count
 from typing import Any
 
 from msgspec import Struct
@@ -55,7 +54,7 @@ class Requests:
         self._pending: dict[bytes, PendingRequest] = {}
         # A heap of (time, order of entry, transaction id); one timer serves its head.
         self._due: list[tuple[float, int, bytes]] = []
-        self._order = count()
+        self._order = 0  # the model checker pickles this, which a `count` forbids
         self._timer: Timer | None = None
         self._node: Any = None  # the driver's node, known once a timer is set
 
@@ -110,7 +109,8 @@ class Requests:
             to, message, deadline_s, on_reply, on_failure, on_slow, sends, early_s
         )
         first_s = min(early_s or self.resend_s, self.timeout_s)
-        heappush(self._due, (now + first_s, next(self._order), tid))
+        self._order += 1
+        heappush(self._due, (now + first_s, self._order, tid))
         if self._due[0][2] is tid:
             if self._timer is not None:
                 self._timer.cancel()
@@ -160,7 +160,8 @@ class Requests:
         pending.resends += 1
         early_s = pending.early_s if pending.resends < _EARLY_RESENDS else None
         next_s = min(now + (early_s or self.resend_s), pending.deadline_s)
-        heappush(self._due, (next_s, next(self._order), tid))
+        self._order += 1
+        heappush(self._due, (next_s, self._order, tid))
         if pending.sends is None or pending.sends > 1:
             self.ctx.send(pending.to, pending.message)
             pending.sends = pending.sends and pending.sends - 1

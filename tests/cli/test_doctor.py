@@ -61,3 +61,17 @@ def test_grading_names_its_extra_on_a_plain_install(monkeypatch):
 
     assert state == "missing"
     assert "[student]" in advice
+
+
+def test_a_check_that_cannot_run_is_a_finding(monkeypatch, capsys):
+    def check():
+        raise FileNotFoundError(2, "No usable temporary directory")
+
+    monkeypatch.setattr(doctor, "CHECKS", {"grading": check, "Python": doctor.python})
+    monkeypatch.setattr(doctor, "loaded", lambda _: {})
+
+    doctor.run_doctor(as_json=True)
+
+    broken, python = json.loads(capsys.readouterr().out)
+    assert (broken["state"], python["state"]) == ("missing", "ok")
+    assert "TMPDIR" in broken["advice"]

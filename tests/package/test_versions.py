@@ -62,8 +62,9 @@ def test_first_lecture_runs(programs, tmp_path):
     run(programs / "pytest", *nbval, lecture, cwd=tmp_path)
 
 
-def test_code_that_depends_on_python_internals_works(programs):
+def test_code_that_depends_on_internals_of_python_or_a_library_works(programs):
     tests = (
+        "tests/classroom/lectures/test_torrent_client.py",
         "tests/aio/test_differential.py",
         "tests/classroom/sandbox/test_other_machines.py",
     )

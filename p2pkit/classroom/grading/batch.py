@@ -27,6 +27,7 @@ from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.results import Record, Store
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
+from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
 from p2pkit.cluster.processes.supervisor import raise_file_limit
 from p2pkit.core import LabError
@@ -258,4 +259,5 @@ class Batch:
 
 
 def _refusal(submission: Submission, data: bytes, why: str) -> Record:
-    return Record("", refused_result(submission, data, why))
+    points = find(submission.slug).points
+    return Record("", refused_result(submission, data, why, points))

@@ -117,10 +117,12 @@ def _unshare() -> None:
 
 
 def _set_limits() -> bool:
-    """Set this process's resource limits; return whether all were accepted."""
+    """Set this process's resource limits; return whether a kernel can run in them."""
+    import resource  # missing on Windows
+
     limits = {
         "RLIMIT_AS": MEMORY_BYTES, "RLIMIT_FSIZE": FILE_BYTES, "RLIMIT_CPU": CPU_S,
-        "RLIMIT_NOFILE": OPEN_FILES, "RLIMIT_CORE": 0,
+        "RLIMIT_NOFILE": OPEN_FILES, "RLIMIT_CORE": 0, "RLIMIT_STACK": 8 * MIB,
     }  # fmt: skip
     refused = 0
     for name, most in limits.items():
@@ -128,7 +130,7 @@ def _set_limits() -> bool:
             set_rlimit(name, most)
         except (ValueError, OSError):
             refused += 1
-    return refused == 0
+    return not refused and resource.getrlimit(resource.RLIMIT_AS)[0] >= 2048 * MIB
 
 
 def _readable_paths() -> list[Path]:

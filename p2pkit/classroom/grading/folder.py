@@ -246,9 +246,10 @@ class GradesFolder:
                 f"{', '.join(aliases)}; pass --roster, or give their ids in --names"
             )
         self.notes += [
-            f"{'.'.join(one.entry.key)}: the nbval run did not finish ({run.stopped})"
+            f"{'.'.join(one.entry.key)}: the nbval run did not finish ({why})"
             for one in grades
-            if (run := one.entry.record.visible) and run.stopped
+            if (run := one.entry.record.visible)
+            and (why := run.stopped or (not run.ran and "no cell ran: see ulimit -a"))
         ]
         term = spreadsheets.term_table(
             in_term, roster, self.settings, unassigned, last_date, self._team, unread,

@@ -49,7 +49,7 @@ COLORS = re.compile(r"(\x1b|#x1B)\[[0-9;]*m")
 GRADE_CALL = "lab.grade()"
 """The cell that repeats all checks, each of which has its own cell above."""
 
-ERROR = re.compile(r"[A-Za-z_.]*(Error|Exception|Interrupt|Exit|Timeout)\b.*")
+ERROR = re.compile(r"[A-Za-z_.]*((Error|Exception|Interrupt|Exit)(:|$)|Timeout\b)")
 
 
 class CellRun(msgspec.Struct, frozen=True):
@@ -127,7 +127,7 @@ def _remedies(walls: Sequence[str]) -> Iterator[str]:
     if confine.FOLDERS not in walls:
         yield "Use Linux 5.13 or newer, with Landlock enabled and allowed by seccomp"
     if confine.LIMITS not in walls:
-        yield "Allow the grader to set resource limits: see ulimit -Ha"
+        yield "Allow setting resource limits, and 2 GiB of virtual memory: ulimit -Ha"
 
 
 def _missing(walls: Sequence[str]) -> str:
@@ -175,6 +175,7 @@ def _environment(place: Path) -> dict[str, str]:
         "PYTHONPATH": os.pathsep.join(filter(None, sys.path)), NO_PICTURES: "1",
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONDONTWRITEBYTECODE": "1",
         "LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", ""),
+        "OPENBLAS_NUM_THREADS": "1",  # one per core may exceed `MAX_PROCESSES`
     }  # fmt: skip
 
 

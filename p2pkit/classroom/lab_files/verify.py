@@ -34,16 +34,11 @@ from p2pkit.classroom.lab_files.release import (  # isort: skip
 )  # fmt: skip
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
-from p2pkit.classroom.labs.lab import (
-    GENERIC_TICKET,
-    MAX_GUESSES,
-    Lab,
-    LabSession,
-    as_lab_error,
-    find,
-    hidden_ticket_of,
+
+from p2pkit.classroom.labs.lab import (  # isort: skip
+    GENERIC_TICKET, MAX_GUESSES, Lab, LabSession, as_lab_error, find, hidden_ticket_of,
     ticket_of,
-)
+)  # fmt: skip
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, Subject, Verdict
 from p2pkit.harness.parallel import map_parallel

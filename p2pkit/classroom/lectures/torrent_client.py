@@ -79,7 +79,12 @@ class TorrentClient(Closing):
         wanted = self._hash(key)
         self._session.dht_get_immutable_item(wanted)
         kind = self._lt.dht_immutable_item_alert
-        return self._wait(kind, "get", lambda one: one.target == wanted).item
+        alert = self._wait(kind, "get", lambda one: one.target == wanted)
+        try:
+            item = alert.item["value"] if self.version.startswith("2.0") else alert.item
+        except RuntimeError:  # libtorrent 2.0 found none; 2.1 then has an empty one
+            return None
+        return None if item == b"" else item
 
     def announce(self, infohash: Id, port: int) -> None:
         """Start announcing a torrent at `port`; completion is not reported."""

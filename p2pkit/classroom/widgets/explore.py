@@ -100,7 +100,10 @@ class Explore:
             if len(self._cache) >= MAX_CACHED:
                 del self._cache[next(iter(self._cache))]
             self._cache[position] = figure
-        figure = deepcopy(self._cache[position])  # the cached one stays without a ghost
+        cached = self._cache[position]  # it stays without a ghost
+        # Share the units: since Python 3.14, those of text labels cannot be copied.
+        axes = cached.findobj(load("matplotlib.axis", "view").Axis)
+        figure = deepcopy(cached, {id(one.units): one.units for one in axes})
         pairs = zip(figure.axes, old.axes if old else (), strict=False)
         ghosts = [one for ax, before in pairs for one in _draw_ghost(ax, before)]
         note = f"<p>Gray: {escape(self._settings(previous))}</p>" if ghosts else ""

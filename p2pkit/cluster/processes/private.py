@@ -155,8 +155,9 @@ def _failure_hint(step: str, number: int) -> str:
         )
     else:
         what = (
-            "In Docker: docker run --security-opt seccomp=unconfined; elsewhere ask "
-            "who runs this machine to allow unprivileged user namespaces"
+            "In Docker: docker run --security-opt seccomp=unconfined, or the narrower "
+            "options in docker/README.md; elsewhere ask who runs this machine to allow "
+            "unprivileged user namespaces"
         )
     return what
 

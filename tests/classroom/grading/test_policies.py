@@ -22,6 +22,7 @@ from typer.testing import CliRunner
 from p2pkit.classroom.grading.batch import Batch
 from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.visible import why_not_visible
 from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.check import Check
@@ -320,3 +321,28 @@ def test_a_limit_that_a_check_meets_gives_no_grade(monkeypatch, error, cause):
 
     with pytest.raises(OSError, match=str(error)):
         Grader(COURSE, SLUG, Policy()).grade(submission, bytes_of(solved(SLUG)))
+
+
+@needs_sandbox
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("limit", "runs"), [("-s 1048576", True), ("-v 900000", False)]
+)
+def test_a_limit_on_memory_never_fails_a_notebooks_cells(tmp_path, limit, runs):
+    if why := why_not_visible():
+        pytest.skip(why)
+    (folder := tmp_path / "in/ada").mkdir(parents=True)
+    (folder / "lab.ipynb").write_bytes(bytes_of(solved(SLUG)))
+    words = [sys.executable, "-m", "p2pkit", "grade", "in", "--course", COURSE.root]
+
+    run = subprocess.run(
+        ["sh", "-c", f'ulimit {limit} && exec "$@" --nbval', "sh", *words],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        env=os.environ | {"OPENBLAS_NUM_THREADS": "1"},
+    )
+
+    page = (tmp_path / f"grades/feedback/ada/{SLUG}.html").read_text("utf-8")
+    assert ("succeeded, 0 failed" in page) == ("succeeded" in page) == runs
+    assert ("2 GiB of virtual memory" in run.stderr) != runs

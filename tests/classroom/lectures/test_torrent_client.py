@@ -29,6 +29,7 @@ def test_client_puts_gets_and_announces_to_a_cluster() -> None:
             client.announce(infohash, 51413)
 
             assert client.get(ours) == b"ours"
+            assert client.get(Id(5)) is None
             assert cluster[9].get(theirs) == b"theirs"
             cluster.wait_until(lambda one: one[3].get_peers(infohash), 20)
             assert client.get_peers(infohash) == [("127.0.0.1", 51413)]
