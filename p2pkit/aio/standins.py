@@ -296,6 +296,7 @@ def _submit_coroutine(real: Fake, own: NodeLoop, coro: Any, loop: Any) -> Any:
             watched.set_exception(error)
             done.result = lambda timeout=None: watched.result()
             done.exception = lambda timeout=None: watched.exception()
+            done._get_snapshot = lambda: (True, False, None, done.exception())  # 3.15
             own.expect_retrieval(watched)
 
     future.add_done_callback(on_done)

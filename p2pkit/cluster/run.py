@@ -21,14 +21,10 @@ import msgspec
 
 from p2pkit.cluster import calls, members
 from p2pkit.cluster.calls import READ_ONLY_METHODS, UnknownVerb
-from p2pkit.cluster.carrier import (
-    HONEST_KIND,
-    Adjacency,
-    HostConfig,
-    HostRunner,
-    NodeCrashed,
-    NodeKind,
-)
+
+from p2pkit.cluster.carrier import (  # isort: skip
+    HONEST_KIND, Adjacency, HostConfig, HostRunner, NodeCrashed, NodeKind,
+)  # fmt: skip
 from p2pkit.cluster.hosts import COMMAND_TIMEOUT_S, Hosts
 from p2pkit.cluster.live.frames import FrameBuilder
 from p2pkit.cluster.live.telemetry import HostUpdate, unpack_host

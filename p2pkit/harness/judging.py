@@ -95,7 +95,7 @@ def _is_predicate(code: CodeType) -> bool:
             is_const = last.opname == "RETURN_CONST"
             before, value = (second, last) if is_const else (first, second)
             offsets.add(last.offset)
-            returned.add(value.argval if value.opname.endswith("_CONST") else ...)
+            returned.add(value.argval if "_CONST" in value.opname else ...)
             if before.opname == "POP_TOP" and value.argval is None:
                 return False  # it ends with a call, which may assert
     if None not in returned:

@@ -7,6 +7,7 @@ notebook's own kernel (`LocalSubject`) and on sandboxed processes.
 from __future__ import annotations
 
 import ctypes
+import dis
 import sys
 import threading
 import traceback
@@ -174,22 +175,19 @@ def _adds_behavior(kind: type[Any], above: type[Any]) -> bool:
     return False
 
 
-def _noop() -> None:
-    """Do nothing."""
-
-
 def _fingerprint(method: Any) -> tuple[Any, ...]:
     """Return a method's names, bytecode and constants, or () if it is empty."""
     code = getattr(getattr(method, "__func__", method), "__code__", None)
     if code is None:
         return ((), method) if callable(method) else ()
-    values = code.co_consts[1:]  # the first constant is the docstring
-    is_idle = code.co_code in NOOP_BYTECODE and code.co_consts[-1] is None
-    return () if is_idle else (code.co_names, code.co_code, values)
+    steps = _instructions(code)
+    return () if steps == _instructions(lambda: None) else (code.co_names, steps)
 
 
-NOOP_BYTECODE = (_noop.__code__.co_code, (lambda: None).__code__.co_code)
-"""The bytecode of an empty function, with and without a docstring."""
+def _instructions(code: Any) -> list[tuple[str, Any]]:
+    """Return instructions with constants by value; a docstring shifts their index."""
+    steps = (x for x in dis.get_instructions(code) if x.opname != "NOP")
+    return [(x.opname, x.argval if "CONST" in x.opname else x.arg) for x in steps]
 
 
 # Dependencies: the modules that a student's code uses, even through aliases.

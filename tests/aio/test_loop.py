@@ -127,7 +127,7 @@ def snapshot():
         time, random, socket, socket.socket, datetime.datetime, datetime.date,
         threading.Thread, random.Random, asyncio, asyncio.tasks, asyncio.Queue,
     )
-    theirs = {"clock", "tzname"}  # which the two libraries leave changed
+    theirs = {"clock", "tzname", "_sha512"}  # which the two libraries and `random` set
     return [{k: id(vars(one)[k]) for k in vars(one).keys() - theirs} for one in owners]
 
 async def nap(_):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -210,6 +211,17 @@ class Tuning(Quiet):
 
     found = "ask(Tuning, 'high', level=Level.HIGH, levels=[Level.HIGH])"
     assert kernel.value(found) == [True, True]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are not lazy")
+def test_a_class_may_annotate_with_an_undefined_name(kernel):
+    kernel.run("""
+        class Annotated(Quiet):
+            table: NeverDefined
+            def one(self): return 1
+    """)
+
+    assert kernel.value("ask(Annotated, 'one')") == [1, 1]
 
 
 def test_what_a_node_prints_or_displays_appears_in_the_cell(kernel):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from typing import Any
 
@@ -169,6 +170,10 @@ def test_same_scenario_runs_on_sockets() -> None:
     assert set(run.journal.first_heard(Ping)) == {"n1", "n2", "n3"}
 
 
+def stall(seconds):
+    threading.Event().wait(seconds)
+
+
 def compute(seconds):
     until_s = time.process_time() + seconds
     while time.process_time() < until_s:
@@ -176,7 +181,9 @@ def compute(seconds):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("delay", "pongs"), [(time.sleep, 1), (compute, 0)])
+@pytest.mark.parametrize(
+    ("delay", "pongs"), [(threading.Event().wait, 1), (compute, 0)]
+)
 def test_time_on_sockets_counts_computing_but_not_stalls(delay, pongs):
     class Delayed(Echo):
         def receive(self, sender, message):

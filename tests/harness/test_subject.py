@@ -131,6 +131,9 @@ class Above:
     def greet(self) -> None:
         self.apart(1, 2)
 
+    def name(self) -> str:
+        return "above"
+
 
 @pytest.mark.parametrize(
     ("body", "is_own"),
@@ -142,6 +145,8 @@ class Above:
         ("def __init__(self): self.known = {}", False),
         ("def apart(self, one, other): return one ^ other", True),
         ("def greet(self): return True", True),
+        ("def name(self): return 'above'", False),
+        ("def name(self): return 'below'", True),
     ],
 )
 def test_inherited_behavior_does_not_count_as_an_answer(

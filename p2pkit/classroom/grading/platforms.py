@@ -4,11 +4,11 @@ A download is recognized as a whole, from all entries of its top folder. Student
 the end of these names and everything below them, so only the beginning is a `Label`.
 """
 
-import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -170,7 +170,7 @@ def _labeled(
     found = {}
     # In Blackboard, the common prefix of all names is the assignment's title.
     texts = [one["text"] for one in matches.values()]
-    shared = len(os.path.commonprefix(texts))  # noqa: RUF071  # not paths
+    shared = len([*takewhile(lambda it: len({*it}) == 1, zip(*texts, strict=False))])
     for path, match in matches.items():
         part = match.groupdict("")
         text, name = part["text"], part.get("name", "")

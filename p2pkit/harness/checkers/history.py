@@ -291,7 +291,7 @@ def _lacks_return(function: Any) -> bool:
     """Return whether a function's code can return nothing but None."""
     code = getattr(getattr(function, "func", function), "__code__", None)
     return code is not None and all(
-        (a.opname, a.argval, b.is_jump_target) == ("LOAD_CONST", None, False)
+        "_CONST" in a.opname and a.argval is None and not b.is_jump_target
         for a, b in pairwise(get_instructions(code))
         if b.opname.startswith("RETURN_") and b.argrepr != "None"
     )

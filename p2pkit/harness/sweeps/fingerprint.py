@@ -22,7 +22,7 @@ _CODE_FIELDS = (
 )  # fmt: skip
 _IGNORED = (
     *classes._GENERATED, *pickling._SKIPPED_GLOBALS, "__firstlineno__", "__slotnames__",
-    "__warningregistry__", "__cached__",
+    "__warningregistry__", "__cached__", "__annotate_func__", "__annotations_cache__",
 )  # fmt: skip
 """Prefixes of attributes that Python maintains, and that do not affect behavior."""
 
@@ -72,7 +72,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [home, name, self._patches(home)]
         if isinstance(value, type):
             # First, since reading the annotations creates that attribute.
-            hints = classes._type_hints(value, {**value.__annotations__})
+            hints = classes._type_hints(value, classes._annotations(value))
             found = [name, type(value), value.__bases__, _attributes(value), hints]
             if issubclass(value, msgspec.Struct):
                 found.append(classes._struct_shape(value))

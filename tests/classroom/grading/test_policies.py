@@ -10,7 +10,7 @@ import json
 import os
 import subprocess
 import sys
-import time
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -272,7 +272,7 @@ def test_a_stall_in_a_check_on_sockets_costs_no_points(monkeypatch):
 
     def stall_once(node, verb, *args):
         if node._is_on_sockets and stalls:
-            time.sleep(stalls.pop())
+            threading.Event().wait(stalls.pop())
         return call(node, verb, *args)
 
     monkeypatch.setattr(Sandboxed, "_call_plain", stall_once)

@@ -16,15 +16,10 @@ b'n07'
 import zlib
 from typing import Any, ClassVar, cast
 
-from scapy.fields import (
-    ByteEnumField,
-    FieldLenField,
-    FieldListField,
-    PacketListField,
-    ShortField,
-    StrLenField,
-    XIntField,
-)
+from scapy.fields import (  # isort: skip
+    ByteEnumField, FieldLenField, FieldListField, PacketListField, ShortField,
+    StrLenField, XIntField,
+)  # fmt: skip
 from scapy.packet import Packet, Padding, Raw
 
 from p2pkit.observe.capture.layers.go_maps import (
