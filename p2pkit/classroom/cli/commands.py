@@ -95,7 +95,7 @@ def probe_grading() -> tuple[str, str, str]:
     from p2pkit.cli.doctor import package
 
     if why := why_no_sandbox():
-        return "missing", why, "Grade on Linux; there, check the limits in ulimit -a."
+        return "missing", why, "Grade on Linux, with seccomp allowed; check ulimit -a."
     if (found := package("nbformat", "student", "grading"))[0] != "ok":
         return found
     if why := why_not_visible():

@@ -89,15 +89,21 @@ def grade(task: Task, processor: int | None = None) -> Record:
     except (SandboxUnavailable, OSError, MemoryError) as error:
         why = f"the machine could not grade it ({str(error) or 'out of memory'}); free "
         why += "memory, raise ulimit -n and -u or lower --jobs, and grade it again"
-        Store(task.store).put(submission, record := _refusal(submission, data, why))
-        return record  # without a key, so it is not reused
+        return _store(task, _refusal(submission, data, why))  # no key: never reused
     visible = None
     if task.visible and not result.refused:
         notebook = grader.restore(grader.ticket_holder(submission, data), data).notebook
         package = course.package(submission.slug)
         visible = run_visible(notebook, package=package, trust=task.policy.trust)
-    record = Record(task.key(data), result, visible)
-    Store(task.store).put(submission, record)
+    return _store(task, Record(task.key(data), result, visible))
+
+
+def _store(task: Task, record: Record) -> Record:
+    try:
+        Store(task.store).put(task.submission, record)
+    except OSError as error:
+        why = f"cannot write {error.filename}: {error.strerror}"
+        raise SystemExit(why) from None
     return record
 
 

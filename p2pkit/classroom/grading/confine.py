@@ -17,6 +17,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from p2pkit.classroom.grading import _new_root
 from p2pkit.classroom.sandbox.isolation import MIB, die_with_parent, set_rlimit
 from p2pkit.cluster.processes.private import call_libc, enter_private_network
 from p2pkit.core import P2PError
@@ -66,30 +67,31 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
     """Apply all available isolation layers, then exec `command`."""
     place, grader = Path.cwd(), os.getppid()
     layers = set[str]()
-    has_memory = False
+    reads, writes = _readable_paths(), [place]
     if _can_unshare():
         _unshare()
         layers.add(NETWORK)
     die_with_parent(grader)
     if layers:
         _fork_as_init()
-        # Only a new /proc hides outside processes; in it, this process is number 1.
-        if _mount(b"proc", Path("/proc")) and os.readlink("/proc/self") == "1":
-            layers.add(PROCESSES_APART)
         # The host's /dev/shm would be readable by the next submission that is graded.
         options = f"size={FILE_BYTES},mode=1777".encode()
-        has_memory = _mount(b"tmpfs", SHARED_MEMORY, options)
+        if _mount(b"tmpfs", SHARED_MEMORY, options):
+            writes.append(SHARED_MEMORY)
+        # Only a new /proc hides outside processes; in it, this process is number 1.
+        if _mount(b"proc", Path("/proc")) and os.readlink("/proc/self") == "1":
+            reads.append(Path("/proc"))
+            with contextlib.suppress(OSError):  # reported as a missing layer
+                _new_root.enter([*reads, *map(Path, DEVICES)], writes)
+                layers.add(PROCESSES_APART)
     if _set_limits():
         layers.add(LIMITS)
     if sys.platform == "linux":
         call_libc("prctl", PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
         call_libc("prctl", PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
     if landlock_version():
-        proc = [Path("/proc")] if PROCESSES_APART in layers else []
-        writes = [place, *(Path(one) for one in DEVICES)]
-        writes += [SHARED_MEMORY] if has_memory else []
         with contextlib.suppress(OSError):  # reported as a missing layer
-            restrict_paths([*proc, *_readable_paths()], writes, [_PACKAGE.parent])
+            restrict_paths(reads, [*writes, *map(Path, DEVICES)], [_PACKAGE.parent])
             layers.add(FOLDERS)
     active = [one for one in ISOLATION_LAYERS if one in layers]
     (place / WALLS_FILE).write_text("\n".join(active), encoding="utf-8")
@@ -139,13 +141,13 @@ def _readable_paths() -> list[Path]:
     Of ``sys.path``, only the folders that pip manages count: any other may be the
     teacher's current folder, or a repository with the labs' sources.
     """
-    prefixes = sys.prefix, sys.base_prefix, sys.exec_prefix
+    prefixes = sys.prefix, sys.base_prefix, sys.exec_prefix, sys.executable
     paths = [_PACKAGE, *map(Path, [*SYSTEM_DIRS, *prefixes])]
     paths += [one for one in map(Path, sys.path) if one.name in _PIP_FOLDERS]
     for folder in os.environ.get("LD_LIBRARY_PATH", "").split(os.pathsep):
         found = (Path(folder, one) for one in glob.glob("lib*.so*", root_dir=folder))
         paths += filter(os.path.isfile, found)
-    return [one.resolve() for one in paths]
+    return paths
 
 
 def _fork_as_init() -> None:

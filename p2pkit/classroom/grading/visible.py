@@ -107,7 +107,7 @@ def why_not_visible(confidential: Sequence[Path | None] = ()) -> str:
     isolation will succeed. No notebook may be able to read a `confidential` path.
     """
     for path, folder in product(confidential, confine._readable_paths()):
-        if path and path.resolve().is_relative_to(folder):
+        if path and path.resolve().is_relative_to(folder.resolve()):
             return f"they could read {path}; move it out of {folder}"
     with _temp_folder() as place:
         _run(command_for([sys.executable, "-c", ""]), place, TIMEOUT_S)
@@ -123,7 +123,8 @@ def _remedies(walls: Sequence[str]) -> Iterator[str]:
         refused = private.why_no_private_network()
         yield refused.remedy if refused else "Allow PID, IPC and mount namespaces"
     elif confine.PROCESSES_APART not in walls:
-        yield f"Mounting a new /proc is denied. {private.CONTAINER_REMEDY}"
+        yield f"Mounting a new /proc or root is denied. {private.CONTAINER_REMEDY}"
+        yield "A seccomp filter must allow mount_setattr, pivot_root and umount2"
     if confine.FOLDERS not in walls:
         yield "Use Linux 5.13 or newer, with Landlock enabled and allowed by seccomp"
     if confine.LIMITS not in walls:

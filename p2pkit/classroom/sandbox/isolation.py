@@ -277,7 +277,7 @@ def _drop_root() -> None:
     """Drop root privileges, if the process has them and is permitted to."""
     if os.geteuid() != 0:
         return
-    with suppress(PermissionError):  # container root without the capability
+    with suppress(OSError):  # container root without the capability, or that user
         os.setgroups([])
         os.setresgid(NOBODY_UID, NOBODY_UID, NOBODY_UID)
         os.setresuid(NOBODY_UID, NOBODY_UID, NOBODY_UID)

@@ -161,8 +161,9 @@ class Sandbox:
         self._node_zygote.close()
         self._check_zygote.close()
         if self._process is not None:
-            # The kernel kills its children too (see `die_with_parent`).
-            self._process.kill()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self._process.wait(5.0)  # it reaps its children, and exits
+            self._process.kill()  # if not; its children die too, see `die_with_parent`
             self._process.wait()
         # A check or a driver may have taken this for a fault of the student's code.
         if failure := self._node_zygote._failure or self._check_zygote._failure:

@@ -22,8 +22,10 @@ import signal
 import socket
 import traceback
 from collections.abc import Sequence
+from contextlib import suppress
 from time import monotonic  # the real clock, bound before it is patched
 from types import CodeType
+from typing import NoReturn
 
 import msgspec
 
@@ -109,6 +111,15 @@ class Zygote:
             for child in order.done:
                 self._kill(child)
             getattr(self, f"_do_{order.do}")(order, handed)
+
+    def close(self) -> NoReturn:
+        """Exit after all children; in a container nothing may reap orphans."""
+        for pid in self.pids.values():
+            os.kill(pid, signal.SIGKILL)
+        with suppress(ChildProcessError):
+            while True:
+                os.wait()  # the other zygote too
+        os._exit(0)
 
     def _do_register(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
         """Store an object that later requests to children refer to by index."""
@@ -212,7 +223,10 @@ def main(
     os.close(null)
     control = socket.socket(fileno=CONTROL_FD)
     try:
-        Zygote(control, trust, SharedState(knows_checks, closed)).run()
+        server = Zygote(control, trust, SharedState(knows_checks, closed))
+        with suppress(ConnectionError):  # the grader left a reply unread
+            server.run()
+        server.close()
     except Exception:
         control.sendall(CRASH_MARKER + traceback.format_exc().encode())
         raise

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import platform
+import re
 import shlex
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -173,4 +175,61 @@ def test_kernel_reads_only_dependencies_outside_pythons_prefix(
     )
 
     assert (run.returncode == 0) == is_readable
-    assert (b"PermissionError" in run.stderr) != is_readable
+    assert (
+        bool(re.search(rb"(Permission|FileNotFound)Error", run.stderr)) != is_readable
+    )
+
+
+@needs_sandbox
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("code", "works"),
+    [
+        ("socket.socket(socket.AF_UNIX).connect('{0}/mock')", False),
+        ("os.chmod('{0}/secret', 0o644)", False),
+        ("os.chmod('{0}/site-packages/module.py', 0o644)", False),
+        # mount_setattr, to make the mount writable again
+        ("assert not ctypes.CDLL(None).syscall(442, -1, b'{0}/site-packages', 0, "
+         "struct.pack('4Q', 0, 1, 0, 0), 32)", False),
+        ("open('{0}/link/site-packages/module.py').close()", True),
+        ("open('own', 'w').close(); os.chmod('own', 0o600)", True),
+    ],
+)  # fmt: skip
+def test_kernel_has_no_effect_outside_its_folder(tmp_path, monkeypatch, code, works):
+    if why := why_not_visible():
+        pytest.skip(why)
+    for name in ("site-packages", "place"):
+        (tmp_path / name).mkdir()
+    for name in ("secret", "site-packages/module.py"):
+        (tmp_path / name).touch(0o600)
+    (tmp_path / "link").symlink_to(f"../{tmp_path.name}")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "link/site-packages"))
+    monkeypatch.chdir(tmp_path)
+    code = f"import ctypes, os, socket, struct; print('ran'); {code.format(tmp_path)}"
+
+    with socket.socket(socket.AF_UNIX) as mock:
+        mock.bind("mock")
+        mock.listen()
+        command = confine.command_for([sys.executable, "-c", code])
+        run = subprocess.run(command, cwd="place", capture_output=True)
+
+    assert (run.stdout, run.returncode == 0) == (b"ran\n", works)
+
+
+LEAVES_NO_ORPHAN = """
+import ctypes, psutil
+from tests.support.sandbox import sandbox_of
+ctypes.CDLL(None).prctl(36, 1, 0, 0, 0)  # adopt orphans, as process 1 does
+with sandbox_of("x = 1") as sandbox:
+    for knows_checks in (False, True):
+        sandbox.child(knows_checks=knows_checks).ask(0.0, "value", "x")
+print(psutil.Process().children())
+"""
+
+
+@needs_sandbox
+@pytest.mark.slow
+def test_sandbox_leaves_no_process_for_a_containers_first_one_to_reap():
+    run = subprocess.run([sys.executable, "-c", LEAVES_NO_ORPHAN], capture_output=True)
+
+    assert run.stdout == b"[]\n"

@@ -1,0 +1,58 @@
+"""A root file system with only the paths that a notebook's kernel needs.
+
+Landlock restricts opening files, but neither `chmod` nor connecting to a Unix socket.
+Here the other paths do not exist, and the readable ones are mounted read-only.
+"""
+
+import ctypes
+import os
+import struct
+from collections.abc import Sequence
+from pathlib import Path
+
+from p2pkit.cluster.processes.private import _CAPABILITY_VERSION_3, call_libc
+
+BIND_TREE, DETACH = 0x5000, 2  # MS_BIND | MS_REC and MNT_DETACH in <sys/mount.h>
+MOUNT_SETATTR, AT_RECURSIVE = 442, 0x8000  # the same on all architectures
+READ_ONLY = struct.pack("QQQQ", 1, 0, 0, 0)  # struct mount_attr
+
+
+def enter(reads: Sequence[Path], writes: Sequence[Path]) -> None:
+    """Switch to such a root, and give up the capabilities that could undo that.
+
+    It needs a mount namespace with private mounts; raises `OSError` if a step fails.
+    """
+    place, reads = Path.cwd(), [one.absolute() for one in reads if os.path.exists(one)]
+    (root := place / ".root").mkdir()
+    call_libc("mount", b"tmpfs", bytes(root), b"tmpfs", 0, None)
+    for path in *reads, *writes:
+        _mirror(path, root)
+    _bind(reads, root)
+    call_libc("syscall", MOUNT_SETATTR, -1, bytes(root), AT_RECURSIVE, READ_ONLY, 32)
+    _bind(writes, root)
+    os.chdir(root)
+    call_libc("pivot_root", b".", b".")  # stacks the old root on top of the new one
+    call_libc("umount2", b".", DETACH)
+    os.chdir(place)
+    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
+    call_libc("capset", header, (ctypes.c_uint32 * 6)())
+
+
+def _bind(paths: Sequence[Path], root: Path) -> None:
+    for path in dict.fromkeys(bytes(one.resolve()) for one in paths):
+        call_libc("mount", path, bytes(root) + path, None, BIND_TREE, None)
+
+
+def _mirror(path: Path, root: Path) -> None:
+    """Create the folders and links that lead to a path, and its mount point."""
+    for part in *reversed(path.parents), path:
+        parent = part.parent.resolve()
+        if os.path.lexists(copy := root / parent.relative_to("/") / part.name):
+            continue
+        if part.is_symlink():
+            copy.symlink_to(part.readlink())
+            _mirror(parent / part.readlink(), root)
+        elif part.is_dir():
+            copy.mkdir()
+        else:
+            copy.touch()
