@@ -17,14 +17,10 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.cluster.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.carrier import HONEST_KIND, NodeCrashed, NodeKind
 from p2pkit.cluster.live.causes import CauseLog, LogEntry
-from p2pkit.cluster.live.telemetry import (
-    HostUpdate,
-    LossSampler,
-    PackedHost,
-    PackedHostBuilder,
-    Sampler,
-    Telemetry,
-)
+
+from p2pkit.cluster.live.telemetry import (  # isort: skip
+    HostUpdate, LossSampler, PackedHost, PackedHostBuilder, Sampler, Telemetry,
+)  # fmt: skip
 
 from p2pkit.core import (  # isort: skip
     Address, ClusterError, Contact, Counters, Crashed, Dropped, LocalProtocolError,

@@ -16,13 +16,10 @@ import numpy as np
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
 from p2pkit.view.layout import natural_key
-from p2pkit.view.plots import (
-    _BAR_STYLES,
-    SENT_COLOR,
-    axes_or_new,
-    draw_rates,
-    legend_beside,
-)
+
+from p2pkit.view.plots import (  # isort: skip
+    _BAR_STYLES, SENT_COLOR, axes_or_new, draw_rates, legend_beside,
+)  # fmt: skip
 from p2pkit.view.series import DEFAULT_BINS, Rates
 from p2pkit.view.text import escape_mathtext
 

@@ -25,14 +25,10 @@ from p2pkit.core.driver import Tally, seeded
 from p2pkit.core.libraries import load, notebook_shell
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness.parallel import map_parallel
-from p2pkit.harness.sweeps.cells import (
-    Cell,
-    Rows,
-    as_rows,
-    describe,
-    make_cells,
-    tabulate,
-)
+
+from p2pkit.harness.sweeps.cells import (  # isort: skip
+    Cell, Rows, as_rows, describe, make_cells, tabulate,
+)  # fmt: skip
 from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
 from p2pkit.protocols import Kademlia

@@ -7,15 +7,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from p2pkit.classroom.grading.platforms import Label
-from p2pkit.classroom.lab_files.rosters import (
-    ID_HEADINGS,
-    MAIL_HEADINGS,
-    OTHER_HEADINGS,
-    STUDENT,
-    Roster,
-    Student,
+
+from p2pkit.classroom.lab_files.rosters import (  # isort: skip
+    ID_HEADINGS, MAIL_HEADINGS, OTHER_HEADINGS, STUDENT, Roster, Student,
     participant_in,
-)
+)  # fmt: skip
 from p2pkit.classroom.lab_files.tables import (
     LATIN_PAGES,
     WORKBOOK,

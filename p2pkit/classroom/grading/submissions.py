@@ -14,14 +14,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from p2pkit.classroom.grading.attempts import (
-    Attempt,
-    Chooser,
-    Fit,
-    Sighting,
-    assigned,
-    merged,
-)
+from p2pkit.classroom.grading.attempts import (  # isort: skip
+    Attempt, Chooser, Fit, Sighting, assigned, merged,
+)  # fmt: skip
 from p2pkit.classroom.grading.downloads import (
     NOTEBOOK,
     Files,

@@ -14,15 +14,10 @@ from p2pkit.classroom.experiments import (
     amplification,
     settled_cluster,
 )
-from p2pkit.classroom.experiments.attack_experiments import (
-    AFTER,
-    BEFORE,
-    DEFENSES,
-    DURING,
-    Sample,
-    Siege,
-    phases,
-)
+
+from p2pkit.classroom.experiments.attack_experiments import (  # isort: skip
+    AFTER, BEFORE, DEFENSES, DURING, Sample, Siege, phases,
+)  # fmt: skip
 from p2pkit.classroom.published import Row, Tolerance, row
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded

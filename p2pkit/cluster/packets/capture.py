@@ -22,14 +22,10 @@ from p2pkit.cluster.packets.suspension import (
     SuspendedHosts,
     suspend_hosts,
 )
-from p2pkit.core import (
-    Address,
-    CaptureError,
-    ClusterError,
-    TransportError,
-    format_address,
-    validate,
-)
+
+from p2pkit.core import (  # isort: skip
+    Address, CaptureError, ClusterError, TransportError, format_address, validate,
+)  # fmt: skip
 from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture import pcapng, ring

@@ -11,24 +11,13 @@ import networkx as nx
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
-from p2pkit.classroom.labs.lab2_search.runs import (
-    TITLE,
-    flood_depths,
-    query_overlay,
-    search,
-    visited,
-    was_found,
-    with_labels,
-)
-from p2pkit.classroom.labs.lab2_search.wire import (
-    SPEC,
-    UNLIMITED_TTL,
-    Hit,
-    Query,
-    Walk,
-    config_of,
-    network_of,
-)
+
+from p2pkit.classroom.labs.lab2_search.runs import (  # isort: skip
+    TITLE, flood_depths, query_overlay, search, visited, was_found, with_labels,
+)  # fmt: skip
+from p2pkit.classroom.labs.lab2_search.wire import (  # isort: skip
+    SPEC, UNLIMITED_TTL, Hit, Query, Walk, config_of, network_of,
+)  # fmt: skip
 from p2pkit.core import Address, LabError, Rng, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.core.topologies import Links

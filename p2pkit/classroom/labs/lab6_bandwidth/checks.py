@@ -7,25 +7,14 @@ from typing import Any
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, as_number, check, essential
-from p2pkit.classroom.labs.lab6_bandwidth.frames import (
-    BuiltFrame,
-    capture,
-    dht_frames,
-    length_prefixed,
-    stream_messages,
-    with_options,
-    with_padding,
-    with_tcp_options,
-)
-from p2pkit.classroom.labs.lab6_bandwidth.wire import (
-    HEADER_BYTES,
-    SPEC,
-    Config,
-    Digest,
-    Readings,
-    Versions,
-    wire_bytes,
-)
+
+from p2pkit.classroom.labs.lab6_bandwidth.frames import (  # isort: skip
+    BuiltFrame, capture, dht_frames, length_prefixed, stream_messages, with_options,
+    with_padding, with_tcp_options,
+)  # fmt: skip
+from p2pkit.classroom.labs.lab6_bandwidth.wire import (  # isort: skip
+    HEADER_BYTES, SPEC, Config, Digest, Readings, Versions, wire_bytes,
+)  # fmt: skip
 from p2pkit.core import LabError, Rng, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bdecode, bencode

@@ -6,14 +6,10 @@ from statistics import fmean
 from typing import Any
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
-from p2pkit.classroom.labs.check import (
-    HALF_PERCENT,
-    Case,
-    Check,
-    check,
-    essential,
-    together,
-)
+
+from p2pkit.classroom.labs.check import (  # isort: skip
+    HALF_PERCENT, Case, Check, check, essential, together,
+)  # fmt: skip
 
 from p2pkit.classroom.labs.lab8_swarm.wire import (  # isort: skip
     SPEC, Ask, Config, Got, Have, Peer, Piece, Slot, hash_of,

@@ -7,22 +7,13 @@ from functools import partial
 from typing import Any
 
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
-from p2pkit.classroom.labs.check import (
-    HALF_PERCENT,
-    Case,
-    Check,
-    check,
-    essential,
-    together,
-)
-from p2pkit.classroom.labs.lab9_volunteers.wire import (
-    SPEC,
-    Accepted,
-    Ask,
-    Config,
-    Result,
-    Task,
-)
+
+from p2pkit.classroom.labs.check import (  # isort: skip
+    HALF_PERCENT, Case, Check, check, essential, together,
+)  # fmt: skip
+from p2pkit.classroom.labs.lab9_volunteers.wire import (  # isort: skip
+    SPEC, Accepted, Ask, Config, Result, Task,
+)  # fmt: skip
 from p2pkit.core import Address, Context, LabError
 from p2pkit.faults import Constant, Link
 
