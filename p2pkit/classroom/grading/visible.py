@@ -183,7 +183,7 @@ def _environment(place: Path) -> dict[str, str]:
 @contextlib.contextmanager
 def _temp_folder() -> Iterator[Path]:
     """Create a temporary folder; a hostile notebook may leave anything in it."""
-    place = Path(tempfile.mkdtemp(prefix="p2pkit-visible-"))
+    place = Path(tempfile.mkdtemp(prefix="p2pkit-visible-")).resolve()
     try:
         yield place
     finally:

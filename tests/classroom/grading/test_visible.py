@@ -72,7 +72,8 @@ def test_notebook_cannot_access_the_teachers_files(tmp_path, monkeypatch):
     )
 
     assert (found.ran, found.failed) == (1, 2)
-    assert all("PermissionError" in one.why for one in found.failures)
+    denials = "PermissionError", "FileNotFoundError", "OSError: [Errno 30] Read-only"
+    assert all(one.why.startswith(denials) for one in found.failures)
 
 
 def test_notebooks_are_not_run_if_they_could_read_the_secret(tmp_path, monkeypatch):

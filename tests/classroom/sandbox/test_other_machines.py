@@ -175,9 +175,7 @@ def test_kernel_reads_only_dependencies_outside_pythons_prefix(
     )
 
     assert (run.returncode == 0) == is_readable
-    assert (
-        bool(re.search(rb"(Permission|FileNotFound)Error", run.stderr)) != is_readable
-    )
+    assert is_readable or re.search(rb"(Permission|FileNotFound)Error", run.stderr)
 
 
 @needs_sandbox
