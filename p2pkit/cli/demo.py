@@ -1,6 +1,5 @@
 """`p2pkit demo`: run a protocol's demo scenario and show it in the browser."""
 
-import inspect
 import json
 import shlex
 import signal
@@ -14,7 +13,7 @@ from p2pkit.cli.node import returns_operation
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import SCENES, find_scene, start_scene
-from p2pkit.core import Address, P2PError, format_address
+from p2pkit.core import Address, P2PError, _inspect, format_address
 from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import PROTOCOLS, describe, find
@@ -186,7 +185,7 @@ def example_call(kind: type[Any]) -> list[str]:
     """Return CLI arguments for an example call, with ``--stay`` if it needs time."""
     verb = next((one for one in EXAMPLE_METHODS if hasattr(kind, one)), "neighbors")
     method = getattr(kind, verb)
-    parameters = list(inspect.signature(method).parameters.values())[1:]  # not self
+    parameters = list(_inspect.signature(method).parameters.values())[1:]  # not self
     needed = ["hello" for one in parameters if one.default is one.empty]
     stays = verb in SPREADING_METHODS and not returns_operation(method)
     return [verb, *needed, *(["--stay", str(STAY_S)] if stays else [])]

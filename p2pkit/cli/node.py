@@ -21,6 +21,7 @@ import msgspec
 
 from p2pkit.cli.guard import say, warn
 from p2pkit.cluster.arguments import Method, alternatives, type_hint
+from p2pkit.core import _inspect
 
 from p2pkit.core import (  # isort: skip
     Address, Contact, Crashed, Event, Id, LocalProtocolError, Operation, P2PError,
@@ -115,7 +116,7 @@ def run_node(
     declared = describe(plan.protocol_class).service
     prepare: Callable[..., Service] = load(declared, "the service") or _share_files
     for name in given:
-        if name not in inspect.signature(prepare).parameters:
+        if name not in _inspect.signature(prepare).parameters:
             reason = f"{plan.protocol} has no use for --{name}: leave it out"
             raise LocalProtocolError(reason)
     service = prepare(plan, **given)
@@ -313,7 +314,7 @@ def returns_operation(verb: Callable[..., Any]) -> bool:
 
 
 def _return_type(verb: Callable[..., Any]) -> Any:
-    return type_hint(verb, inspect.signature(verb).return_annotation)
+    return type_hint(verb, _inspect.signature(verb).return_annotation)
 
 
 def _join_hint(plan: NodePlan) -> str:
@@ -369,7 +370,7 @@ async def _call(
 def _find_leave(protocol: Any) -> Callable[[], Operation[Any]] | None:
     """Return the protocol's ``leave()`` operation, if it has one without parameters."""
     leave = getattr(protocol, "leave", None)
-    if not inspect.ismethod(leave) or inspect.signature(leave).parameters:
+    if not inspect.ismethod(leave) or _inspect.signature(leave).parameters:
         return None
     return leave if returns_operation(leave) else None
 

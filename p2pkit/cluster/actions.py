@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from p2pkit.cluster.arguments import alternatives, type_hint
-from p2pkit.core import LocalProtocolError, Protocol, brief
+from p2pkit.core import LocalProtocolError, Protocol, _inspect, brief
 from p2pkit.core.context import public_methods
 from p2pkit.core.description import Actor, Call, Description, Script, Stage
 
@@ -130,7 +130,7 @@ def _action(
     if not inspect.isfunction(function):
         reason = f"{kind.__name__} declares the action {name!r} but has no such method"
         raise LocalProtocolError(reason)
-    parameters, signature = [], list(inspect.signature(function).parameters.values())
+    parameters, signature = [], list(_inspect.signature(function).parameters.values())
     for one in signature[1:]:
         annotation = _annotation(function, one) or untyped
         parameter = Parameter(one.name, annotation, one.default)

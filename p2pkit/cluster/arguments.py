@@ -18,6 +18,8 @@ from typing import Any, Literal, NamedTuple, get_args, get_origin
 
 import msgspec
 
+from p2pkit.core import _inspect
+
 from p2pkit.core import (  # isort: skip
     Address, Contact, Id, LocalProtocolError, brief, format_address, parse_address,
 )  # fmt: skip
@@ -81,7 +83,7 @@ class Method:
     """The parameters of a method; `has_self` is whether to skip the first."""
 
     def __init__(self, function: Callable[..., Any], has_self: bool = True) -> None:
-        signature = inspect.signature(function)
+        signature = _inspect.signature(function)
         self.name = getattr(function, "__name__", "the method")
         self.parameters = [
             one.replace(annotation=type_hint(function, one.annotation))
@@ -101,7 +103,7 @@ class Method:
         Otherwise ``get(key)`` would not find what ``put(key: bytes)`` has stored.
         """
         for other in () if self._is_strict else filter(inspect.isfunction, others):
-            parameters = inspect.signature(other).parameters.values()
+            parameters = _inspect.signature(other).parameters.values()
             self._keeps_text |= {x.name for x in parameters if x.annotation is x.empty}
 
     def bind(

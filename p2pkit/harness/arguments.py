@@ -9,7 +9,7 @@ from typing import Any
 
 from p2pkit.cluster.calls import require_method
 from p2pkit.cluster.nemesis import Step
-from p2pkit.core import LabError
+from p2pkit.core import LabError, _inspect
 from p2pkit.harness.checkers.history import PROPERTY_FACTORIES
 from p2pkit.harness.checkers.history import require as require
 from p2pkit.harness.judging import Claim
@@ -103,7 +103,7 @@ def seed_list(seeds: Any) -> list[int]:
 def _is_unary(function: Callable[..., Any]) -> bool:
     """Return whether a callable accepts one positional argument."""
     try:
-        inspect.signature(function).bind(None)
+        _inspect.signature(function).bind(None)
     except TypeError:
         return False
     except ValueError:  # a built-in function without a signature

@@ -4,10 +4,11 @@ import sys
 from collections import ChainMap
 from collections.abc import Iterator
 from functools import cache
-from inspect import get_annotations, getattr_static, isfunction, signature, unwrap
+from inspect import getattr_static, isfunction, unwrap
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
 from p2pkit.core import Operation
+from p2pkit.core._inspect import get_annotations, signature
 
 
 class Unresolved:

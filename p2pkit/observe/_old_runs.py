@@ -20,13 +20,14 @@ from collections.abc import Mapping, MutableSequence, MutableSet, Set
 from contextlib import suppress
 from enum import Enum
 from functools import cache
-from inspect import getattr_static, isfunction, signature
+from inspect import getattr_static, isfunction
 from types import NoneType, UnionType
 from typing import Any, Final, Literal, Union, get_args, get_origin, is_typeddict
 
 import msgspec
 
 from p2pkit.core import Delivered, Event, Id, Joined, Record
+from p2pkit.core._inspect import signature
 from p2pkit.core.events import canonical, decode_big_int
 from p2pkit.observe._annotations import Unresolved, call_hints, field_hints, substitute
 

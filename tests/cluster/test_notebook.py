@@ -218,10 +218,32 @@ def test_a_class_may_annotate_with_an_undefined_name(kernel):
     kernel.run("""
         class Annotated(Quiet):
             table: NeverDefined
-            def one(self): return 1
+            @dataclasses.dataclass
+            class Entry:
+                value: NeverDefined
+            class Row(typing.NamedTuple):
+                value: NeverDefined
+            def one(self) -> NeverDefined: return self.Row(self.Entry(1).value).value
     """)
 
     assert kernel.value("ask(Annotated, 'one')") == [1, 1]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="no type statement")
+def test_type_aliases_reach_the_hosts(kernel):
+    kernel.run("""
+        type Point = tuple[int, int]
+        type Two[T] = tuple[T, T]
+        type Nested = int | list[Nested]
+        class Line(Message, frozen=True):
+            ends: Two[Point]
+        class Drawer(Quiet):
+            codec = MsgpackCodec(Line)
+            def ends(self, unused: Nested = 0):
+                return self.codec.decode(self.codec.encode(Line(((1, 2), (3, 4))))).ends
+    """)
+
+    assert kernel.value("ask(Drawer, 'ends')") == [((1, 2), (3, 4))] * 2
 
 
 def test_what_a_node_prints_or_displays_appears_in_the_cell(kernel):

@@ -152,7 +152,8 @@ def grade(
     confidential += [one.gradebook for one in settings.labs.values()]
     confidential += [settings_file or (FILE if FILE.is_file() else None)]
     if todo and visible and not trust and (why := why_not_visible(confidential)):
-        warn(f"notebooks are graded, but not run from top to bottom: {why}")
+        caveats.append(f"notebooks are graded, but not run from top to bottom: {why}")
+        warn(caveats[-1])
         visible = False
     rules = {slug: key_of(b"", slug, group.course, policy) for slug in group.slugs}
     tasks = [Task(it, settings.course, store, policy, visible) for it, store in todo]

@@ -75,8 +75,8 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
     if layers:
         _fork_as_init()
         # The host's /dev/shm would be readable by the next submission that is graded.
-        options = f"size={FILE_BYTES},mode=1777".encode()
-        if _mount(b"tmpfs", SHARED_MEMORY, options):
+        size = f"size={FILE_BYTES},mode=1777".encode()
+        if SHARED_MEMORY not in place.parents and _mount(b"tmpfs", SHARED_MEMORY, size):
             writes.append(SHARED_MEMORY)
         # Only a new /proc hides outside processes; in it, this process is number 1.
         if _mount(b"proc", Path("/proc")) and os.readlink("/proc/self") == "1":

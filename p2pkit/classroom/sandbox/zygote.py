@@ -30,18 +30,15 @@ from typing import NoReturn
 import msgspec
 
 from p2pkit.classroom.sandbox import guards, wire
-from p2pkit.classroom.sandbox.child import (
-    Cell,
-    ChildArgs,
-    SharedState,
-    compile_cell,
-    run_child,
-)
+
+from p2pkit.classroom.sandbox.child import (  # isort: skip
+    Cell, ChildArgs, SharedState, compile_cell, run_child,
+)  # fmt: skip
 from p2pkit.classroom.sandbox.isolation import Isolation, die_with_parent
 
 LAZY_MODULES = (
     "_strptime", "array", "encodings.ascii", "encodings.latin_1", "encodings.utf_16",
-    "_colorize",  # not in every version
+    "_colorize", "_pylong",  # not in every version
 )  # fmt: skip
 """Modules that the standard library imports lazily, on first use."""
 

@@ -1,6 +1,5 @@
 """Explore: sliders that run an experiment again and redraw its plot."""
 
-import inspect
 import math
 import re
 import threading
@@ -12,6 +11,7 @@ from typing import Any
 
 from p2pkit.classroom.experiments import report_progress
 from p2pkit.classroom.widgets import output
+from p2pkit.core import _inspect
 from p2pkit.core.libraries import load
 
 Position = tuple[int, ...]
@@ -260,7 +260,7 @@ def _meaning(ax: Any) -> list[object]:
 
 
 def _start(draw: Callable[..., object], sliders: dict[str, list[Any]]) -> Position:
-    signature = inspect.signature(draw)
+    signature = _inspect.signature(draw)
     if not sliders:
         reason = "Explore needs a slider; pass its values, such as k=[2, 4, 8]"
         raise ValueError(reason)

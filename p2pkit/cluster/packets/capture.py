@@ -32,13 +32,10 @@ from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.balance import Balance, compute_balance
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.dumpcap import DumpcapRecording
-from p2pkit.observe.capture.packets import (
-    Note,
-    Packets,
-    require_free_path,
-    reserved,
-    save_and_report,
-)
+
+from p2pkit.observe.capture.packets import (  # isort: skip
+    Note, Packets, require_free_path, reserved, save_and_report,
+)  # fmt: skip
 from p2pkit.observe.capture.recording import Recording, Report
 from p2pkit.observe.capture.tap import TapReport
 from p2pkit.observe.capture.tap_merge import merge

@@ -7,17 +7,17 @@ other. A msgspec struct needs its field names at creation, but not yet their typ
 
 import dataclasses
 import enum
-import inspect
 import typing
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
-from importlib import import_module
 from types import new_class
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
 import msgspec
+
+from p2pkit.core._inspect import get_annotations
 
 ReduceTuple = tuple[Any, ...]
 """What ``__reduce__`` returns."""
@@ -55,7 +55,7 @@ def reduce_class(kind: Any, generic: ReduceTuple) -> ReduceTuple:
     # Leave out caches that cannot be pickled.
     attributes = {k: v for k, v in attributes.items() if not k.startswith("__msgspec_")}
     attributes.pop("__annotations_cache__", None)
-    if annotations := _annotations(kind):
+    if annotations := get_annotations(kind):
         attributes["__annotations__"] = _type_hints(kind, annotations)
     fill, members = generic[-1], {}
     if issubclass(kind, msgspec.Struct):
@@ -73,15 +73,6 @@ def reduce_class(kind: Any, generic: ReduceTuple) -> ReduceTuple:
     return _get_or_make_class, identity, state, None, None, _fill_class
 
 
-def _annotations(kind: type) -> dict[str, Any]:
-    """Return a class's own annotations, which Python 3.14 evaluates only on demand."""
-    try:
-        return inspect.get_annotations(kind)
-    except NameError:
-        lazy = import_module("annotationlib")
-        return dict(lazy.get_annotations(kind, format=lazy.Format.STRING))
-
-
 def _type_hints(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
     """Evaluate the field types that are strings: the receiver lacks their namespace."""
     if dataclasses.is_dataclass(kind) or issubclass(
@@ -96,7 +87,7 @@ def _type_hints(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
 
 def _struct_shape(kind: Any) -> tuple[Any, ...]:
     names, defaults = kind.__struct_fields__, kind.__struct_defaults__
-    own = [one for one in _annotations(kind) if one in names]
+    own = [one for one in get_annotations(kind) if one in names]
     options = {one: getattr(kind.__struct_config__, one) for one in STRUCT_OPTIONS}
     options["rename"] = dict(zip(names, kind.__struct_encode_fields__, strict=True))
     options["kw_only"] = any(one not in kind.__match_args__ for one in own)

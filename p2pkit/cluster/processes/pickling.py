@@ -25,6 +25,7 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.cluster.processes import classes, modules
 from p2pkit.cluster.processes.modules import ModulePolicy, Source
+from p2pkit.core._inspect import get_annotations
 from p2pkit.observe.values import pickled, struct_reducer
 from p2pkit.protocols.registry import package_of
 
@@ -32,6 +33,8 @@ unpack = pickle.loads
 
 _PROCESS_ID = uuid.uuid4().hex
 _LRU_CACHE_TYPE = type(functools.cache(int))
+_ALIAS_TYPE: Any = getattr(typing, "TypeAliasType", typing.NewType)  # since Python 3.12
+_WRAPPER_TYPES = _LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
 _SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__")
 _GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
 _GENERATOR_TYPES = {"random": "Random", "numpy.random": "BitGenerator"}
@@ -161,7 +164,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if isinstance(value, functools.cached_property):
             state = {"attrname": value.attrname}
             return functools.cached_property, (value.func,), state
-        if not isinstance(value, (type, FunctionType, _LRU_CACHE_TYPE, typing.NewType)):
+        if isinstance(value, typing.ForwardRef):  # it may hold all of a cell's globals
+            return typing.ForwardRef, (value.__forward_arg__,)
+        if not isinstance(value, (type, FunctionType, *_WRAPPER_TYPES)):
             if name := global_generator(value):
                 return pkgutil.resolve_name, (name,)
             for home, kind in _GENERATOR_TYPES.items():
@@ -200,7 +205,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if module is not None:
             self._module_stub(module)
         with _by_value(module):
-            reduced = super().reducer_override(value)
+            try:
+                reduced = super().reducer_override(value)
+            except NameError:  # a lazy annotation names what only a type checker sees
+                value.__annotations__ = get_annotations(value)
+                reduced = super().reducer_override(value)
         if reduced is NotImplemented or len(reduced) < 6:
             return reduced  # by name, or a built-in type
         if isinstance(value, type):
@@ -286,7 +295,8 @@ def _protocol_package(name: str) -> list[str]:
 
 def _is_global(value: Any) -> bool:
     found: Any = sys.modules.get(value.__module__)
-    for part in getattr(value, "__qualname__", "").split("."):
+    name = getattr(value, "__name__", "")  # a type alias has no qualified one
+    for part in getattr(value, "__qualname__", name).split("."):
         found = getattr(found, part, None)
     return found is value
 
@@ -300,6 +310,13 @@ def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
     """Reduce what the standard library can pickle only by name."""
     if isinstance(value, typing.NewType):
         return typing.NewType, (value.__name__, value.__supertype__)
+    if isinstance(value, _ALIAS_TYPE):
+        if value.__type_params__:
+            make = functools.partial(_ALIAS_TYPE, type_params=value.__type_params__)
+            return make, (value.__name__, value.__value__)
+        box: list[Any] = []  # filled afterwards, since an alias may refer to itself
+        state = box, value.__value__
+        return _new_alias, (value.__name__, box), state, None, None, _fill_alias
     if _is_dispatcher(value):
         args, cases = (value.__wrapped__,), dict(value.registry)
         return functools.singledispatch, args, cases, None, None, _register_cases
@@ -307,6 +324,16 @@ def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
 
 
 # The receiving side.
+
+
+def _new_alias(name: str, box: list[Any]) -> Any:
+    names = {"__name__": "__main__", "_box": box}
+    exec(f"type {name} = _box[0]", names)  # only this form is lazy
+    return names[name]
+
+
+def _fill_alias(_alias: Any, state: tuple[list[Any], Any]) -> None:
+    state[0].append(state[1])
 
 
 def _load(

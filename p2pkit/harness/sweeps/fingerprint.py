@@ -15,6 +15,7 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
 
 from p2pkit.cluster.processes import classes, modules, pickling
+from p2pkit.core._inspect import get_annotations
 
 _CODE_FIELDS = (
     "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars",
@@ -72,7 +73,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [home, name, self._patches(home)]
         if isinstance(value, type):
             # First, since reading the annotations creates that attribute.
-            hints = classes._type_hints(value, classes._annotations(value))
+            hints = classes._type_hints(value, get_annotations(value))
             found = [name, type(value), value.__bases__, _attributes(value), hints]
             if issubclass(value, msgspec.Struct):
                 found.append(classes._struct_shape(value))

@@ -121,6 +121,7 @@ def test_availability_check_works_without_the_resource_module() -> None:
     ("module", "code", "expected"),
     [
         ("numpy", "float(numpy.median(numpy.unique([1.0, 2.0, 2.0])))", 1.5),
+        ("math", "(1 << 40000) // (1 << 20000) == 1 << 20000", True),
         ("difflib", "list(difflib.unified_diff(['a'], ['b']))[-1]", "+b"),
     ],
 )

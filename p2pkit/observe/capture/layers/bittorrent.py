@@ -16,13 +16,10 @@ from scapy.packet import Packet, bind_layers
 
 from p2pkit.observe.capture.layers.keyed import LastLayer
 from p2pkit.observe.capture.layers.kit import StreamLayer
-from p2pkit.systems.bittorrent.protocol.messages import (
-    HANDSHAKE_BYTES,
-    MAX_MESSAGE_BYTES,
-    MESSAGE_TYPES,
-    PREAMBLE,
-    ends_in_bytes,
-)
+
+from p2pkit.systems.bittorrent.protocol.messages import (  # isort: skip
+    HANDSHAKE_BYTES, MAX_MESSAGE_BYTES, MESSAGE_TYPES, PREAMBLE, ends_in_bytes,
+)  # fmt: skip
 
 TYPES = {number: kind.__name__ for number, kind in MESSAGE_TYPES.items()}
 LENGTH_BYTES = 4

@@ -18,13 +18,10 @@ from scapy.fields import IP6Field, IPField, ShortField, XStrFixedLenField
 from scapy.packet import Packet, Raw
 
 from p2pkit.core.libraries import bdecode, bencode
-from p2pkit.observe.capture.layers.keyed import (
-    HexField,
-    KeyedField,
-    KeyedPacket,
-    TextField,
-    keyed,
-)
+
+from p2pkit.observe.capture.layers.keyed import (  # isort: skip
+    HexField, KeyedField, KeyedPacket, TextField, keyed,
+)  # fmt: skip
 
 
 class CompactNode(Packet):

@@ -22,13 +22,9 @@ from scapy.fields import (  # isort: skip
 )  # fmt: skip
 from scapy.packet import Packet, Padding, Raw
 
-from p2pkit.observe.capture.layers.go_maps import (
-    GoMap,
-    Host,
-    IncompleteMessage,
-    Text,
-    Value,
-)
+from p2pkit.observe.capture.layers.go_maps import (  # isort: skip
+    GoMap, Host, IncompleteMessage, Text, Value,
+)  # fmt: skip
 from p2pkit.observe.capture.layers.keyed import KeyedField, LastLayer, keyed
 from p2pkit.observe.capture.layers.kit import StreamLayer
 from p2pkit.protocols.swim.wire import lzw_decompress
