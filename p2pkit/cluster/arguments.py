@@ -229,7 +229,7 @@ class _Converter(NamedTuple):
         if kind is Literal:
             choice = get_args(hint)[get_args(hint).index(value)]
             return choice if self.is_strict else value
-        if inner := getattr(hint, "__supertype__", getattr(hint, "__value__", None)):
+        if inner := _inspect.aliased(hint):
             return self.convert(inner, value)  # a NewType or an alias
         if kind in (*_CONTAINERS, dict) or (
             getattr(kind, "__module__", "") == "collections.abc"

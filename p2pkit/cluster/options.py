@@ -27,12 +27,10 @@ from p2pkit._origin import origin
 from p2pkit.cluster.carrier import Adjacency, HostConfig
 from p2pkit.cluster.keywords import bare_settings
 from p2pkit.cluster.machines.dask import DaskLauncher
-from p2pkit.cluster.processes.addresses import (
-    MAX_PORT,
-    AddressMode,
-    default_kind,
-    require_size,
-)
+
+from p2pkit.cluster.processes.addresses import (  # isort: skip
+    MAX_PORT, AddressMode, default_kind, require_size,
+)  # fmt: skip
 from p2pkit.cluster.processes.launcher import Launcher, Network
 
 from p2pkit.core import (  # isort: skip

@@ -1,4 +1,4 @@
-"""Two functions of `inspect` that tolerate undefined names in annotations.
+"""Reading annotations and type aliases, whose names may be undefined.
 
 Python 3.14 evaluates annotations on demand. If that fails, they are returned as text.
 """
@@ -6,7 +6,8 @@ Python 3.14 evaluates annotations on demand. If that fails, they are returned as
 import inspect
 from collections.abc import Callable
 from importlib import import_module
-from typing import Any, TypeVar
+from types import GenericAlias
+from typing import Any, TypeVar, get_args
 
 T = TypeVar("T")
 
@@ -24,3 +25,24 @@ def _tolerant(read: Callable[..., T], keyword: str) -> Callable[[Any], T]:
 
 signature = _tolerant(inspect.signature, "annotation_format")
 get_annotations = _tolerant(inspect.get_annotations, "format")
+
+
+def aliased(hint: Any) -> Any:
+    """Return what a `NewType` or a type alias stands for; None for other hints."""
+    try:
+        value = getattr(hint, "__supertype__", getattr(hint, "__value__", None))
+    except NameError:
+        return Any
+    parameters, given = getattr(hint, "__type_params__", ()), get_args(hint)
+    is_plain = all(type(one) is TypeVar for one in parameters)
+    if value is None or not (is_plain and len(parameters) == len(given) > 0):
+        return value
+    names = (one.__name__ for one in parameters)
+    return substituted(value, dict(zip(names, given, strict=True)))
+
+
+def substituted(hint: Any, types: dict[str, Any]) -> Any:
+    """Replace the type variables in a hint; `types` has them by name."""
+    holder: Any = GenericAlias(tuple, (hint,))  # a bare variable has no subscript
+    given = tuple(types.get(one.__name__, one) for one in holder.__parameters__)
+    return get_args(holder[given])[0] if given else hint

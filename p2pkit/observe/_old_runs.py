@@ -27,7 +27,7 @@ from typing import Any, Final, Literal, Union, get_args, get_origin, is_typeddic
 import msgspec
 
 from p2pkit.core import Delivered, Event, Id, Joined, Record
-from p2pkit.core._inspect import signature
+from p2pkit.core._inspect import aliased, signature
 from p2pkit.core.events import canonical, decode_big_int
 from p2pkit.observe._annotations import Unresolved, call_hints, field_hints, substitute
 
@@ -290,7 +290,7 @@ def _union_members(hint: Any) -> tuple[Any, ...]:
         members = map(type, args) if kind is Literal else args
         return tuple(dict.fromkeys(x for one in members for x in _union_members(one)))
     with suppress(NameError):  # an alias may use names that only checkers import
-        if inner := getattr(hint, "__supertype__", getattr(hint, "__value__", None)):
+        if inner := aliased(hint):
             own = getattr(kind, "__type_params__", ())  # a NewType or an alias
             return _union_members(substitute(inner, dict(zip(own, args, strict=False))))
     return (_CONCRETE[kind][args or Any] if kind in _CONCRETE else hint,)

@@ -18,12 +18,9 @@ from p2pkit.observe import converged as rule
 from p2pkit.observe.ring import (  # isort: skip
     appendages, fingers, keys, load, owners, replicas, ring, successor_lists, symmetry,
 )  # fmt: skip
-from p2pkit.observe.snapshot import (
-    NodeSnapshot,
-    Snapshot,
-    require_details,
-    require_running,
-)
+from p2pkit.observe.snapshot import (  # isort: skip
+    NodeSnapshot, Snapshot, require_details, require_running,
+)  # fmt: skip
 from p2pkit.observe.verdict import Verdict
 
 __all__ = [

@@ -234,16 +234,21 @@ def test_type_aliases_reach_the_hosts(kernel):
     kernel.run("""
         type Point = tuple[int, int]
         type Two[T] = tuple[T, T]
-        type Nested = int | list[Nested]
+        type Nested[T] = T | list[Nested[T]]
+        type Unknown = NeverDefined | int
         class Line(Message, frozen=True):
             ends: Two[Point]
         class Drawer(Quiet):
             codec = MsgpackCodec(Line)
-            def ends(self, unused: Nested = 0):
+            def echo(self, texts: Two[bytes], tree: Nested[int], other: Unknown):
+                return texts, tree, other
+            def ends(self):
                 return self.codec.decode(self.codec.encode(Line(((1, 2), (3, 4))))).ends
     """)
 
     assert kernel.value("ask(Drawer, 'ends')") == [((1, 2), (3, 4))] * 2
+    echoed = kernel.value("ask(Drawer, 'echo', ('a', 'b'), [1, [2]], 3)")
+    assert echoed == [((b"a", b"b"), [1, [2]], 3)] * 2
 
 
 def test_what_a_node_prints_or_displays_appears_in_the_cell(kernel):

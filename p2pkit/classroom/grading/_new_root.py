@@ -17,19 +17,21 @@ MOUNT_SETATTR, AT_RECURSIVE = 442, 0x8000  # the same on all architectures
 READ_ONLY = struct.pack("QQQQ", 1, 0, 0, 0)  # struct mount_attr
 
 
-def enter(reads: Sequence[Path], writes: Sequence[Path]) -> None:
+def enter(reads: Sequence[Path], empty: Sequence[Path], size_bytes: int) -> None:
     """Switch to such a root, and give up the capabilities that could undo that.
 
+    The current folder stays writable, and the `empty` folders share `size_bytes`.
     It needs a mount namespace with private mounts; raises `OSError` if a step fails.
     """
     place, reads = Path.cwd(), [one.absolute() for one in reads if os.path.exists(one)]
     (root := place / ".root").mkdir()
-    call_libc("mount", b"tmpfs", bytes(root), b"tmpfs", 0, None)
-    for path in *reads, *writes:
+    call_libc("mount", b"tmpfs", bytes(root), b"tmpfs", 0, b"size=%d" % size_bytes)
+    for path in *reads, *filter(os.path.exists, empty), place:
         _mirror(path, root)
-    _bind(reads, root)
-    call_libc("syscall", MOUNT_SETATTR, -1, bytes(root), AT_RECURSIVE, READ_ONLY, 32)
-    _bind(writes, root)
+    for path in dict.fromkeys(one.resolve() for one in reads):
+        target = _bind(path, root)
+        call_libc("syscall", MOUNT_SETATTR, -1, target, AT_RECURSIVE, READ_ONLY, 32)
+    _bind(place, root)
     os.chdir(root)
     call_libc("pivot_root", b".", b".")  # stacks the old root on top of the new one
     call_libc("umount2", b".", DETACH)
@@ -38,9 +40,10 @@ def enter(reads: Sequence[Path], writes: Sequence[Path]) -> None:
     call_libc("capset", header, (ctypes.c_uint32 * 6)())
 
 
-def _bind(paths: Sequence[Path], root: Path) -> None:
-    for path in dict.fromkeys(bytes(one.resolve()) for one in paths):
-        call_libc("mount", path, bytes(root) + path, None, BIND_TREE, None)
+def _bind(path: Path, root: Path) -> bytes:
+    target = bytes(root) + bytes(path)
+    call_libc("mount", bytes(path), target, None, BIND_TREE, None)
+    return target
 
 
 def _mirror(path: Path, root: Path) -> None:

@@ -41,6 +41,7 @@ SYSTEM_DIRS = ("/usr", "/lib", "/lib64", "/bin", "/sbin", "/etc", "/opt", "/sys"
 _PIP_FOLDERS = ("site-packages", "dist-packages")
 DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 SHARED_MEMORY = Path("/dev/shm")
+_SCRATCH = SHARED_MEMORY, Path("/tmp")  # empty and writable in the new root
 _PACKAGE = Path(__file__).parents[2]
 WALLS_FILE = "walls.txt"
 LIMITS = "limits"
@@ -74,15 +75,12 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
     die_with_parent(grader)
     if layers:
         _fork_as_init()
-        # The host's /dev/shm would be readable by the next submission that is graded.
-        size = f"size={FILE_BYTES},mode=1777".encode()
-        if SHARED_MEMORY not in place.parents and _mount(b"tmpfs", SHARED_MEMORY, size):
-            writes.append(SHARED_MEMORY)
         # Only a new /proc hides outside processes; in it, this process is number 1.
-        if _mount(b"proc", Path("/proc")) and os.readlink("/proc/self") == "1":
+        if _mount_proc() and os.readlink("/proc/self") == "1":
             reads.append(Path("/proc"))
             with contextlib.suppress(OSError):  # reported as a missing layer
-                _new_root.enter([*reads, *map(Path, DEVICES)], writes)
+                _new_root.enter([*reads, *map(Path, DEVICES)], _SCRATCH, FILE_BYTES)
+                writes += _SCRATCH
                 layers.add(PROCESSES_APART)
     if _set_limits():
         layers.add(LIMITS)
@@ -159,12 +157,12 @@ def _fork_as_init() -> None:
     call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
-def _mount(kind: bytes, place: Path, options: bytes | None = None) -> bool:
-    """Mount a file system in this namespace alone; return whether that is permitted."""
+def _mount_proc() -> bool:
+    """Mount a new /proc in this namespace alone; return whether that is permitted."""
     flags = MS_NOSUID | MS_NODEV | MS_NOEXEC
     try:
         call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
-        call_libc("mount", kind, os.fsencode(place), kind, flags, options)
+        call_libc("mount", b"proc", b"/proc", b"proc", flags, None)
     except OSError:
         return False
     return True

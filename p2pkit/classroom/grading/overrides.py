@@ -11,13 +11,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from p2pkit.classroom.lab_files.rosters import STUDENT
-from p2pkit.classroom.lab_files.tables import (
-    WORKBOOK,
-    Rows,
-    plain_word,
-    plain_words,
-    tables_in,
-)
+
+from p2pkit.classroom.lab_files.tables import (  # isort: skip
+    WORKBOOK, Rows, plain_word, plain_words, tables_in,
+)  # fmt: skip
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load

@@ -12,13 +12,9 @@ from p2pkit.classroom.lab_files.rosters import (  # isort: skip
     ID_HEADINGS, MAIL_HEADINGS, OTHER_HEADINGS, STUDENT, Roster, Student,
     participant_in,
 )  # fmt: skip
-from p2pkit.classroom.lab_files.tables import (
-    LATIN_PAGES,
-    WORKBOOK,
-    plain_word,
-    plain_words,
-    tables_in,
-)
+from p2pkit.classroom.lab_files.tables import (  # isort: skip
+    LATIN_PAGES, WORKBOOK, plain_word, plain_words, tables_in,
+)  # fmt: skip
 from p2pkit.core import LabError
 
 FULL_NAMES = plain_words(

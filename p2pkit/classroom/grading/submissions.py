@@ -17,20 +17,12 @@ import msgspec
 from p2pkit.classroom.grading.attempts import (  # isort: skip
     Attempt, Chooser, Fit, Sighting, assigned, merged,
 )  # fmt: skip
-from p2pkit.classroom.grading.downloads import (
-    NOTEBOOK,
-    Files,
-    Remark,
-    is_archive,
-    is_folder,
-)
-from p2pkit.classroom.grading.notebooks import (
-    Submission,
-    Unreadable,
-    content,
-    digest,
-    file_type_error,
-)
+from p2pkit.classroom.grading.downloads import (  # isort: skip
+    NOTEBOOK, Files, Remark, is_archive, is_folder,
+)  # fmt: skip
+from p2pkit.classroom.grading.notebooks import (  # isort: skip
+    Submission, Unreadable, content, digest, file_type_error,
+)  # fmt: skip
 from p2pkit.classroom.grading.platforms import METADATA, Label, Platform, labels_of
 from p2pkit.classroom.grading.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.settings import Settings

@@ -106,6 +106,7 @@ def why_not_visible(confidential: Sequence[Path | None] = ()) -> str:
     This isolates a command that does nothing, since no system setting predicts whether
     isolation will succeed. No notebook may be able to read a `confidential` path.
     """
+    confidential = [*confidential, Path(tempfile.gettempdir())]  # other jobs' notebooks
     for path, folder in product(confidential, confine._readable_paths()):
         if path and path.resolve().is_relative_to(folder.resolve()):
             return f"they could read {path}; move it out of {folder}"

@@ -16,12 +16,10 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from p2pkit.cluster.options import require_int
-from p2pkit.cluster.packets.suspension import (
-    FLUSH_S,
-    NodeCounts,
-    SuspendedHosts,
-    suspend_hosts,
-)
+
+from p2pkit.cluster.packets.suspension import (  # isort: skip
+    FLUSH_S, NodeCounts, SuspendedHosts, suspend_hosts,
+)  # fmt: skip
 
 from p2pkit.core import (  # isort: skip
     Address, CaptureError, ClusterError, TransportError, format_address, validate,

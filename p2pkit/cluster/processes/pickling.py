@@ -25,7 +25,7 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.cluster.processes import classes, modules
 from p2pkit.cluster.processes.modules import ModulePolicy, Source
-from p2pkit.core._inspect import get_annotations
+from p2pkit.core._inspect import aliased, get_annotations, substituted
 from p2pkit.observe.values import pickled, struct_reducer
 from p2pkit.protocols.registry import package_of
 
@@ -311,12 +311,13 @@ def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
     if isinstance(value, typing.NewType):
         return typing.NewType, (value.__name__, value.__supertype__)
     if isinstance(value, _ALIAS_TYPE):
-        if value.__type_params__:
-            make = functools.partial(_ALIAS_TYPE, type_params=value.__type_params__)
-            return make, (value.__name__, value.__value__)
+        parameters = value.__type_params__
+        if any(type(one) is not typing.TypeVar for one in parameters):
+            make = functools.partial(_ALIAS_TYPE, type_params=parameters)
+            return make, (value.__name__, aliased(value))
         box: list[Any] = []  # filled afterwards, since an alias may refer to itself
-        state = box, value.__value__
-        return _new_alias, (value.__name__, box), state, None, None, _fill_alias
+        head = value.__name__, ", ".join(one.__name__ for one in parameters), box
+        return _new_alias, head, (box, aliased(value)), None, None, _fill_alias
     if _is_dispatcher(value):
         args, cases = (value.__wrapped__,), dict(value.registry)
         return functools.singledispatch, args, cases, None, None, _register_cases
@@ -326,14 +327,16 @@ def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
 # The receiving side.
 
 
-def _new_alias(name: str, box: list[Any]) -> Any:
+def _new_alias(name: str, parameters: str, box: list[Any]) -> Any:
     names = {"__name__": "__main__", "_box": box}
-    exec(f"type {name} = _box[0]", names)  # only this form is lazy
+    head = f"{name}[{parameters}]" if parameters else name
+    exec(f"type {head} = _box[0]", names)  # only this form is lazy
     return names[name]
 
 
-def _fill_alias(_alias: Any, state: tuple[list[Any], Any]) -> None:
-    state[0].append(state[1])
+def _fill_alias(alias: Any, state: tuple[list[Any], Any]) -> None:
+    own = {one.__name__: one for one in alias.__type_params__}
+    state[0].append(substituted(state[1], own))
 
 
 def _load(

@@ -16,12 +16,10 @@ from p2pkit.harness.checkers.eventual import violation
 from p2pkit.harness.fates import DeliveryLog
 from p2pkit.harness.maelstrom.clients import IS_DOWN, IS_STARTING, Clients
 from p2pkit.harness.maelstrom.nemesis import ManualChange, Outage, draw_outages
-from p2pkit.harness.maelstrom.network import (
-    NO_CRASH_CLAIM,
-    Network,
-    Printer,
-    RunAborted,
-)
+
+from p2pkit.harness.maelstrom.network import (  # isort: skip
+    NO_CRASH_CLAIM, Network, Printer, RunAborted,
+)  # fmt: skip
 from p2pkit.harness.maelstrom.options import Options
 from p2pkit.harness.maelstrom.process import find_program
 from p2pkit.harness.maelstrom.report import Result

@@ -76,6 +76,12 @@ def test_notebook_cannot_access_the_teachers_files(tmp_path, monkeypatch):
     assert all(one.why.startswith(denials) for one in found.failures)
 
 
+def test_notebooks_are_not_run_if_they_could_read_each_other(monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", "/opt/scratch")
+
+    assert "they could read /opt/scratch" in visible.why_not_visible()
+
+
 def test_notebooks_are_not_run_if_they_could_read_the_secret(tmp_path, monkeypatch):
     (tmp_path / "link").symlink_to(tmp_path / "class")
     secret = tmp_path / "link/secret.txt"

@@ -191,6 +191,8 @@ def test_kernel_reads_only_dependencies_outside_pythons_prefix(
         ("assert not ctypes.CDLL(None).syscall(442, -1, b'{0}/site-packages', 0, "
          "struct.pack('4Q', 0, 1, 0, 0), 32)", False),
         ("open('{0}/link/site-packages/module.py').close()", True),
+        ("open('/tmp/scratch', 'w').close(); open('/dev/shm/scratch', 'w')", True),
+        ("open('{0}/site-packages/new.py', 'w')", False),
         ("open('own', 'w').close(); os.chmod('own', 0o600)", True),
     ],
 )  # fmt: skip

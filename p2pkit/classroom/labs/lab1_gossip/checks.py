@@ -6,13 +6,10 @@ from statistics import fmean
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
-from p2pkit.classroom.labs.lab1_gossip.runs import (
-    informed,
-    margin_for,
-    rumor_texts,
-    spread_overlay,
-    with_labels,
-)
+
+from p2pkit.classroom.labs.lab1_gossip.runs import (  # isort: skip
+    informed, margin_for, rumor_texts, spread_overlay, with_labels,
+)  # fmt: skip
 
 from p2pkit.classroom.labs.lab1_gossip.wire import (  # isort: skip
     SPEC, Config, Digest, Known, Learned, Tell, Want, config_of, rumor_id,

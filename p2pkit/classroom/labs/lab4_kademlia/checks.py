@@ -7,13 +7,9 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs._runs import (
-    on_sockets,
-    play_each,
-    resized,
-    success_rate,
-    verdict_on,
-)
+from p2pkit.classroom.labs._runs import (  # isort: skip
+    on_sockets, play_each, resized, success_rate, verdict_on,
+)  # fmt: skip
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 
 from p2pkit.classroom.labs.lab4_kademlia.wire import (  # isort: skip
