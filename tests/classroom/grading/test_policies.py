@@ -242,21 +242,26 @@ def test_grades_with_a_temporary_folder_too_long_for_sockets(tmp_path):
     assert "1 graded" in run.stdout, run.stderr
 
 
+def grade_with_limit(tmp_path, slug, limit, *options):
+    """Grade a lab's solution in a process that has run ``ulimit`` with `limit`."""
+    (folder := tmp_path / "in/ada").mkdir(parents=True)
+    (folder / "lab.ipynb").write_bytes(bytes_of(solved(slug)))
+    words = [sys.executable, "-m", "p2pkit", "grade", "in", "--course", COURSE.root]
+    return subprocess.run(
+        ["sh", "-c", f'ulimit {limit} && exec "$@"', "sh", *words, *options],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        env=os.environ | {"OPENBLAS_NUM_THREADS": "1"},
+    )
+
+
 @needs_sandbox
 @pytest.mark.slow
 @pytest.mark.parametrize(("option", "is_graded"), [("-Sn", True), ("-n", False)])
 def test_a_limit_on_open_files_never_costs_points(tmp_path, option, is_graded):
     """Lab 1 has more nodes than that, each with a socket; a soft limit is raised."""
-    (folder := tmp_path / "in/ada").mkdir(parents=True)
-    (folder / "lab.ipynb").write_bytes(bytes_of(solved("lab1_gossip")))
-    words = [sys.executable, "-m", "p2pkit", "grade", "in", "--course", COURSE.root]
-
-    run = subprocess.run(
-        ["sh", "-c", f'ulimit {option} 40 && exec "$@"', "sh", *words],
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-    )
+    run = grade_with_limit(tmp_path, "lab1_gossip", f"{option} 40")
 
     assert "Traceback" not in run.stderr
     assert ("100 of 100 points" if is_graded else "not graded") in run.stderr
@@ -331,17 +336,8 @@ def test_a_limit_that_a_check_meets_gives_no_grade(monkeypatch, error, cause):
 def test_a_limit_on_memory_never_fails_a_notebooks_cells(tmp_path, limit, runs):
     if why := why_not_visible():
         pytest.skip(why)
-    (folder := tmp_path / "in/ada").mkdir(parents=True)
-    (folder / "lab.ipynb").write_bytes(bytes_of(solved(SLUG)))
-    words = [sys.executable, "-m", "p2pkit", "grade", "in", "--course", COURSE.root]
 
-    run = subprocess.run(
-        ["sh", "-c", f'ulimit {limit} && exec "$@" --nbval', "sh", *words],
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        env=os.environ | {"OPENBLAS_NUM_THREADS": "1"},
-    )
+    run = grade_with_limit(tmp_path, SLUG, limit, "--nbval")
 
     page = (tmp_path / f"grades/feedback/ada/{SLUG}.html").read_text("utf-8")
     assert ("succeeded, 0 failed" in page) == ("succeeded" in page) == runs
