@@ -21,9 +21,10 @@ from typing import TYPE_CHECKING, Any, Self, cast, overload
 import msgspec
 from msgspec.structs import replace
 
-from p2pkit.cluster import cells, nemesis
+from p2pkit.cluster import cells, installed_rules, nemesis
 from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.external import is_external
+from p2pkit.cluster.installed_rules import InstalledRules
 from p2pkit.cluster.joining import join, settle, topology_mismatch
 from p2pkit.cluster.keywords import resolves_keywords
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
@@ -33,7 +34,7 @@ from p2pkit.cluster.live.journal import Journal, record_calls
 from p2pkit.cluster.live.watching import DEFAULT_LIMIT, MessageWindow
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.members import NodeRecord, warn_of_failed_joins
-from p2pkit.cluster.nemesis import ChurnRunner, InstalledRules, ScheduleRunner, Step
+from p2pkit.cluster.nemesis import ChurnRunner, ScheduleRunner, Step
 from p2pkit.cluster.node import Node
 from p2pkit.cluster.options import (
     DEFAULT_TIMEOUT_S,
@@ -674,13 +675,13 @@ class Cluster:
         ClusterError
             If a node is in two groups, or fewer than two groups have nodes.
         """
-        return nemesis.partition(self.run, groups)
+        return installed_rules.partition(self.run, groups)
 
     @record_calls
     def cut_link(self, a: int | str, b: int | str) -> InstalledRules:
         """Drop everything between two nodes, both ways, until `heal`."""
         groups = [[self.run.record_of(one).index] for one in (a, b)]
-        return nemesis.partition(self.run, groups)
+        return installed_rules.partition(self.run, groups)
 
     @record_calls
     def slow_link(self, a: int | str, b: int | str, latency_s: float) -> InstalledRules:
@@ -716,7 +717,7 @@ class Cluster:
     @record_calls
     def heal(self) -> None:
         """Remove every fault rule; the link and the network model stay."""
-        nemesis.heal(self.run)
+        installed_rules.heal(self.run)
 
     @record_calls
     def at(self, at_s: float, do: str, *args: Any, lasts_s: float = inf) -> None:

@@ -1,106 +1,33 @@
 """The nemesis: fault injection into a running cluster.
 
-`faults` defines the faults; this module applies and removes them, immediately or by a
-plan of `Step`s, in the same way on both backends.
+`fault_kinds` defines the faults; this module injects them by a plan of `Step`s, and
+applies churn, in the same way on both backends.
 """
 
 from __future__ import annotations
 
 import logging
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from inspect import iscoroutinefunction, isgeneratorfunction
 from math import inf
 from operator import attrgetter
-from typing import Any, NamedTuple, Protocol, Self
+from typing import Any, Protocol, Self
 
 import msgspec
 
 from p2pkit._aliases import getattr_for
 from p2pkit.cluster.carrier import NodeCrashed
-from p2pkit.cluster.external import NO_CLOCK_FAULT, is_external
+from p2pkit.cluster.external import is_external
+from p2pkit.cluster.fault_kinds import FAULTS, properties_of
 from p2pkit.cluster.live.journal import record_calls
 from p2pkit.cluster.members import NodeRecord
-from p2pkit.cluster.options import require_rules
 from p2pkit.cluster.run import ClusterRun
-from p2pkit.core import Address, ClusterError, P2PError, Rng, Timer, brief, validate
+from p2pkit.core import ClusterError, P2PError, Rng, Timer, brief, validate
 from p2pkit.core.driver import seeded
-from p2pkit.faults import Constant, Flapping, Link, OneWayCut, Partition, Rule
+from p2pkit.faults import Constant, Link
 from p2pkit.faults.churn import ARRIVE, KILL, Change, Churn, Measured, Turnover
-from p2pkit.faults.plan import Impairment
 from p2pkit.observe.calls import shown
-
-
-class InstalledRules:
-    """Fault rules that apply to all nodes until `remove`, or the end of a ``with``."""
-
-    def __init__(self, run: ClusterRun, rules: Iterable[Rule]) -> None:
-        self._run, self.rules = run, require_rules(rules)
-        run.rules += self.rules
-        self._is_removed = False
-        run.apply_fault_plan()
-        self._label = ", ".join(type(one).__name__ for one in self.rules)
-        run.frame_builder.begin_note(self, self._label)
-
-    @record_calls
-    def remove(self) -> None:
-        """Remove these rules from all nodes; does nothing if already removed."""
-        left = list(self._run.rules)
-        for rule in () if self._is_removed else self.rules:
-            # Only its last copy: an outer block may have installed the same object.
-            for index in [i for i, one in enumerate(left) if one is rule][-1:]:
-                del left[index]
-        self._is_removed = True
-        if len(left) != len(self._run.rules):
-            self._run.rules = tuple(left)
-            self._run.apply_fault_plan()
-        self._run.frame_builder.end_note(self)
-
-    def __enter__(self) -> Self:
-        if self._is_removed or {*map(id, self.rules)} - {*map(id, self._run.rules)}:
-            reason = f"{self} was removed: repeat the call that made it, after `with`"
-            raise ClusterError(reason)
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        self.remove()
-
-    def __repr__(self) -> str:
-        return f"<Installed: {self._label}>"
-
-
-def partition(run: ClusterRun, groups: Sequence[Iterable[int]]) -> InstalledRules:
-    """Partition the nodes, given by index, into groups that cannot communicate.
-
-    Raises `ClusterError` if a node is in two groups, or if fewer than two groups are
-    non-empty.
-    """
-    try:
-        members = [[run.record_of(index) for index in group] for group in groups]
-    except TypeError:
-        example = "[[0, 1], [2, 3]]"
-        reason = f"groups are lists of nodes, as in {example}, not {brief(groups)}"
-        raise ClusterError(reason) from None
-    if sum(map(bool, members)) < 2:
-        reason = (
-            "a partition needs at least two groups: name the other nodes as a "
-            "second group"
-        )
-        raise ClusterError(reason)
-    names = Counter(one.name for group in members for one in group)
-    if twice := sorted(name for name, times in names.items() if times > 1):
-        reason = f"{twice[0]} stands in two groups: a node is in one part, or in none"
-        raise ClusterError(reason)
-    rule = Partition([[one.address for one in group] for group in members])
-    return InstalledRules(run, [rule])
-
-
-def heal(run: ClusterRun) -> None:
-    """Remove all fault rules; the link model stays."""
-    run.rules = ()
-    run.apply_fault_plan()
-    run.frame_builder.end_notes(InstalledRules)
 
 
 def show_link(run: ClusterRun, link: Link | None, usual: Link | None) -> None:
@@ -184,7 +111,7 @@ class Step(msgspec.Struct, frozen=True):
         if self.do != "call" and self.do not in FAULTS:
             reason = f"unknown action {self.do!r}: use call, {', '.join(FAULTS)}"
             raise ClusterError(reason)
-        require_support(run, self.do)
+        properties_of(self.do).require_support(run)
         try:
             if not (0 <= self.at_s < inf and self.lasts_s >= 0):
                 reason = "a step begins at 0 s or later, and lasts 0 s or more"
@@ -193,7 +120,7 @@ class Step(msgspec.Struct, frozen=True):
                 node, verb, *args = self.args
                 run.bind(run.record_of(node), verb, tuple(args), {})
             else:
-                FAULTS[self.do].require(self)
+                FAULTS[self.do].require(self.args)
                 for one in self.nodes:
                     run.record_of(one)
         except (ClusterError, IndexError, TypeError, ValueError) as error:
@@ -218,257 +145,6 @@ class Step(msgspec.Struct, frozen=True):
             ScheduleRunner(run, [(self.lasts_s, end)])
 
 
-def require_support(run: ClusterRun, do: str) -> None:
-    """Raise `ClusterError` if a run's nodes or backend cannot have a kind of fault."""
-    if do in ("clock", "clock_step") and is_external(run.task.protocol_class):
-        raise ClusterError(NO_CLOCK_FAULT)
-    if do in POWER_FAULTS and not (run.is_virtual and _durability(run, 0)):
-        reason = (
-            f"{do} needs virtual time, and nodes that keep their state in files and "
-            "define no save(): a harness.DiskNode, or an AsyncioNode in a Trial"
-        )
-        raise ClusterError(reason)
-
-
-EndFault = Callable[[], None]
-"""A function that ends a fault."""
-
-
-class Fault(NamedTuple):
-    """A kind of fault."""
-
-    says: str  # its description: ``{0}`` is the nodes, ``{1}`` the magnitude
-    # Takes a run, the nodes and the magnitude; returns a function that ends the fault
-    begin: Callable[..., EndFault | None]
-    nodes: int | None = 0  # number of affected nodes; any if None
-    # The magnitude's range for random draws, then its allowed range
-    magnitude: tuple[float, float, float, float] | None = None
-    takes_node_down: bool = False  # whether the node is down during the fault
-
-    def require(self, step: Step) -> None:
-        """Raise `ClusterError` unless a step's arguments are valid for this fault."""
-        counted = ["", "a node", "a sender and a receiver"]
-        takes = ["some nodes" if self.nodes is None else counted[self.nodes]]
-        rest = step.args[len(step.nodes) :]
-        is_right = len(step.nodes) >= (1 if self.nodes is None else self.nodes)
-        if self.magnitude is None:
-            is_right &= not rest
-        else:
-            *_, least, most = self.magnitude
-            takes.append(f"a number from {least:g} to {most:g}")
-            is_right &= len(rest) == 1 and least <= rest[0] <= most
-        if not is_right:
-            reason = f"{step.do} takes {' and '.join(filter(None, takes))}"
-            raise ClusterError(reason)
-
-
-def _kill(run: ClusterRun, node: int, keep_state: bool = True) -> EndFault | None:
-    record = run.record_of(node)
-    if record.state == "dead":
-        return None
-    run.kill(record)
-    record.disk, restarts = record.disk if keep_state else None, record.restarts
-    return lambda: run.rejoin(record, run.rng) if record.restarts == restarts else None
-
-
-def _durability(run: ClusterRun, node: int) -> Any:
-    """Return what tracks a node's unsynced writes, see `harness.disk`; else None."""
-    carrier: Any = run.carrier
-    protocol = carrier.simulation.nodes[run.record_of(node).name].protocol
-    return getattr(protocol, "_durability", None)
-
-
-def _cut_power(run: ClusterRun, node: int, at_sync: bool = False) -> Any:
-    if run.record_of(node).state == "dead":
-        return None
-    return _durability(run, node).cut_power(run, node, at_sync=at_sync)
-
-
-_tear = partial(_cut_power, at_sync=True)
-_wipe = partial(_kill, keep_state=False)
-
-
-def _restart(run: ClusterRun, node: int) -> None:
-    if run.record_of(node).state == "dead":
-        run.rejoin(run.record_of(node), run.rng)
-
-
-def _pause(run: ClusterRun, node: int) -> EndFault | None:
-    record = run.record_of(node)
-    if record.state != "alive":
-        return None
-    run.pause(record)
-    ours = "paused", record.pauses  # a later pause has its own end
-    return lambda: run.resume(record) if (record.state, record.pauses) == ours else None
-
-
-def _skew_clock(run: ClusterRun, node: int, pace: float) -> EndFault:
-    record, key = run.record_of(node), object()
-
-    def set_rate(ended: object = None) -> None:
-        record.clock_rates.pop(ended, None)
-        if run.carrier.is_up(record.host):  # a new process has a new clock
-            run.set_clock_rate(record, [1.0, *record.clock_rates.values()][-1])
-
-    record.clock_rates[key] = pace
-    set_rate()
-    return partial(set_rate, key)
-
-
-def _step_clock(run: ClusterRun, node: int, by_s: float) -> EndFault:
-    record = run.record_of(node)
-    restarts = record.restarts
-
-    def step(by_s: float) -> None:
-        if record.state != "dead" and record.restarts == restarts:  # else it was reset
-            run.carrier.begin(record.host, "clock_step", record.name, by_s)
-
-    step(by_s)
-    return partial(step, -by_s)
-
-
-def _split_addresses(run: ClusterRun, nodes: Iterable[int]) -> tuple[set[Address], ...]:
-    """Return the addresses of some nodes, and those of all others."""
-    ours = {run.record_of(one).address for one in nodes}
-    return ours, {one.address for one in run.records} - ours
-
-
-def _partition(run: ClusterRun, *nodes: int) -> EndFault:
-    return InstalledRules(run, [Partition(_split_addresses(run, nodes))]).remove
-
-
-def _sever(run: ClusterRun, *nodes: int) -> EndFault:
-    if run.is_virtual:  # on loopback, almost nothing is in flight
-        ours, theirs = _split_addresses(run, nodes)
-        for sources, targets in (ours, theirs), (theirs, ours):
-            for entry in _in_flight(run, sources, targets):
-                _scheduler(run).withdraw(entry, "partition")
-    return _partition(run, *nodes)
-
-
-def _delay(
-    run: ClusterRun, source: int, to: int, by_s: float, keeps: bool = False
-) -> None:
-    a, b, scheduler = run.record_of(source), run.record_of(to), _scheduler(run)
-    if not (entries := _in_flight(run, {a.address}, {b.address})):
-        do = "repeat" if keeps else "delay"
-        run._idle_delays.add((scheduler.now_s, do, a.index, b.index))
-    if keeps:  # copies of copies would multiply
-        entries = list({id(entry[4]): entry for entry in entries}.values())
-    for entry in entries:
-        at_s, _, target, sender, data = entry
-        if not keeps:
-            scheduler.withdraw(entry)
-        scheduler.deliver_at(max(at_s, scheduler.now_s + by_s), target, sender, data)
-
-
-def _in_flight(
-    run: ClusterRun, sources: set[Address], targets: set[Address]
-) -> list[Any]:
-    """Return the datagrams in flight from `sources` to `targets`."""
-    entries = _scheduler(run).deliveries()
-    return [one for one in entries if one[3] in sources and one[2] in targets]
-
-
-def _scheduler(run: ClusterRun) -> Any:
-    if not run.is_virtual:
-        reason = (
-            "messages in flight can be delayed or repeated only in virtual time: on "
-            "real sockets use slow, reordering or duplication"
-        )
-        raise ClusterError(reason)
-    carrier: Any = run.carrier
-    return carrier.simulation.scheduler
-
-
-def _drop_outgoing(run: ClusterRun, *nodes: int) -> EndFault:
-    return InstalledRules(run, [OneWayCut(*_split_addresses(run, nodes))]).remove
-
-
-def _cut_link(run: ClusterRun, a: int, b: int) -> EndFault:
-    return partition(run, [[a], [b]]).remove
-
-
-def _mute_link(run: ClusterRun, source: int, to: int) -> EndFault:
-    ends = ([run.record_of(one).address] for one in (source, to))
-    return InstalledRules(run, [OneWayCut(*ends)]).remove
-
-
-def _flap(run: ClusterRun, *nodes: int) -> EndFault:
-    rule = Flapping(Partition(_split_addresses(run, nodes)), FLAP_S)
-    return InstalledRules(run, [rule]).remove
-
-
-def _slow_down(run: ClusterRun, node: int, by_s: float) -> EndFault:
-    slow = Impairment("latency", by_s, run.record_of(node).address)
-    return InstalledRules(run, [slow]).remove
-
-
-def _impairment_fault(says: str, field: str) -> Fault:
-    """Return a fault that degrades one property of every link."""
-
-    def begin(run: ClusterRun, much: float) -> EndFault:
-        return InstalledRules(run, [Impairment(field, much)]).remove
-
-    return Fault(
-        says, begin, 0, SECONDS_RANGE if field == "latency" else PROBABILITY_RANGE
-    )
-
-
-FLAP_S = 0.2
-"""The length of each on and off interval of a flapping partition."""
-
-
-PROBABILITY_RANGE = 0.1, 0.6, 0.0, 1.0
-SECONDS_RANGE = 0.1, 1.0, 0.0, 60.0
-PACE_RANGE = 0.3, 3.0, 0.01, 100.0
-STEP_RANGE = -10.0, 10.0, -1e9, 1e9
-POWER_FAULTS = "power", "tear"
-
-FAULTS = {
-    "kill": Fault("kill {0}", _kill, 1, takes_node_down=True),
-    "wipe": Fault("kill {0} and lose its disk", _wipe, 1, takes_node_down=True),
-    "power": Fault("cut the power of {0}", _cut_power, 1, takes_node_down=True),
-    "tear": Fault("cut the power of {0} in a sync", _tear, 1, takes_node_down=True),
-    "restart": Fault("restart {0}", _restart, 1),
-    "pause": Fault("pause {0}", _pause, 1, takes_node_down=True),
-    "slow": Fault(
-        "delay messages from and to {0} by {1:g} s", _slow_down, 1, SECONDS_RANGE
-    ),
-    "clock": Fault(
-        "the clock of {0} runs {1:g} times as fast", _skew_clock, 1, PACE_RANGE
-    ),
-    "clock_step": Fault(
-        "step the clock of {0} by {1:+g} s", _step_clock, 1, STEP_RANGE
-    ),
-    "cut_link": Fault("cut the link from {way} and back", _cut_link, 2),
-    "mute_link": Fault("drop messages from {way}", _mute_link, 2),
-    "cut": Fault("cut {0} off", _partition, None),
-    "mute": Fault("drop messages from {0} to the others", _drop_outgoing, None),
-    "flap": Fault("cut {0} off intermittently", _flap, None),
-    "sever": Fault("cut {0} off, and drop the messages in flight", _sever, None),
-    "delay": Fault(
-        "hold the messages in flight from {way} for {1:g} s", _delay, 2, SECONDS_RANGE
-    ),
-    "repeat": Fault(
-        "deliver the messages in flight from {way} again {1:g} s later",
-        partial(_delay, keeps=True),
-        2,
-        SECONDS_RANGE,
-    ),
-    "loss": _impairment_fault("{1:.0%} of messages are lost", "loss"),
-    "latency": _impairment_fault("messages take {1:g} s", "latency"),
-    "duplication": _impairment_fault(
-        "{1:.0%} of messages are duplicated", "duplication"
-    ),
-    "reordering": _impairment_fault("{1:.0%} of messages are reordered", "reordering"),
-    "corruption": _impairment_fault(
-        "{1:.0%} of messages have a bit flipped", "corruption"
-    ),
-}
-"""The faults that a `Step` can inject."""
-
-
 class ScheduleRunner:
     """Runs a schedule of calls in a run, until `stop`.
 
@@ -483,7 +159,8 @@ class ScheduleRunner:
         calls: Iterable[tuple[float, Callable[[], None]]],
         began_s: float | None = None,
     ) -> None:
-        self._run, self._calls = run, iter(calls)
+        self._run = run
+        self._calls = iter(calls)
         self._call: Callable[[], None] | None = None  # the next
         self._began_s = run.carrier.now() if began_s is None else began_s
         self._timer: Timer | None = None
@@ -654,11 +331,14 @@ class ChurnRunner:
         run.churns += 1
         if run.churns > 1 or isinstance(model, Turnover):
             seed += (run.churns,)  # or each block would remove the same nodes
-        self._run, self._rng, self._nodes = run, seeded(*seed, "via"), nodes
+        self._run = run
+        self._rng = seeded(*seed, "via")
+        self._nodes = nodes
         self._changes = model.changes(seeded(*seed), nodes, inf)
         advice = "no churn yet: it runs inside `with cluster.churn(model):`"
         warn = partial(logging.getLogger("p2pkit").warning, advice)
-        self._runner, self._is_used = ScheduleRunner(run, [(1.0, warn)]), False
+        self._runner = ScheduleRunner(run, [(1.0, warn)])
+        self._is_used = False
 
     @record_calls
     def __enter__(self) -> Self:

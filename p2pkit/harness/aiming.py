@@ -11,13 +11,8 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.nemesis import (
-    FAULTS,
-    EndFault,
-    ScheduleRunner,
-    Step,
-    require_support,
-)
+from p2pkit.cluster.fault_kinds import FAULTS, EndFault
+from p2pkit.cluster.nemesis import ScheduleRunner, Step
 from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import Event, LabError, Rng
 from p2pkit.harness.arguments import is_integer, is_number, require
@@ -113,7 +108,7 @@ class Aim(msgspec.Struct, frozen=True):
         if self.amount is not None:
             require(bool(fault.magnitude), f"{self.do} takes amount=None", self.amount)
             require(is_number(self.amount), "amount must be a number", self.amount)
-            fault.require(Step(0, self.do, (*range(fault.nodes or 0), self.amount)))
+            fault.require((*range(fault.nodes or 0), self.amount))
 
     def signals(self) -> list[Signal]:
         """Return the node actions or state changes that trigger this fault."""
@@ -170,7 +165,7 @@ class AimInjector:
         self._pending = [set[Any]() for _ in aims]
         self._active: dict[int, _ActiveFault] = {}
         for number, aim in enumerate(aims):
-            require_support(run, aim.do)
+            FAULTS[aim.do].require_support(run)
             if is_integer(aim.node):
                 Step(0.0, "kill", (aim.node,)).require(run)
             for signal in aim.signals():
@@ -202,7 +197,7 @@ class AimInjector:
     def _trigger(self, number: int, node: int | None, peer: int | None) -> None:
         aim, rng = self.aims[number], self.rng
         # A fault of messages in flight can hit each message of a broadcast.
-        link = (node, peer) if aim.do in ("delay", "repeat") else None
+        link = (node, peer) if FAULTS[aim.do].reschedules_messages else None
         pending = self._pending[number]
         if link in pending or self.hits[number] + len(pending) == aim.times:
             return
@@ -265,7 +260,7 @@ class AimInjector:
             others = min(aim.others, max(0, len(rest) - 1))
             nodes = sorted([victim, *rng.sample(rest, others)])
         elif fault.nodes == 2:
-            is_loop = peer == victim and aim.do == "cut_link"
+            is_loop = peer == victim and fault.needs_distinct_nodes
             nodes.append(rng.choice(rest or nodes) if peer is None or is_loop else peer)
         if fault.magnitude is None:
             return tuple(nodes)
@@ -278,10 +273,11 @@ class AimInjector:
         if fault.takes_node_down:
             down = {one.index for one in records if one.state != "alive"}
             active = (self.steps[one.index] for one in self._active.values())
-            down |= {x.nodes[0] for x in active if x.do == "tear"}  # or about to be
+            due = (one for one in active if FAULTS[one.do].waits_for_sync)
+            down |= {one.nodes[0] for one in due}  # or about to be
             if len(down) >= self.at_once or step.nodes[0] in down:
                 return
-        if step.do == "repeat" and self.run.is_virtual:
+        if fault.copies_messages and self.run.is_virtual:
             if self._copies_left <= 0:
                 return
             pair = tuple(records[one].address for one in reversed(step.nodes))

@@ -7,7 +7,8 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.nemesis import FAULTS, Fault, Step
+from p2pkit.cluster.fault_kinds import FAULTS, Fault
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import ClusterError, Rng, validate
 
 MIN_DURATION_RATIO = 0.01
@@ -73,7 +74,11 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
                 is_right = isinstance(value, Integral) and int(value) >= 0
             wanted = f"{name} of a Chaos must be {wanted}"
             validate(is_right, wanted, value, ClusterError)
-        stops = [x for x in FAULTS if FAULTS[x].takes_node_down and getattr(self, x)]
+        stops = [
+            option
+            for option, faults in _faults_by_option().items()
+            if getattr(self, option, 0) and any(x.takes_node_down for x in faults)
+        ]
         if stops and not self.at_once:
             reason = (
                 f"with at_once=0 no node may be down, so {' and '.join(stops)} would "
@@ -84,8 +89,9 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
     def steps(self, rng: Rng, nodes: int, until_s: float) -> Iterator[Step]:
         """Draw the faults of one run, all of which end before `until_s`."""
         down: list[tuple[float, float, int]] = []
-        for do, fault in FAULTS.items():
-            for _ in range(getattr(self, do, 0)):
+        for option, faults in _faults_by_option().items():
+            for _ in range(getattr(self, option, 0)):
+                fault = rng.choice(faults) if len(faults) > 1 else faults[0]
                 at_s = round(rng.uniform(0.0, until_s * 0.7), 6)
                 most_s = until_s * 0.9 - at_s
                 drawn_s = self.lasts_s * MIN_DURATION_RATIO ** rng.random()
@@ -101,7 +107,15 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
                 )
                 if fault.takes_node_down:
                     down.append((at_s, at_s + lasts_s, args[0]))
-                yield Step(at_s, do, args, lasts_s)
+                yield Step(at_s, fault.name, args, lasts_s)
+
+
+def _faults_by_option() -> dict[str, list[Fault]]:
+    """Return the kinds of fault that each parameter of a `Chaos` counts."""
+    found: dict[str, list[Fault]] = {}
+    for fault in FAULTS.values():
+        found.setdefault(fault.chaos_option, []).append(fault)
+    return found
 
 
 def _draw(fault: Fault, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:

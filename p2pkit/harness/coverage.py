@@ -7,7 +7,8 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import FAULTS, Step
+from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Event, Protocol
 from p2pkit.core.trace import kept
 from p2pkit.harness.aiming import Aim
@@ -36,19 +37,19 @@ def _effective(faults: Iterable[Step], nodes: int) -> list[Step]:
     """Drop the faults that had no effect, and shorten those that a later one ended."""
     found, latest = list[Step](), dict[int, int]()  # each node's last outage in `found`
     for one in faults:
-        if FAULTS[one.do].nodes is None and len(set(one.nodes)) == nodes:
+        fault = FAULTS[one.do]
+        if fault.nodes is None and len(set(one.nodes)) == nodes:
             continue  # no node is on the other side
-        if one.do == "restart" or FAULTS[one.do].takes_node_down:
+        if fault.restarts_node or fault.takes_node_down:
             at = latest.get(one.args[0])
             if at is not None and (old := found[at]).ends_s > one.at_s:
-                # A restart ends a crash, a crash ends a pause, and a tear may be due.
-                ends = old.do != "pause" if one.do == "restart" else old.do == "pause"
-                if old.do != "tear" and (not ends or one.do == "pause"):
+                if not fault.ends(FAULTS[old.do]):
                     continue
                 found[at] = replace(old, lasts_s=one.at_s - old.at_s)
-            elif one.do == "restart":
+            elif fault.restarts_node:
                 continue  # the node is running
-            latest |= {} if one.do == "restart" else {one.args[0]: len(found)}
+            if fault.takes_node_down:
+                latest[one.args[0]] = len(found)
         found.append(one)
     return found
 
@@ -73,14 +74,13 @@ def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exp
     outage_s, max_down = 0.0, 0
     for one in faults:
         until_s = min(one.ends_s, ends_s)
-        if takes_node_down := FAULTS[one.do].takes_node_down:
+        if FAULTS[one.do].takes_node_down:
             down = {n: x for n, x in down.items() if x > one.at_s}
             down[one.args[0]] = until_s
             max_down = max(max_down, len(down))
-        if takes_node_down or one.do.startswith(("cut", "mute", "sever")):
+        if FAULTS[one.do].is_outage:
             outage_s = max(outage_s, until_s - one.at_s)
-    kills = "kill", "wipe", "power", "tear"
-    killed = frozenset(one.args[0] for one in faults if one.do in kills)
+    killed = frozenset(one.args[0] for one in faults if FAULTS[one.do].crashes_node)
     return Exposure(killed, outage_s, max_down, tuple(notes))
 
 

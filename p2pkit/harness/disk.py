@@ -21,7 +21,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from p2pkit.cluster.nemesis import EndFault
+from p2pkit.cluster.fault_kinds import EndFault
 from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import ClusterError, Event, Protocol, RemoteProtocolError, Rng
 from p2pkit.core.driver import seeded

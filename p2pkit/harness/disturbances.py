@@ -4,6 +4,7 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any
 
+from p2pkit.cluster.fault_kinds import FAULTS
 from p2pkit.core import P2PError
 from p2pkit.core.context import is_public_method
 from p2pkit.core.description import Contract
@@ -132,7 +133,7 @@ def _nemesis(cell: Cell) -> None:
         mix, at_once = trial.mix(cell.rng.getrandbits(32)), (len(cluster) - 1) // 2
         injector = AimInjector(cluster.run, mix.aims, cell.rng, at_once, MAX_COPIES)
         cell.work(mix.lasts_s)
-        faults += sum(one.do != "latency" for one in injector.steps)
+        faults += sum(not FAULTS[one.do].sets_latency for one in injector.steps)
         if rounds >= MIN_NEMESIS_ROUNDS and faults >= MIN_FAULTS:
             return
     reason = f"the nemesis injected only {faults} faults in {MAX_NEMESIS_ROUNDS} rounds"

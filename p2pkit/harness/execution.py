@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from msgspec import structs
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.fault_kinds import FAULTS
 from p2pkit.cluster.keywords import unambiguous
 from p2pkit.cluster.nemesis import ScheduleRunner, Step, follow
 from p2pkit.cluster.run import ClusterRun
@@ -343,7 +344,7 @@ class Execution:
         struck = [
             one
             for one in faults
-            if (one.do != "tear" or one.args[0] in torn)
+            if (not FAULTS[one.do].waits_for_sync or one.args[0] in torn)
             and (self._began_s + one.at_s, one.do, *one.nodes) not in run._idle_delays
         ]
         return coverage._effective(struck, len(run.records))

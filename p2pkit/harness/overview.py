@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import accumulate, pairwise
 from math import inf
 
+from p2pkit.cluster.fault_kinds import properties_of
 from p2pkit.core import Finished, Joined
 from p2pkit.core.trace import kept
 from p2pkit.harness.states import stable_text, truncate
@@ -101,7 +102,8 @@ class Overview(Chart):
     def _faults(self) -> Iterator[str]:
         nodes, half = self.timeline.nodes, self._lane / 2
         for number, step in enumerate(self.timeline.played.case.steps, 1):
-            until_s = step.at_s if step.do in ("delay", "repeat") else step.ends_s
+            is_instant = properties_of(step.do).reschedules_messages
+            until_s = step.at_s if is_instant else step.ends_s
             is_seen = step.at_s <= self._times_s[-1] and until_s >= self._times_s[0]
             if step.do == "call" or not (is_seen and nodes):
                 continue

@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.cluster.fault_kinds import FAULTS, Fault, Pool
 from p2pkit.core import Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults.link import MAX_LATENCY_S
@@ -47,23 +48,6 @@ LINK_SHARE = 0.2
 LONG_OUTAGES = {(479, 800): 1024, (79, 200): 256, (29, 50): 64}
 """Length of a seed's one long outage in recovery times, by (remainder, divisor) of the
 seed. Each length costs about the same in total, and 100 seeds are sure to have two."""
-
-# Weight of each fault, relative to the others in its group.
-OUTAGES = {"sever": 10, "cut": 1, "mute": 1, "kill": 3, "pause": 1, "wipe": 2}
-REBOOTS = {"kill": 1, "wipe": 1}
-STALE_FAULTS = {"delay": 1, "repeat": 1}
-POWER_FAULTS = {"power": 1, "tear": 1}
-LINK_FAULTS = {"cut_link": 1, "mute_link": 1}
-ALL_FAULTS = OUTAGES | {
-    "sever": 3, "delay": 6, "repeat": 3, "slow": 2, "loss": 2, "clock": 3,
-    "corruption": 1,
-}  # fmt: skip
-
-FAULT_OPTIONS = {
-    "sever": "cut", "cut_link": "cut", "mute_link": "mute", "delay": "reordering",
-    "repeat": "duplication", "tear": "power",
-}  # fmt: skip
-"""The `Nemesis` parameter that enables each fault, where the names differ."""
 
 
 class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,18 +124,23 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         mix = _draw_call_pattern(rng, survey, rare)
         if nodes > 2 and rng.random() < LINK_SHARE:
             for _ in range(rng.choice((1, 2, 3))):
-                aims += draw(LINK_FAULTS, rng.choice((rare, {})), hits=(2, 8))
+                aims += draw(Pool.LINK, rng.choice((rare, {})), hits=(2, 8))
         if self.clock_step:
             for _ in range(rng.choice((0, 1, 1, 2))):
-                aims += draw({"clock_step": 1}, rng.choice((rare, {})), hits=(2, 8))
+                aims += draw(Pool.CLOCK_STEP, rng.choice((rare, {})), hits=(2, 8))
         if self.power:
             for _ in range(rng.choice((1, 2, 4))):
                 signals = rng.choice((rare, _replies(rare), {}))
-                aims += draw(POWER_FAULTS, signals, hits=(8, 30))
-        for do in "clock", "corruption":
+                aims += draw(Pool.POWER, signals, hits=(8, 30))
+        for pool in Pool.CLOCK_RATE, Pool.CORRUPTION:
             for _ in range(rng.choice((0, 1, 1, 2))):
-                aims += draw({do: 1}, rng.choice((rare, {})), hits=(2, 8))
+                aims += draw(pool, rng.choice((rare, {})), hits=(2, 8))
         return mix._replace(rate_hz=rate_hz, aims=tuple(aims), hop_s=survey.latency_s)
+
+    def _enabled(self) -> list[Fault]:
+        """Return the kinds of fault that are switched on, by rank."""
+        faults = sorted(FAULTS.values(), key=lambda one: one.rank)
+        return [one for one in faults if getattr(self, one.nemesis_option, False)]
 
     def _draw_long_outage(self, seed: int, survey: ProtocolProfile) -> FaultMix | None:
         """Return the mix of a seed that has one long outage; None for other seeds.
@@ -159,7 +148,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         No survey sees a timeout that a periodic tick compares with the clock.
         """
         lengths = [n for (rest, by), n in LONG_OUTAGES.items() if seed % by == rest]
-        kinds = [x for x in ("cut", "pause", "kill", "mute") if getattr(self, x)]
+        faults = sorted(self._enabled(), key=lambda one: one.long_outage_rank)
+        kinds = [one.name for one in faults if one.long_outage_rank]
         if not (lengths and kinds and survey.sets_duration):
             return None
         rng, mix = seeded(seed, "nemesis", "outage"), survey.mix
@@ -178,21 +168,20 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         rng: Rng,
         survey: ProtocolProfile,
         nodes: int,
-        weights: dict[str, int],
+        pool: Pool,
         signals: Mapping[Signal, float],
         hits: tuple[float, ...],
     ) -> list[Aim]:
-        """Draw one targeted fault, or none if all these faults are disabled.
+        """Draw one targeted fault, or none if all faults of the pool are disabled.
 
         The fault and the signal are drawn by their weights. The expected number of
         times that the signal triggers the fault in a run is drawn from `hits`.
         """
-        allowed = {
-            x: n for x, n in weights.items() if getattr(self, FAULT_OPTIONS.get(x, x))
-        }
+        allowed = {x: x.weights[pool] for x in self._enabled() if pool in x.weights}
         if not allowed:
             return []
-        do, mix = _weighted_choice(rng, allowed), survey.mix
+        fault: Fault = _weighted_choice(rng, allowed)
+        mix = survey.mix
         signal, at_s, probability = None, rng.uniform(0, 0.7 * mix.lasts_s), 1.0
         if signals:
             signal = _weighted_choice(rng, signals)
@@ -202,15 +191,13 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         short = tuple(hop_s * n for n in (0, 0, 0, 1))
         long = tuple(long_s * n for n in (1, 2, 3, 4))
         by_s = min(long_s * 2 ** rng.uniform(-3, 1), mix.settles_s / 4, MAX_LATENCY_S)
-        is_reboot = weights is REBOOTS
-        is_short = is_reboot or (do in (*REBOOTS, "power") and rng.random() < 0.4)
-        at_once = 1 if weights is STALE_FAULTS else 0.8 if is_reboot else 0.2
-        amount = round(by_s, 3) if do in ("slow", "delay", "repeat") else None
-        if do == "clock_step":
-            amount = round(rng.choice((-1, 1)) * long_s * 2 ** rng.uniform(-2, 10), 3)
-        hits_peer = weights is ALL_FAULTS and signal and rng.random() < 0.25
+        is_reboot = pool is Pool.REBOOT
+        is_short = is_reboot or (fault.may_be_brief and rng.random() < 0.4)
+        at_once = 1 if pool is Pool.STALE else 0.8 if is_reboot else 0.2
+        amount = fault.aimed_amount(rng, by_s, long_s)
+        hits_peer = pool is Pool.ANY and signal and rng.random() < 0.25
         aim = Aim(
-            do,
+            fault.name,
             signal,
             "peer" if hits_peer else None,
             round(at_s, 6),
@@ -228,7 +215,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
 _SignalWeights = Mapping[Signal, float]
 
 _DrawAim = Callable[..., list[Aim]]
-"""`Nemesis._draw_aim` for one seed: it takes faults, signals and ``hits``."""
+"""`Nemesis._draw_aim` for one seed: it takes a pool, signals and ``hits``."""
 
 
 def _draw_slow_hop_s(rng: Rng, survey: ProtocolProfile) -> float:
@@ -271,13 +258,13 @@ def _draw_common_faults(
     # Failures at rare signals keep the protocol in its recovery paths. A quiet
     # system emits none, so its most active nodes also fail occasionally.
     if rng.random() < 0.7:
-        aims += draw(OUTAGES, _favor_rarest(rare), hits=(inf,))
-    aims += draw(OUTAGES, frequent, hits=(2, 4, 8))
+        aims += draw(Pool.OUTAGE, _favor_rarest(rare), hits=(inf,))
+    aims += draw(Pool.OUTAGE, frequent, hits=(2, 4, 8))
     for _ in range(rng.choice((0, 0, 0, 1, 2, 3))):
         signals = rng.choice((rare, _replies(rare) or rare))
-        aims += draw(REBOOTS, signals, hits=(30, 100))
+        aims += draw(Pool.REBOOT, signals, hits=(30, 100))
     for _ in range(rng.choice((0, 0, 0, 1, 1, 2, 3))):
-        aims += draw(ALL_FAULTS, rare, hits=(8, 30))
+        aims += draw(Pool.ANY, rare, hits=(8, 30))
     return aims
 
 
@@ -285,7 +272,7 @@ def _draw_stale_messages(rng: Rng, draw: _DrawAim, rare: _SignalWeights) -> list
     """In some seeds, delay or duplicate one type of message."""
     sends = _sends(rare)
     if sends and rng.random() < STALE_SHARE:
-        return draw(STALE_FAULTS, sends, hits=(30, 100))
+        return draw(Pool.STALE, sends, hits=(30, 100))
     return []
 
 

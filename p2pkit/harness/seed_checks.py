@@ -13,12 +13,12 @@ from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from p2pkit.cluster.nemesis import FAULTS
+from p2pkit.cluster.fault_kinds import FAULTS
 from p2pkit.harness import coverage, judging
 from p2pkit.harness.judging import Attempts
 from p2pkit.harness.recovery import end_s
 from p2pkit.harness.results import Played, Seeds
-from p2pkit.harness.search import FAULT_OPTIONS, Nemesis
+from p2pkit.harness.search import Nemesis
 from p2pkit.observe.calls import Operations
 
 if TYPE_CHECKING:
@@ -199,9 +199,9 @@ def _describe_limits(record: SeedsRecord) -> str:
     limits = ""
     if exposures:
         limits = coverage.describe_limits(exposures, trial.nodes, record.operations)
-    options = FAULT_OPTIONS if isinstance(trial.chaos, Nemesis) else {}
-    faults = record.reached.get("faults", ())
-    injected = {*faults, *map(options.get, faults)}
+    faults = [FAULTS[name] for name in record.reached.get("faults", ())]
+    is_aimed = isinstance(trial.chaos, Nemesis)
+    injected = {x.nemesis_option if is_aimed else x.chaos_option for x in faults}
     idle = [x for x in FAULTS if getattr(trial.chaos, x, 0) and x not in injected]
     if idle:
         return f"Enabled but never injected: {', '.join(idle)}.\n{limits}"

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec.structs import replace
 
+from p2pkit.cluster.fault_kinds import FAULTS
 from p2pkit.cluster.nemesis import Step
 from p2pkit.harness.aiming import Aim
 from p2pkit.harness.recovery import end_s, names_nodes
@@ -123,11 +124,12 @@ class Shrinker:
 
     def _simpler_mixes(self, mix: FaultMix) -> Iterator[Played]:
         """Yield runs that still fail as the fault mix is simplified step by step."""
-        slow = [x.amount for x in mix.aims if x.do == "latency" and x.amount]
+        slow = [x.amount for x in mix.aims if FAULTS[x.do].sets_latency and x.amount]
         fates = self.played.book.fates().values()
         delays_s = [x for one in fates for x in one.deliveries]
         usual_s: float | None = round(slow[0] if slow else median(delays_s or [0]), 3)
-        even = mix._replace(aims=tuple(x for x in mix.aims if x.do != "latency"))
+        others = tuple(x for x in mix.aims if not FAULTS[x.do].sets_latency)
+        even = mix._replace(aims=others)
         if (played := self._reproduce(even, usual_s, 3 * TRIES)) is not None:
             mix = even
             yield played

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from p2pkit.cluster.fault_kinds import FAULTS
 from p2pkit.core import Codec, Finished, Joined, RemoteProtocolError
 from p2pkit.core.trace import kept
 from p2pkit.harness.recording import Firing, State, Value
@@ -45,9 +46,6 @@ MAX_CHANGE_CHARS = 60
 
 LATE_FACTOR = 10
 """Multiple of the median latency from which a message counts as late."""
-
-EXPECTED_LOSSES = "partition", "one-way partition", "no listener", "sender is dead"
-"""Reasons for a loss that a step of the run already explains."""
 
 
 class Hop(NamedTuple):
@@ -132,6 +130,7 @@ class Timeline:
     @cached_property
     def hops(self) -> list[Hop]:
         """The messages that were sent or received in the part that is shown."""
+        explained = {x for fault in FAULTS.values() for x in fault.loss_reasons}
         late_s = self.latency_s + 1e-6
         if self.played.case.usual_s is None:
             late_s = LATE_FACTOR * max(self.latency_s, 1e-3)
@@ -145,7 +144,7 @@ class Timeline:
             elif first := originals.get(same_object, originals.get(key)):
                 flight = msgspec.structs.replace(flight, sent_s=first.sent_s)
                 mark = "duplicate"
-            if flight.lost and flight.lost not in EXPECTED_LOSSES:
+            if flight.lost and flight.lost not in explained:
                 mark = "lost"
             elif took is not None and took > late_s:
                 mark = "late"

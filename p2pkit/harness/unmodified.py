@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import POWER_FAULTS
+from p2pkit.cluster.fault_kinds import properties_of
 from p2pkit.harness.signals import simulation_of
 
 AIO = "p2pkit.aio.node"
@@ -25,7 +25,8 @@ def is_asyncio(protocol: type[Any]) -> bool:
 
 def disks(protocol: type[Any], faults: Iterable[Any]) -> AbstractContextManager[None]:
     """Return a context that follows the nodes' files, if a step or an aim needs it."""
-    if not (is_asyncio(protocol) and any(one.do in POWER_FAULTS for one in faults)):
+    kinds = (properties_of(one.do) for one in faults)
+    if not (is_asyncio(protocol) and any(one.needs_disk for one in kinds)):
         return nullcontext()
     from p2pkit.harness.folder_disk import track_folders
 

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.fault_kinds import FAULTS
 from p2pkit.cluster.keywords import unambiguous
 from p2pkit.cluster.run import BOOTSTRAP_PEERS
 from p2pkit.core import Address, Contact, LabError
@@ -22,9 +23,6 @@ from p2pkit.harness.exhaustive.workloads import (
 SYSTEM_HOOKS = "on_ending", "on_lifecycle", "on_unreachable"
 """Hooks of classes that own a resource or simulate an operating system."""
 
-LOSSY_FAULTS = "loss", "cut", "mute", "flap", "cut_link", "mute_link"
-"""Faults that lose messages between running nodes."""
-
 
 class Setup(NamedTuple):
     """A trial, reduced to what a search needs; `adjacency` is that of its topology."""
@@ -39,7 +37,8 @@ class Setup(NamedTuple):
     @property
     def loses_messages(self) -> bool:
         """Whether the trial claims to survive lost messages."""
-        return any(getattr(self.trial.chaos, fault, 0) for fault in LOSSY_FAULTS)
+        options = (one.chaos_option for one in FAULTS.values() if one.loses_messages)
+        return any(getattr(self.trial.chaos, option, 0) for option in options)
 
     def contacts(self, node: int, running: Sequence[int]) -> tuple[Address, ...]:
         """Return the addresses that a node joins through."""

@@ -6,8 +6,10 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Any
 
+from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.cluster.installed_rules import InstalledRules
 from p2pkit.cluster.live.journal import Entry
-from p2pkit.cluster.nemesis import InstalledRules, ScheduleRunner, Step
+from p2pkit.cluster.nemesis import ScheduleRunner, Step
 from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import Rng
 from p2pkit.faults import OneWayCut, Partition, Rule
@@ -105,7 +107,9 @@ def draw_outages(
             down = {
                 one.args[0]
                 for one in found
-                if one.do != "cut" and one.at_s <= at_s + lasts_s and at_s <= one.ends_s
+                if FAULTS[one.do].takes_node_down
+                and one.at_s <= at_s + lasts_s
+                and at_s <= one.ends_s
             }
             victims = rng.choice([1, minority, size // 2 + 1, size])
             who = sorted(set(rng.sample(range(size), victims)) - down)

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.cluster import Cluster
+from p2pkit.cluster.fault_kinds import FAULTS, properties_of
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import ControlLost, LabError
 from p2pkit.faults import Link
@@ -32,12 +33,6 @@ RESTART_SHARE = 0.4
 
 READ_SHARE = 0.4
 """The first part of the settling time, in which the restarted nodes are only read."""
-
-SOCKET_SUBSTITUTES = {"delay": "reordering", "repeat": "duplication"}
-"""The closest real-socket substitute for each fault that needs virtual time."""
-
-PROCESS_STEPS = ("call", "kill", "wipe", "restart", "pause")
-"""The kinds of step that act on processes, not on the network."""
 
 
 class ServerTrial(Trial):
@@ -101,7 +96,7 @@ class ServerTrial(Trial):
     ) -> Played:
         """Run one seed, or rerun the steps of a case."""
         played = super().play(case, carrier, watched=watched)
-        has_faults = any(one.do not in PROCESS_STEPS for one in played.case.steps)
+        has_faults = any(properties_of(x.do).acts_on_network for x in played.case.steps)
         is_silent = not (played.flights or played.counters.sent)
         if has_faults and is_silent and self.nodes > 1:
             detail = (
@@ -152,6 +147,7 @@ class ServerTrial(Trial):
 
 
 def _adapt_to_sockets(aim: Aim) -> Aim:
-    if aim.do not in SOCKET_SUBSTITUTES:
+    substitute = FAULTS[aim.do].socket_substitute
+    if substitute is None:
         return aim
-    return msgspec.structs.replace(aim, do=SOCKET_SUBSTITUTES[aim.do], amount=None)
+    return msgspec.structs.replace(aim, do=substitute, amount=None)
