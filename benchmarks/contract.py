@@ -16,7 +16,7 @@ from typing import Any
 
 from benchmarks.report import figure, line
 from p2pkit.core.description import Contract
-from p2pkit.harness.contract import (
+from p2pkit.harness.contract.check import (
     DEFAULT_NODES,
     DISTURBANCES,
     ON_SOCKETS,

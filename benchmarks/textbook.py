@@ -22,8 +22,8 @@ from msgspec import msgpack
 from benchmarks.report import figure, line
 from p2pkit import Cluster, protocols, textbook
 from p2pkit.core.description import Contract
-from p2pkit.harness.contract import DISTURBANCES, LINK, check_contract
-from p2pkit.harness.safeguards import Removal, disable
+from p2pkit.harness.contract.check import DISTURBANCES, LINK, check_contract
+from p2pkit.harness.trials.seeded_bugs import Removal, disable
 from p2pkit.protocols import describe
 from p2pkit.textbook.chord import hash_of
 

@@ -19,7 +19,7 @@ from p2pkit.aio import AsyncioNode
 from p2pkit.classroom import class_statistics
 from p2pkit.cluster.backup import BackupError, SavedState, write_backup
 from p2pkit.core import LabError, P2PError
-from p2pkit.harness import evidence
+from p2pkit.harness.reports import evidence
 from p2pkit.observe import Kept
 from p2pkit.observe._stored_values import Unread
 from p2pkit.observe.capture import Packets

@@ -86,7 +86,7 @@ def listing(name: str, part: str | None = None) -> Listing:
     """
     from p2pkit.core import LabError  # this module loads with `p2pkit --help`
 
-    if part and (home := NAMES.get(f"{name}.{part.partition('.')[0]}")):
+    if part and (home := NAMES.get(f"{resolve(name)}.{part.partition('.')[0]}")):
         return listing(home, part)
     path, whole = _path_of(name), ""
     if path is None:

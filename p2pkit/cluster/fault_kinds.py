@@ -240,7 +240,7 @@ class Tear(Power):
 
 
 def _durability(run: ClusterRun, node: int) -> Any:
-    """Return what tracks a node's unsynced writes, see `harness.disk`; else None."""
+    """Return what tracks a node's unsynced writes, as for a `DiskNode`; else None."""
     carrier: Any = run.carrier
     protocol = carrier.simulation.nodes[run.record_of(node).name].protocol
     return getattr(protocol, "_durability", None)

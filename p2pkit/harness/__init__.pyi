@@ -1,5 +1,3 @@
-from . import evidence
-from .aiming import Aim
 from .checkers import (
     Call,
     Model,
@@ -13,28 +11,11 @@ from .checkers import (
     read_your_writes,
 )
 from .contract import check_contract
-from .disk import DiskNode
-from .mock import OneNode, Said, listed
-from .run import (
-    Entry,
-    Journal,
-    Run,
-    empty_run,
-    play,
-    play_on_sockets,
-    play_whole,
-    require_whole,
-    same_again,
-    shown,
-)
-from .scenario import Act, Cut, Fate, NodeAt, ProtocolSpec, Scenario, seed_of, seeds_of
-from .search import Nemesis
-from .servers.server import Server
-from .subject import LocalSubject, NotWritten, StudentError, Subject, plain
-from .sweeps import SweepError, sweep
-from .sweeps.summary import intervals, plot_intervals
-from .trial import Broken, Case, Chaos, Inconclusive, Step, Trial, zipf
-from .verdict import (
+from .faults.aims import Aim
+from .faults.disk import DiskNode
+from .faults.nemesis import Nemesis
+from .reports import evidence
+from .scenarios.findings import (
     Bands,
     Chart,
     Curve,
@@ -42,17 +23,41 @@ from .verdict import (
     Finding,
     Overlay,
     Picture,
-    Rate,
     Verdict,
     apart,
     ask,
-    fewest,
-    mean_interval,
     ramp,
     share_of,
-    try_often,
-    wilson,
 )
+from .scenarios.message_journal import Entry, Journal, shown
+from .scenarios.mock_neighbors import OneNode, Said, listed
+from .scenarios.plain_values import plain
+from .scenarios.playing import (
+    Run,
+    empty_run,
+    play,
+    play_on_sockets,
+    play_whole,
+    require_whole,
+    same_again,
+)
+from .scenarios.scenario import (
+    Act,
+    Cut,
+    Fate,
+    NodeAt,
+    ProtocolSpec,
+    Scenario,
+    seed_of,
+    seeds_of,
+)
+from .scenarios.student_code import LocalSubject, Subject
+from .scenarios.student_errors import NotWritten, StudentError
+from .servers.server import Server
+from .support.statistics import Rate, fewest, mean_interval, try_often, wilson
+from .sweeps import SweepError, sweep
+from .sweeps.summary import intervals, plot_intervals
+from .trials.trial import Broken, Case, Chaos, Inconclusive, Step, Trial, zipf
 
 __all__ = [
     "Act", "Aim", "Bands", "Broken", "Call", "Case", "Chaos", "Chart", "Curve", "Cut",

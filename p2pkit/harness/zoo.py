@@ -23,16 +23,16 @@ from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Delivered, Record, RequestTimeout
 from p2pkit.core.rewording import RewordedDict
 from p2pkit.faults.link import MAX_LATENCY_S, Constant, Link, Uniform
-from p2pkit.harness.arguments import require
-from p2pkit.harness.chaos import Chaos
-from p2pkit.harness.safeguards import (
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.support.validation import require
+from p2pkit.harness.trials.seeded_bugs import (
     Removal,
     check_each,
     disable,
     keeps_values,
     random_value,
 )
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.ring import ring, symmetry
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.anti_entropy import LastWriter

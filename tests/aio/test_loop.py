@@ -44,7 +44,8 @@ from p2pkit.core import (
     Protocol,
 )
 from p2pkit.core.context import public_methods
-from p2pkit.harness import Trial, evidence
+from p2pkit.harness import Trial
+from p2pkit.harness.reports import evidence
 from tests.aio.asyncio_nodes import Script, run, timeouts, virtual
 
 blocking_sleep = getattr(time, "sleep")  # noqa: B009  # no test waits: this one must be refused

@@ -13,9 +13,11 @@ from typing import Any
 import pytest
 
 from p2pkit.aio.wire import Data
-from p2pkit.harness import Trial, evidence, unmodified
-from p2pkit.harness.states import message_text
-from p2pkit.harness.trial import Broken
+from p2pkit.harness import Trial
+from p2pkit.harness.reports import evidence
+from p2pkit.harness.support import asyncio_programs
+from p2pkit.harness.support.node_state import message_text
+from p2pkit.harness.trials.trial import Broken
 from tests.aio.asyncio_nodes import Script
 
 PROGRAM = """
@@ -78,7 +80,7 @@ def test_trial_without_a_hash_seed_runs_in_process_and_gives_advice(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delenv("PYTHONHASHSEED", raising=False)
-    monkeypatch.setattr("p2pkit.harness.trial.MIN_PARALLEL_S", 0.0)
+    monkeypatch.setattr("p2pkit.harness.trials.trial.MIN_PARALLEL_S", 0.0)
     here = os.getpid()
     trial = Trial(Script, {"logged": None}, [lambda _: os.getpid() == here])
 
@@ -92,7 +94,7 @@ def test_pythonhashseed_set_after_interpreter_startup_is_ignored(
 ) -> None:
     monkeypatch.setenv("PYTHONHASHSEED", "0" if sys.flags.hash_randomization else "1")
 
-    assert unmodified.hash_seed() is None
+    assert asyncio_programs.hash_seed() is None
 
 
 @pytest.mark.parametrize(("awaited_s", "outcome"), [(99, "fails"), (4.5, "holds")])

@@ -46,7 +46,7 @@ def test_workers_start_with_an_unchanged_environment(tmp_path, monkeypatch):
     monkeypatch.delenv("PYTHONSAFEPATH", raising=False)
     code = """
 from os import getenv
-from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.support.worker_processes import map_parallel
 print(*map_parallel(getenv, ["PYTHONSAFEPATH"]), getenv("PYTHONSAFEPATH"))
 """
     assert run(tmp_path, code) == "(0, None) None\n"

@@ -51,7 +51,7 @@ def version(case):
 START = """
 import os, pathlib
 from p2pkit import Cluster
-from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.support.worker_processes import map_parallel
 from package import mine
 def edit(name, old, new):
     path = pathlib.Path(mine.__file__).with_name(name)

@@ -358,7 +358,7 @@ def test_the_workers_of_a_trial_run_the_loaded_code(kernel):
     kernel.run("""
         import tried
         from p2pkit.harness import Trial
-        from p2pkit.harness.parallel import map_parallel
+        from p2pkit.harness.support.worker_processes import map_parallel
         trial = Trial(tried.Mine, {"version": None}, [])
         def versions(seed):
             return {call.result for call in trial.play(seed).history}

@@ -2,7 +2,7 @@
 
 from p2pkit.core import Message, MsgpackCodec, Protocol
 from p2pkit.harness import Step, Trial
-from p2pkit.harness.survey import FaultMix, ProtocolProfile
+from p2pkit.harness.faults.mix import FaultMix, ProtocolProfile
 
 CALLS = {"read": None, "write": lambda rng: rng.randrange(1, 10**9)}
 

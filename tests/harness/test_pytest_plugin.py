@@ -9,7 +9,7 @@ import pytest
 
 from p2pkit import pytest_plugin
 from p2pkit.cli import main
-from p2pkit.harness import evidence  # numpy cannot be loaded twice in a process
+from p2pkit.harness.reports import evidence  # numpy cannot be loaded twice in a process
 
 pytest_plugins = ["pytester"]
 

@@ -26,7 +26,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.canonical import canonical
 from p2pkit.harness.checkers.history import converges
-from p2pkit.harness.results import Case
+from p2pkit.harness.trials.results import Case
 from p2pkit.observe import Kept, ring, run_folder
 from p2pkit.observe._stored_values import Unread, as_json, dump, has_unread, load
 from p2pkit.observe.calls import Call, brief

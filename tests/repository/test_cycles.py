@@ -1,10 +1,12 @@
-"""No module of the cluster package is in an import cycle."""
+"""No module of the cluster or the harness is in an import cycle."""
 
 import grimp
 import networkx as nx
+import pytest
 
 
-def test_no_cluster_module_is_in_an_import_cycle() -> None:
+@pytest.mark.parametrize("package", ["p2pkit.cluster", "p2pkit.harness"])
+def test_no_module_is_in_an_import_cycle(package: str) -> None:
     # grimp also counts imports inside functions and under TYPE_CHECKING.
     graph = grimp.build_graph("p2pkit", cache_dir=None)
     imports = nx.DiGraph(
@@ -12,7 +14,7 @@ def test_no_cluster_module_is_in_an_import_cycle() -> None:
         for module in graph.modules
         for imported in graph.find_modules_directly_imported_by(module)
     )
-    ours = {"p2pkit.cluster", *graph.find_descendants("p2pkit.cluster")}
+    ours = {package, *graph.find_descendants(package)}
     groups = nx.strongly_connected_components(imports)
 
     assert imports.has_edge("p2pkit.cluster.cluster", "p2pkit.cluster.run")

@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from p2pkit import watch
-from p2pkit.harness.playback import Playback
+from p2pkit.harness.scenarios.playback import Playback
 from p2pkit.observe.frames import HUES, Mark, NodeFrame
 
 END_S = 16.240000000000006

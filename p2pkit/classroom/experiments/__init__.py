@@ -25,7 +25,7 @@ from p2pkit.core.driver import Tally, seeded
 from p2pkit.core.libraries import load, notebook_shell
 from p2pkit.core.trace import kept, select
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.sweeps.cells import (
     Cell,
     Rows,

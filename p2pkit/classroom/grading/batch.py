@@ -31,7 +31,7 @@ from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
 from p2pkit.cluster.processes.supervisor import raise_file_limit
 from p2pkit.core import LabError
-from p2pkit.harness.parallel import _safe_path
+from p2pkit.harness.support.worker_processes import _safe_path
 
 SLOW_TO_LOAD = ("nbformat", "p2pkit.sim", "p2pkit.net")
 """Modules that grading imports lazily; preloaded once for all submissions."""

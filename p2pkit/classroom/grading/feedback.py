@@ -16,7 +16,7 @@ from p2pkit.classroom.labs.check import Check, earned
 from p2pkit.classroom.labs.check_report import svg_of, text_html, verdict_html
 from p2pkit.classroom.labs.lab import Lab
 from p2pkit.harness import Chart, Exchange, Overlay, Picture, Verdict
-from p2pkit.harness.verdict import NO_ERROR
+from p2pkit.harness.scenarios.findings import NO_ERROR
 
 STYLE = """
 body { font: 16px/1.5 sans-serif; max-width: 52em; margin: 2em auto; padding: 0 1em }

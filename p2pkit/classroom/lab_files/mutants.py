@@ -23,7 +23,7 @@ from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import Lab, as_lab_error
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
-from p2pkit.harness.subject import watched
+from p2pkit.harness.scenarios.student_calls import watched
 
 EQUIVALENT_FILE = "equivalent.toml"
 

@@ -55,8 +55,8 @@ from p2pkit.classroom.labs.lab import (
 )
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, Subject, Verdict
-from p2pkit.harness.parallel import map_parallel
-from p2pkit.harness.subject import watched
+from p2pkit.harness.scenarios.student_calls import watched
+from p2pkit.harness.support.worker_processes import map_parallel
 
 SOLUTION, STUB, NO_WORK, MUTANTS = "solution", "stub", "without work", "mutants"
 

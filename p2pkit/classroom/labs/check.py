@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from p2pkit.core import LabError, Settings
 from p2pkit.harness import Finding, StudentError, Subject, Verdict, ask
-from p2pkit.harness.subject import CALL_MONITOR
-from p2pkit.harness.verdict import told_once
+from p2pkit.harness.scenarios.findings import told_once
+from p2pkit.harness.scenarios.student_calls import CALL_MONITOR
 
 Kind = Literal["one peer", "simulated", "cost", "lossy", "sockets", "question"]
 """The kind of test that a check runs, which determines its grading category."""

@@ -15,7 +15,7 @@ from p2pkit.classroom.matrix import dht, groups
 from p2pkit.classroom.matrix.drawing import heat_map
 from p2pkit.classroom.matrix.model import Attack, Cell, Outcome
 from p2pkit.classroom.published import row, select_variants
-from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.support.worker_processes import map_parallel
 
 __all__ = ["Cell", "all_attacks", "heat_map", "rows"]
 

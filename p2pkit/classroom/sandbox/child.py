@@ -25,7 +25,9 @@ from p2pkit.classroom.labs.lab import LOADED_MODULE
 from p2pkit.classroom.sandbox import guards, wire
 from p2pkit.classroom.sandbox.wire import truncate
 from p2pkit.core import Address, Contact, Event, LabError, RemoteProtocolError
-from p2pkit.harness.subject import LocalSubject, StudentError, student_error
+from p2pkit.harness.scenarios.student_calls import student_error
+from p2pkit.harness.scenarios.student_code import LocalSubject
+from p2pkit.harness.scenarios.student_errors import StudentError
 
 MAX_OUTPUT_CHARS = 2_000
 """Maximum characters of output kept per call; the rest is only counted."""

@@ -24,7 +24,8 @@ from typing import Any
 from p2pkit._aliases import with_moved_modules
 from p2pkit.classroom.labs.lab import LABS_PACKAGE, LOADED_MODULE
 from p2pkit.core import LabError
-from p2pkit.harness.subject import CALL_MONITOR, Endless, is_within
+from p2pkit.harness.scenarios.closed_modules import is_within
+from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless
 from p2pkit.protocols.registry import protocol_packages
 
 ALLOWED_STDLIB = frozenset([

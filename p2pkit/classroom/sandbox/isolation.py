@@ -29,7 +29,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from p2pkit.harness.subject import StudentError
+from p2pkit.harness.scenarios.student_errors import StudentError
 
 with suppress(ModuleNotFoundError):  # Windows: see `why_no_seccomp`
     import resource

@@ -36,7 +36,7 @@ from p2pkit.classroom.sandbox.child import (
 from p2pkit.classroom.sandbox.isolation import SHARED_LIMITS, TRIAL_LIMITS, Limits
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, ProtocolSpec, Verdict
-from p2pkit.harness.subject import (
+from p2pkit.harness.scenarios.student_calls import (
     CALL_MONITOR,
     WATCHDOG_POLL_S,
     Endless,

@@ -25,14 +25,9 @@ from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAcco
 from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
 from p2pkit.core.context import StreamContext
 from p2pkit.core.driver import signal_name
-from p2pkit.harness.scenario import ProtocolSpec
-from p2pkit.harness.subject import (
-    Examined,
-    NeverEnds,
-    NotWritten,
-    StudentError,
-    with_face,
-)
+from p2pkit.harness.scenarios.scenario import ProtocolSpec
+from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
+from p2pkit.harness.scenarios.student_protocol import Examined, with_face
 from p2pkit.net.node import NetContext
 
 TOTAL_MEMORY_BYTES = 1024 * MIB

@@ -39,7 +39,7 @@ from p2pkit.classroom.sandbox.child import (
     run_child,
 )
 from p2pkit.classroom.sandbox.isolation import Isolation, die_with_parent
-from p2pkit.harness.subject import CALL_MONITOR, WATCHDOG_INTERVAL_S
+from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, WATCHDOG_INTERVAL_S
 
 ENVIRONMENT = {
     "PYTHONHASHSEED": "0",

@@ -17,11 +17,11 @@ from numbers import Real
 from operator import attrgetter, length_hint
 from typing import Any, cast
 
-from p2pkit import core
 from p2pkit.core import LabError, RequestTimeout
-from p2pkit.harness.asserts import only_returns_none
+from p2pkit.harness.checkers.failed_assertions import only_returns_none
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
+from p2pkit.harness.support.validation import require
 from p2pkit.observe.calls import Call, History, Operations, brief, shown
 from p2pkit.observe.snapshot import require_running
 from p2pkit.observe.values import frozen
@@ -238,13 +238,6 @@ def _with_required_methods(model: Single, claim: Claim) -> Claim:
     if isinstance(model, Register):
         vars(claim)["verbs"] = model.read, model.write
     return claim
-
-
-def require(is_right: bool, wanted: str, given: Any) -> None:
-    """Raise a `LabError` with the expected and the given value, unless `is_right`."""
-    if not is_right:
-        reason = f"{wanted}, not {core.brief(given)}"
-        raise LabError(reason)
 
 
 def _model(name: str, given: Any, *functions: Any) -> Single:

@@ -10,9 +10,10 @@ from typing import Any
 
 from p2pkit.cli.guard import FAILED, fail, say, warn
 from p2pkit.core import LabError, P2PError, parse_address
-from p2pkit.harness import Nemesis, Trial, evidence
-from p2pkit.harness.conformance import conform
+from p2pkit.harness import Nemesis, Trial
+from p2pkit.harness.conformance.suites import conform
 from p2pkit.harness.exhaustive import results as explorations
+from p2pkit.harness.reports import evidence
 from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 
 SEARCH_SEEDS, SEARCH_S = 10_000, 100.0

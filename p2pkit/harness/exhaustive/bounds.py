@@ -5,7 +5,12 @@ from difflib import get_close_matches
 from typing import Any, NamedTuple, Self
 
 from p2pkit.core import LabError
-from p2pkit.harness.arguments import is_integer, is_number, require, require_positive
+from p2pkit.harness.support.validation import (
+    is_integer,
+    is_number,
+    require,
+    require_positive,
+)
 
 MAX_NODES = 5
 """Maximum nodes; the states grow exponentially with their number."""

@@ -41,7 +41,7 @@ import msgspec
 from p2pkit.core import Contact, Id, MsgpackCodec
 from p2pkit.observe.values import ATOMIC_TYPES, copied, frozen
 
-IGNORED_ATTRIBUTES = {"p2pkit.harness.disk": ("_syncs",)}
+IGNORED_ATTRIBUTES = {"p2pkit.harness.faults.disk": ("_syncs",)}
 """Attributes that no handler depends on, by the module of their class."""
 
 CONSTANT_TYPES = (

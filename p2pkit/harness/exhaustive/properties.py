@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, NoReturn, Self
 from p2pkit.cluster.calls import require_method
 from p2pkit.core import ClusterError, Counters, Event, Id, Record, RequestTimeout
 from p2pkit.core.trace import Trace, _flatten
-from p2pkit.harness import judging, unsound
+from p2pkit.harness.checkers import false_passes, judging
 from p2pkit.harness.exhaustive.fingerprint import Value, hidden_state
 from p2pkit.harness.exhaustive.log import ENTRY_S
 from p2pkit.harness.exhaustive.node import ALIVE, DEAD, Unsupported
@@ -57,7 +57,7 @@ class ClusterView:
         spec = system.setup.specs[0]
         self.protocol_class, self.config = spec.protocol, spec.config
         self.seed, self.addresses = spec.seed, list(spec.indices)
-        self._state_reads = unsound._StateReads(spec.protocol)
+        self._state_reads = false_passes._StateReads(spec.protocol)
         self._nodes = [NodeView(self, index) for index in range(len(state.nodes))]
 
     def _read(self, *question: Any) -> Any:

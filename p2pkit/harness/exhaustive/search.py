@@ -15,7 +15,7 @@ from typing import Any
 from p2pkit.cluster.options import progress
 from p2pkit.core import LabError
 from p2pkit.core.driver import infrequent_gc, seeded
-from p2pkit.harness import arguments, coverage, unsound, watchdog
+from p2pkit.harness.checkers import coverage, false_passes
 from p2pkit.harness.exhaustive import clocks, narration
 from p2pkit.harness.exhaustive.bounds import Bounds
 from p2pkit.harness.exhaustive.fingerprint import hidden_state
@@ -31,6 +31,7 @@ from p2pkit.harness.exhaustive.results import Counterexample, Exploration
 from p2pkit.harness.exhaustive.setup import Setup, refusal, require_searchable, setup_of
 from p2pkit.harness.exhaustive.system import State, System, Tracking, tables_of
 from p2pkit.harness.exhaustive.table import NodeTable, not_deterministic
+from p2pkit.harness.support import validation, watchdog
 
 WALK_SHARE = 0.2
 """Share of the time, and of the memory, that is left for random walks."""
@@ -54,7 +55,7 @@ def explore(
     trial: Any, given: Mapping[str, Any], within_s: float, memory_bytes: float
 ) -> Exploration:
     """Search a trial; see `Trial.explore`."""
-    arguments.require_positive(within_s=within_s, memory_bytes=memory_bytes)
+    validation.require_positive(within_s=within_s, memory_bytes=memory_bytes)
     require_searchable(trial)
     restarts = int(bool(getattr(trial.chaos, "kill", 0)))
     bounds = Bounds(nodes=trial.nodes, restarts=restarts).updated(given)
@@ -148,7 +149,7 @@ class _Search:
         self._knows_clocks = knows_clocks
         self._tracking = Tracking(history=setup.workload.reads_history)
         self._tracking.arrivals = not setup.bounds.duplicates
-        self._class_state = unsound.class_state(setup.trial.protocol)
+        self._class_state = false_passes.class_state(setup.trial.protocol)
         self._globals = self._global_state()
         self._cut_off, self._walks, self._is_interrupted = "", 0, False
         self._begin()
@@ -311,7 +312,9 @@ class _Search:
         """Yield the reasons why the absence of a violation shows nothing."""
         protocol = self._setup.trial.protocol
         yield from (one.unsupported or one.undecided for one in self._properties)
-        yield from (x.detail for x in unsound.shared_state(protocol, self._class_state))
+        yield from (
+            x.detail for x in false_passes.shared_state(protocol, self._class_state)
+        )
         if sys.flags.optimize:
             yield "Python skips every assert: unset PYTHONOPTIMIZE, and do not pass -O."
         if self._global_state() != self._globals:

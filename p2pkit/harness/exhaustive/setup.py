@@ -9,7 +9,6 @@ from p2pkit.cluster.fault_kinds import FAULTS
 from p2pkit.cluster.keywords import unambiguous
 from p2pkit.cluster.run import BOOTSTRAP_PEERS
 from p2pkit.core import Address, Contact, LabError
-from p2pkit.harness import unmodified
 from p2pkit.harness.exhaustive.bounds import Bounds
 from p2pkit.harness.exhaustive.fingerprint import Value
 from p2pkit.harness.exhaustive.node import Input, NodeSpec
@@ -19,6 +18,7 @@ from p2pkit.harness.exhaustive.workloads import (
     ListedCalls,
     Workload,
 )
+from p2pkit.harness.support import asyncio_programs
 
 SYSTEM_HOOKS = "on_ending", "on_lifecycle", "on_unreachable"
 """Hooks of classes that own a resource or simulate an operating system."""
@@ -59,7 +59,7 @@ def require_searchable(trial: Any) -> None:
     protocol = trial.protocol
     if not trial.is_repeatable:
         raise refusal(protocol, "it is an external program")
-    if unmodified.is_asyncio(protocol):
+    if asyncio_programs.is_asyncio(protocol):
         raise refusal(protocol, "it runs on an asyncio loop")
     if protocol.carrier != "datagram":
         raise refusal(protocol, "it uses streams, and a search has only datagrams")

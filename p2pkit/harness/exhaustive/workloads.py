@@ -6,11 +6,11 @@ from typing import Protocol as Interface
 
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
-from p2pkit.harness.arguments import is_integer, require
-from p2pkit.harness.clients import Client, draw_args
 from p2pkit.harness.exhaustive.fingerprint import Value
 from p2pkit.harness.exhaustive.log import Log
 from p2pkit.harness.exhaustive.node import Input
+from p2pkit.harness.support.validation import is_integer, require
+from p2pkit.harness.support.workload_types import Client, draw_args
 from p2pkit.observe.calls import shown
 
 MAX_DRAWS = 20

@@ -7,20 +7,18 @@ from collections.abc import Callable
 from functools import partial
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from msgspec.structs import replace
 
 from p2pkit.core import Rng, Timer, brief
 from p2pkit.harness.maelstrom import wire
 from p2pkit.harness.maelstrom.network import PROTOCOL_CLAIM, Network
+from p2pkit.harness.maelstrom.options import Options
 from p2pkit.harness.maelstrom.process import Process
 from p2pkit.harness.maelstrom.wire import Body, Line
 from p2pkit.harness.maelstrom.workloads import Request, Script, Workload
 from p2pkit.observe.calls import Call
-
-if TYPE_CHECKING:
-    from p2pkit.harness.maelstrom.options import Options
 
 INIT_TIMEOUT_S = 10.0
 """Time in which a node must answer ``init``, as in Maelstrom."""

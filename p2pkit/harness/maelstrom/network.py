@@ -19,7 +19,7 @@ from itertools import count, pairwise
 from math import inf
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING, Any, ClassVar, Self
+from typing import Any, ClassVar, Self
 
 import msgspec
 
@@ -38,12 +38,10 @@ from p2pkit.core.context import done
 from p2pkit.core.driver import NodeTimer, seeded
 from p2pkit.core.errors import close_on_error
 from p2pkit.harness.maelstrom import wire
+from p2pkit.harness.maelstrom.options import Options
 from p2pkit.harness.maelstrom.process import MAX_BUFFERED_BYTES, Process
 from p2pkit.harness.maelstrom.services import SERVICES
 from p2pkit.harness.maelstrom.wire import Body, Line
-
-if TYPE_CHECKING:
-    from p2pkit.harness.maelstrom.options import Options
 
 TICK_S = 0.05
 """Interval between live view frames, and between polls of processes and logs."""

@@ -10,11 +10,11 @@ import msgspec
 from p2pkit.core import LabError, brief
 from p2pkit.faults import Link
 from p2pkit.faults.link import MAX_LATENCY_S, Constant, Exponential, Uniform
-from p2pkit.harness.arguments import require
 from p2pkit.harness.checkers.transactions import MODELS
 from p2pkit.harness.maelstrom.nemesis import NEMESES
 from p2pkit.harness.maelstrom.services import SERVICES
 from p2pkit.harness.maelstrom.workloads import TOPOLOGIES, WORKLOADS
+from p2pkit.harness.support.validation import require
 
 MAX_NODES = 200
 """Maximum number of processes: five file descriptors each fit the usual 1,024."""

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pkit.core import Codec
-from p2pkit.harness import evidence
 from p2pkit.harness.maelstrom.network import MAX_LAG_S
-from p2pkit.harness.results import Played
+from p2pkit.harness.reports import evidence
+from p2pkit.harness.trials.results import Played
 from p2pkit.observe.calls import Operations
 
 QUANTILES = {"min": 0.0, "median": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}

@@ -11,10 +11,9 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import follow
 from p2pkit.core import LabError
 from p2pkit.core.driver import infrequent_gc, seeded
-from p2pkit.harness import judging, recovery
+from p2pkit.harness.checkers import judging
 from p2pkit.harness.checkers.eventual import violation
-from p2pkit.harness.execution import relative_to, sort_steps
-from p2pkit.harness.fates import DeliveryLog
+from p2pkit.harness.faults.message_delays import DeliveryLog
 from p2pkit.harness.maelstrom.clients import IS_DOWN, IS_STARTING, Clients
 from p2pkit.harness.maelstrom.nemesis import ManualChange, Outage, draw_outages
 from p2pkit.harness.maelstrom.network import (
@@ -26,8 +25,16 @@ from p2pkit.harness.maelstrom.network import (
 from p2pkit.harness.maelstrom.options import Options
 from p2pkit.harness.maelstrom.process import find_program
 from p2pkit.harness.maelstrom.report import Result
-from p2pkit.harness.maelstrom.workloads import TIMEOUT_S, WORKLOADS, Workload
-from p2pkit.harness.results import Case, Played
+from p2pkit.harness.maelstrom.workloads import (
+    TIMEOUT_S,
+    WORKLOADS,
+    Workload,
+    WorkloadOptions,
+)
+from p2pkit.harness.trials import recovery
+from p2pkit.harness.trials.definition import sort_steps
+from p2pkit.harness.trials.results import Case, Played
+from p2pkit.harness.trials.single_run import relative_to
 from p2pkit.observe.calls import Call, Operations
 from p2pkit.observe.verdict import Verdict
 
@@ -61,7 +68,7 @@ def run_test(
     """
     argv = find_program(options.command[0]), *options.command[1:]
     folder = _new_folder(options)
-    workload = WORKLOADS[options.workload](options, seeded(options.seed, "workload"))
+    workload = _make_workload(options)
     network = Network(options, argv, folder / "node-logs", say)
     clients = Clients(options, workload, network, seeded(options.seed, "clients"))
     faults = draw_outages(
@@ -299,3 +306,9 @@ def _new_folder(options: Options) -> Path:
             latest.unlink()
         latest.symlink_to(folder.relative_to(options.store))
     return folder
+
+
+def _make_workload(options: Options) -> Workload:
+    values = (getattr(options, name) for name in WorkloadOptions._fields)
+    rng = seeded(options.seed, "workload")
+    return WORKLOADS[options.workload](WorkloadOptions(*values), rng)

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import count, pairwise
 from math import ceil, sqrt
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from p2pkit.core import Rng, topologies
 from p2pkit.harness.checkers.eventual import (
@@ -26,9 +26,6 @@ from p2pkit.harness.maelstrom.wire import Body
 from p2pkit.observe.calls import Call
 from p2pkit.observe.verdict import Verdict
 
-if TYPE_CHECKING:
-    from p2pkit.harness.maelstrom.options import Options
-
 TIMEOUT_S = 5.0
 """Time for which a client waits for a reply, as in Maelstrom."""
 
@@ -44,6 +41,21 @@ MAX_POLLED_KEYS = 25
 MAX_KEY_CALLS, MAX_KEY_UNKNOWN = (500, 40), (12, 6)
 """Maximum calls, and changes without an outcome, before lin-kv replaces its key with
 unique values, and the one with repeated values. They bound the checker's search."""
+
+
+class WorkloadOptions(NamedTuple):
+    """The options of a test that shape its workload; `Options` documents them."""
+
+    nodes: tuple[str, ...]
+    clients: int
+    latency_s: float
+    nemesis: tuple[str, ...]
+    recovery_s: float
+    topology: str
+    consistency_models: tuple[str, ...]
+    key_count: int
+    max_txn_length: int
+    max_writes_per_key: int
 
 
 class Request(NamedTuple):
@@ -69,7 +81,7 @@ class Workload:
     final: Callable[[], Script] | None = None
     """The script that each client runs after the recovery time, if any."""
 
-    def __init__(self, options: Options, rng: Rng) -> None:
+    def __init__(self, options: WorkloadOptions, rng: Rng) -> None:
         self.options, self.rng, self.numbers = options, rng, count()
         self.has_outages = not {"kill", "pause"}.isdisjoint(options.nemesis)
 
@@ -179,7 +191,7 @@ class Counter(Workload):
 
     read = Request("read", {}, "value", int)
 
-    def __init__(self, options: Options, rng: Rng, least: int) -> None:
+    def __init__(self, options: WorkloadOptions, rng: Rng, least: int) -> None:
         super().__init__(options, rng)
         self._least = least
 
@@ -210,7 +222,7 @@ class LinKv(Workload):
     failed" are results, because they reveal the state.
     """
 
-    def __init__(self, options: Options, rng: Rng) -> None:
+    def __init__(self, options: WorkloadOptions, rng: Rng) -> None:
         super().__init__(options, rng)
         self._registers = [self._new_register(0), self._new_register(1)]
         # Pending calls count as unknown, and must not end the races on unique values.
@@ -252,7 +264,7 @@ class LinKv(Workload):
 class KeyPool:
     """A pool of keys with skewed popularity; a new key replaces an exhausted one."""
 
-    def __init__(self, options: Options, rng: Rng) -> None:
+    def __init__(self, options: WorkloadOptions, rng: Rng) -> None:
         self._rng, self._max_writes = rng, options.max_writes_per_key
         self.active = list(range(options.key_count))
         self._weights = [2.0**one for one in self.active]
@@ -278,7 +290,7 @@ class KeyPool:
 class Transactions(Workload):
     """Transactions that read, and ``append`` to lists or write registers with ``w``."""
 
-    def __init__(self, options: Options, rng: Rng, write: str) -> None:
+    def __init__(self, options: WorkloadOptions, rng: Rng, write: str) -> None:
         super().__init__(options, rng)
         self._keys, self._write = KeyPool(options, rng), write
         value = list[int] | int | None if write == "append" else int | None
@@ -300,7 +312,7 @@ class Transactions(Workload):
 class Kafka(Workload):
     """Append-only logs. A client polls the keys assigned to it, and commits."""
 
-    def __init__(self, options: Options, rng: Rng) -> None:
+    def __init__(self, options: WorkloadOptions, rng: Rng) -> None:
         super().__init__(options, rng)
         self._keys = KeyPool(options, rng)
         self._ends: dict[str, int] = {}  # the highest acknowledged offset of each key
@@ -375,7 +387,7 @@ def _advance_offsets(offsets: dict[str, int], poll: Call) -> dict[str, int]:
     return new
 
 
-WORKLOADS: dict[str, Callable[[Options, Rng], Workload]] = {
+WORKLOADS: dict[str, Callable[[WorkloadOptions, Rng], Workload]] = {
     "echo": Echo,
     "unique-ids": UniqueIds,
     "broadcast": Broadcast,

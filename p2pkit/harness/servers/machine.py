@@ -5,16 +5,19 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
+import typing
 import warnings
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from p2pkit.cluster.processes import programs
 from p2pkit.core import (
+    Address,
+    Context,
     Event,
     Joined,
     LocalProtocolError,
@@ -25,10 +28,7 @@ from p2pkit.core import (
     TransportError,
     brief,
 )
-from p2pkit.harness.servers.interface import Interface, destination
-
-if TYPE_CHECKING:
-    from p2pkit.harness.servers.server import Server
+from p2pkit.harness.servers.interface import Interface, PacketCodec, destination
 
 POLL_S = 0.05
 """Time between two checks of a program's output, exit status and readiness."""
@@ -51,13 +51,36 @@ class ServerFailed(Exception):
     """A server did not start or exited by itself, or its client has a bug."""
 
 
+class Adapter(typing.Protocol):
+    """What a machine needs of a `Server`, which documents these members."""
+
+    codec: ClassVar[PacketCodec]
+    errors: ClassVar[tuple[type[Exception], ...]]
+    call_timeout_s: ClassVar[float]
+    start_timeout_s: ClassVar[float]
+    ctx: Context
+    env: Mapping[str, object]
+    host: str
+    folder: Path
+    contacts: tuple[Address, ...]
+
+    def command(self) -> Sequence[Any]:
+        """Return the program and its arguments."""
+
+    def ready(self) -> Any:
+        """Return whether the program serves."""
+
+    def status(self) -> Any:
+        """Return what the program says about itself."""
+
+
 class Machine:
     """Runs a `Server`'s program in a network namespace, on the host's event loop.
 
     `keeps_disk`: whether the program finds the files of its previous incarnation.
     """
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Adapter) -> None:
         self.interface = Interface(server.host)
         self.keeps_disk = False
         self.program: programs.SpawnedProgram | None = None
@@ -228,7 +251,7 @@ class Machine:
         return "\n".join(["; it wrote:", *self._log]) if self._log else ""
 
 
-def environment(server: Server) -> dict[str, str]:
+def environment(server: Adapter) -> dict[str, str]:
     """Return the environment of a server's programs."""
     return os.environ | {name: str(value) for name, value in server.env.items()}
 

@@ -13,6 +13,7 @@ from p2pkit.core.context import Context
 from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.harness.servers.interface import IP, PacketCodec, host_of, is_listening
 from p2pkit.harness.servers.machine import Machine, environment, validated_argv
+from p2pkit.harness.servers.trial import ServerTrial
 
 
 class Server(Protocol):
@@ -56,6 +57,7 @@ class Server(Protocol):
     codec = PacketCodec()
     is_external = True
     _population = "p2pkit.harness.servers.population:ServerPopulation"
+    _trial_class = ServerTrial
     _hooks = "command", "ready", "status"  # they get no button in the live view
 
     env: Mapping[str, object] = {}

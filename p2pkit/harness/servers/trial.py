@@ -1,22 +1,20 @@
 """Trials of external servers, which run in real time and cannot be repeated exactly."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from math import inf
 from typing import Any
 
 import msgspec
 
-from p2pkit.cluster import Cluster
 from p2pkit.cluster.fault_kinds import FAULTS, properties_of
-from p2pkit.cluster.nemesis import Step
-from p2pkit.core import ControlLost, LabError
+from p2pkit.core import LabError
 from p2pkit.faults import Link
-from p2pkit.harness.aiming import Aim
-from p2pkit.harness.arguments import require
-from p2pkit.harness.results import Case, Played, Seeds
-from p2pkit.harness.search import Nemesis
-from p2pkit.harness.survey import FaultMix, ProtocolProfile
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.aims import Aim
+from p2pkit.harness.faults.mix import FaultMix, ProtocolProfile
+from p2pkit.harness.faults.nemesis import Nemesis
+from p2pkit.harness.support.validation import require
+from p2pkit.harness.trials.results import Case, Played, Seeds
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 
 DEFAULT_DURATION_S = 10.0
@@ -80,16 +78,12 @@ class ServerTrial(Trial):
         restarts = isinstance(self.chaos, Nemesis) and self.chaos.kill
         return self.lasts_s * (1 - RESTART_SHARE * restarts)
 
-    def _draw_calls(self, *args: Any) -> Iterator[Step]:
+    def _write_pause_s(self) -> tuple[float, float]:
         """Leave out the writes around the restarts, which would mask a lost one."""
-        from_s, until_s = self._random_faults_s(), self.lasts_s * (1 + READ_SHARE)
-        masks = self._writes if from_s < self.lasts_s else set()
-        for one in super()._draw_calls(*args):
-            if not (from_s <= one.at_s < until_s and one.args[1] in masks):
-                yield one
-
-    def _min_killed(self, seeds: int) -> int:
-        return self.nodes if getattr(self.chaos, "kill", False) else 0
+        from_s = self._random_faults_s()
+        if from_s >= self.lasts_s:
+            return 0.0, 0.0
+        return from_s, self.lasts_s * (1 + READ_SHARE)
 
     def play(
         self, case: Case | int, carrier: str = "real", *, watched: bool = True
@@ -108,15 +102,6 @@ class ServerTrial(Trial):
         if not played.holds:
             self._failed_runs[played.case.seed] = played
         return played
-
-    def _require_hosts(self, cluster: Cluster) -> None:
-        carrier = cluster.run.carrier
-        if not all(map(carrier.is_up, range(carrier.hosts))):
-            reason = (
-                "a host process exited during the run, and its servers with it: was it "
-                "killed, did memory run out, or did the client's code end the process?"
-            )
-            raise ControlLost(reason)
 
     def seeds(
         self,

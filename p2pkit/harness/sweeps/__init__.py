@@ -16,7 +16,7 @@ from p2pkit.cluster.options import ProgressMode
 from p2pkit.cluster.options import progress as progress_bar
 from p2pkit.core import P2PError
 from p2pkit.core.libraries import load
-from p2pkit.harness.arguments import require, require_counts
+from p2pkit.harness.support.validation import require, require_counts
 from p2pkit.harness.sweeps.cache import Cache, Outcome
 from p2pkit.harness.sweeps.cells import (
     Cell,

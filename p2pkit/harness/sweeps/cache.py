@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from p2pkit.core.events import LIBRARY_DIRS
-from p2pkit.harness.arguments import require
+from p2pkit.harness.support.validation import require
 from p2pkit.harness.sweeps.cells import Cell, Rows
 from p2pkit.harness.sweeps.fingerprint import fingerprint
 

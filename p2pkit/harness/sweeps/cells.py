@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from p2pkit.core.libraries import load
-from p2pkit.harness.arguments import require, seed_list
+from p2pkit.harness.support.validation import require, seed_list
 
 if TYPE_CHECKING:
     import pandas as pd

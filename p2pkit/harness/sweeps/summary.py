@@ -10,7 +10,7 @@ from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.libraries import load
-from p2pkit.harness.arguments import require
+from p2pkit.harness.support.validation import require
 from p2pkit.harness.sweeps.curves import align, is_curve
 from p2pkit.view.figures import LINES, axes
 from p2pkit.view.text import escape_mathtext

@@ -23,7 +23,7 @@ from typing import Any
 from p2pkit.cluster.keywords import refuses
 from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
 from p2pkit.core.libraries import load
-from p2pkit.harness.parallel import map_parallel
+from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.sweeps.cache import InputLog, Outcome, package_digest
 from p2pkit.harness.sweeps.cells import Cell, as_rows
 from p2pkit.harness.sweeps.warning_log import WarningLog

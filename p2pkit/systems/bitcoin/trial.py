@@ -6,9 +6,9 @@ from typing import Any
 
 from p2pkit.core import RequestTimeout
 from p2pkit.faults.link import MAX_LATENCY_S
-from p2pkit.harness.chaos import Chaos
-from p2pkit.harness.safeguards import Removal, disable
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.trials.seeded_bugs import Removal, disable
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
 

@@ -5,9 +5,9 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Operation
-from p2pkit.harness.chaos import Chaos
-from p2pkit.harness.safeguards import Patch, Removal, check_each, disable
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.trials.seeded_bugs import Patch, Removal, check_each, disable
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.bittorrent.protocol import BitTorrent, pieces
 from p2pkit.systems.bittorrent.protocol.download import PieceRefused

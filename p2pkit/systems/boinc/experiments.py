@@ -6,7 +6,7 @@ import numpy as np
 
 from p2pkit.core import LabError
 from p2pkit.core.driver import infrequent_gc, seeded
-from p2pkit.harness.mock import MockContext
+from p2pkit.harness.scenarios.mock_neighbors import MockContext
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig
 from p2pkit.systems.boinc.protocol.database import Database
 from p2pkit.systems.boinc.protocol.machine import Machine, assign_kinds

@@ -4,9 +4,9 @@ from contextlib import suppress
 from typing import Any
 
 from p2pkit.core import RequestTimeout
-from p2pkit.harness.chaos import Chaos
-from p2pkit.harness.safeguards import Removal, random_value
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.trials.seeded_bugs import Removal, random_value
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.boinc.protocol import Boinc
 

@@ -5,9 +5,9 @@ from typing import Any
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import Operation
 from p2pkit.faults.link import Link, Uniform
-from p2pkit.harness.chaos import Chaos
-from p2pkit.harness.safeguards import check_each
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.trials.seeded_bugs import check_each
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.edonkey.protocol import Edonkey, link_of
 

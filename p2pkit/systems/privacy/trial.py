@@ -4,9 +4,9 @@ from functools import partial
 from typing import Any
 
 from p2pkit.faults.link import Link, Uniform
-from p2pkit.harness.chaos import Chaos
-from p2pkit.harness.safeguards import Removal, disable
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.trials.seeded_bugs import Removal, disable
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.privacy.protocol import Dandelion, Onion
 

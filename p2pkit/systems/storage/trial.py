@@ -8,11 +8,16 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import LabError, Rng
-from p2pkit.harness.chaos import Chaos
 from p2pkit.harness.checkers import history
 from p2pkit.harness.checkers.history import Call
-from p2pkit.harness.safeguards import Removal, disable, keeps_values, random_value
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.trials.seeded_bugs import (
+    Removal,
+    disable,
+    keeps_values,
+    random_value,
+)
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols import Crdt, Dynamo
 from p2pkit.systems.storage.protocol import Storage

@@ -3,9 +3,9 @@
 from collections import Counter
 from typing import Any
 
-from p2pkit.harness.chaos import Chaos
-from p2pkit.harness.safeguards import Removal, check_each, disable
-from p2pkit.harness.trial import Trial
+from p2pkit.harness.faults.chaos import Chaos
+from p2pkit.harness.trials.seeded_bugs import Removal, check_each, disable
+from p2pkit.harness.trials.trial import Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.systems.streaming.protocol import Buffered, Stream
 

@@ -41,7 +41,7 @@ def change(copy: Path, name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "is_shared"),
     [
-        ("harness/verdict.py", True),
+        ("harness/scenarios/findings.py", True),
         ("harness/on_sockets.py", True),
         ("classroom/sandbox/values.py", True),
         ("classroom/grading/slicing.py", True),
@@ -72,14 +72,14 @@ def test_unrelated_code_does_not_change_the_digests(copy, name):
 
 
 def test_a_file_that_is_moved_changes_the_digest(copy):
-    (copy / "harness/mock.py").rename(copy / "harness/mocking.py")
+    (copy / "harness/scenarios/mock_neighbors.py").rename(copy / "harness/mocking.py")
 
     assert grader.shared_digest(copy) != grader.SHARED_DIGEST
 
 
 def test_cache_key_depends_on_the_grading_code(copy, monkeypatch):
     key = key_of(b"{}", SLUG, COURSE, Policy("x"))
-    change(copy, "harness/verdict.py")
+    change(copy, "harness/scenarios/findings.py")
 
     monkeypatch.setattr(grader, "SHARED_DIGEST", grader.shared_digest(copy))
 

@@ -9,7 +9,7 @@ from p2pkit.classroom.grading.gradebook import Entry, Grade
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Record, Result
 from p2pkit.classroom.labs.lab import find, skip_verdict
 from p2pkit.harness import Chart, Curve, Finding, Verdict, apart
-from p2pkit.harness.subject import StudentError
+from p2pkit.harness.scenarios.student_errors import StudentError
 
 pytestmark = pytest.mark.usefixtures("one_processor")
 

@@ -17,18 +17,9 @@ from p2pkit.classroom.labs.check_report import (
 )
 from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
 from p2pkit.core import LabError, Rng, Settings
-from p2pkit.harness import (
-    Chart,
-    Curve,
-    Finding,
-    Overlay,
-    Run,
-    Subject,
-    Verdict,
-    ask,
-    subject,
-)
-from p2pkit.harness.run import empty_run
+from p2pkit.harness import Chart, Curve, Finding, Overlay, Run, Subject, Verdict, ask
+from p2pkit.harness.scenarios import student_calls, student_code
+from p2pkit.harness.scenarios.playing import empty_run
 
 
 class Parameters(Settings, frozen=True, kw_only=True):
@@ -219,19 +210,19 @@ def test_rejects_an_answer_that_uses_the_library_implementation() -> None:
 
 
 def test_time_without_the_processor_does_not_count(monkeypatch) -> None:
-    monkeypatch.setattr(subject, "WATCHDOG_INTERVAL_S", 0.05)
+    monkeypatch.setattr(student_calls, "WATCHDOG_INTERVAL_S", 0.05)
 
     def descheduled() -> int:
         for _ in range(50):  # ten intervals on the clock
             threading.Event().wait(0.01)
         return 3
 
-    with subject.watched():
-        assert subject.called(descheduled, "descheduled") == 3
+    with student_calls.watched():
+        assert student_code.called(descheduled, "descheduled") == 3
 
 
 def test_infinite_loop_is_interrupted_and_reported_with_its_source(monkeypatch) -> None:
-    monkeypatch.setattr(subject, "WATCHDOG_INTERVAL_S", 0.05)
+    monkeypatch.setattr(student_calls, "WATCHDOG_INTERVAL_S", 0.05)
 
     def add(a: int, b: int) -> int:
         while True:
@@ -241,4 +232,4 @@ def test_infinite_loop_is_interrupted_and_reported_with_its_source(monkeypatch) 
 
     assert verdict.stopped == "add() does not come to an end: does a loop never stop?"
     assert "a += b" in verdict.own_lines or "while True" in verdict.own_lines
-    assert subject.called(lambda: 3, "mended") == 3
+    assert student_code.called(lambda: 3, "mended") == 3

@@ -14,7 +14,7 @@ from p2pkit.classroom.sandbox.sandbox import (
     SandboxSubject,
 )
 from p2pkit.harness import Run, Scenario, play_whole
-from p2pkit.harness.scenario import Fate
+from p2pkit.harness.scenarios.scenario import Fate
 from tests.support.sandbox import SPEC, needs_sandbox, sandbox_of
 
 HERE, THERE = ("127.1.0.1", 7000), ("127.1.0.2", 7000)

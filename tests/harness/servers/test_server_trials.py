@@ -11,10 +11,10 @@ from p2pkit.harness import (
     Register,
     Step,
     Trial,
-    evidence,
     last_write,
     linearizable,
 )
+from p2pkit.harness.reports import evidence
 from p2pkit.harness.servers.machine import Logged
 from tests.cluster.quiet import Quiet
 from tests.harness.servers.little_adapter import Little

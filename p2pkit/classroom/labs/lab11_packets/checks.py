@@ -12,7 +12,7 @@ from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query
 from p2pkit.core import Address, LabError, P2PError, Settings, Targets
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Finding, OneNode, Run, Subject, Verdict, ask, play_whole
-from p2pkit.harness.subject import plain
+from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.observe.capture.ring import validate_crafted
 from p2pkit.observe.capture.tap_merge import datagram
 

@@ -9,8 +9,8 @@ from p2pkit.core import Context, Settings
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import Act, Fate, Run, Scenario, play_whole
-from p2pkit.harness.run import Entry
-from p2pkit.harness.subject import examined
+from p2pkit.harness.scenarios.message_journal import Entry
+from p2pkit.harness.scenarios.student_protocol import examined
 from p2pkit.observe.capture.tap_merge import datagram
 
 CRAWLER, RESTARTED, CRAWL_COUNT, MIN_FRAME_BYTES, KILL_S = 1, 2, 20, 60, 3.0

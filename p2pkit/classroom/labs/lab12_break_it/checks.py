@@ -17,7 +17,7 @@ from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Link
 from p2pkit.harness import Cut, Run, Subject, Verdict, ask, checkers, play_whole
-from p2pkit.harness.scenario import Scenario
+from p2pkit.harness.scenarios.scenario import Scenario
 from p2pkit.observe.calls import Call
 
 MAX_PLANS = 5

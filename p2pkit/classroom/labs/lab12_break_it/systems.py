@@ -10,7 +10,7 @@ from p2pkit.classroom.labs.lab12_break_it.wire import Config, Reply, Request, St
 from p2pkit.core import Address, Context, Message, MsgpackCodec
 from p2pkit.core.driver import seeded
 from p2pkit.harness import ProtocolSpec
-from p2pkit.harness.subject import examined
+from p2pkit.harness.scenarios.student_protocol import examined
 
 REPAIR_S = 0.3
 BUGS = {

@@ -14,7 +14,8 @@ from p2pkit.core import Contact, RequestTimeout, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bencode
 from p2pkit.harness import Bands, Finding, Run, Subject, Verdict, apart, ask
-from p2pkit.harness.conformance import KRPC, Deviation, KrpcPeer
+from p2pkit.harness.conformance.kademlia import KRPC, KrpcPeer
+from p2pkit.harness.conformance.rules import Deviation
 from p2pkit.protocols.kademlia import krpc
 from p2pkit.protocols.kademlia.messages import Error, Ping, Query, Reply
 

@@ -13,8 +13,9 @@ from p2pkit.core import Address, Contact, Protocol, RemoteProtocolError, format_
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness import Fate, Run, Scenario, Subject, require_whole, seed_of
-from p2pkit.harness.conformance import TIMEOUT_S, KrpcPeer, Line
-from p2pkit.harness.run import Entry, Journal
+from p2pkit.harness.conformance.kademlia import KrpcPeer
+from p2pkit.harness.conformance.udp_client import TIMEOUT_S, Line
+from p2pkit.harness.scenarios.message_journal import Entry, Journal
 from p2pkit.protocols.kademlia import Kademlia, krpc
 from p2pkit.protocols.kademlia.messages import Query, Reply
 from p2pkit.sim import Simulation

@@ -74,7 +74,7 @@ from p2pkit.harness import (
     seeds_of,
     share_of,
 )
-from p2pkit.harness.subject import examined
+from p2pkit.harness.scenarios.student_protocol import examined
 
 ATTACK_DEPS = ("Liar", "grind")
 STEADY_DEPS = ("Steady", "Gated")

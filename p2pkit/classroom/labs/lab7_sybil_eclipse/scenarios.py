@@ -9,8 +9,8 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.core import Address, Contact, Context, LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Act, NodeAt, Overlay, Run, Scenario
-from p2pkit.harness.scenario import FIRST_PORT
-from p2pkit.harness.subject import Examined, examined
+from p2pkit.harness.scenarios.scenario import FIRST_PORT
+from p2pkit.harness.scenarios.student_protocol import Examined, examined
 
 # Attackers: the base class for yours, and those that your defenses must withstand.
 

@@ -45,7 +45,7 @@ from p2pkit.harness import (
     same_again,
     seeds_of,
 )
-from p2pkit.harness.subject import examined
+from p2pkit.harness.scenarios.student_protocol import examined
 
 NEIGHBORS = 8
 

@@ -39,7 +39,7 @@ from p2pkit.harness import (
     play_whole,
     same_again,
 )
-from p2pkit.harness.subject import examined
+from p2pkit.harness.scenarios.student_protocol import examined
 
 VOTER_DEPS = ("Voter",)
 PLANNER_DEPS = ("Planner", *VOTER_DEPS)

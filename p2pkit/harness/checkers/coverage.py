@@ -1,0 +1,141 @@
+"""Coverage: which events, messages and faults the seeds of a trial ever reached."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+
+from p2pkit.cluster import Cluster
+from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.cluster.nemesis import Step
+from p2pkit.core import Event, Protocol
+from p2pkit.core.trace import kept
+from p2pkit.harness.faults.aims import Aim
+from p2pkit.harness.support.node_state import simulation_of
+from p2pkit.observe.calls import Operations
+
+CoverageSet = frozenset[tuple[str, str]]
+"""Pairs of a group, such as ``events``, and a name."""
+
+GROUPS = "events", "messages", "faults", "aims"
+
+MIN_KILL_SEEDS = 10
+"""Number of seeds from which a search for crash bugs must have killed a node."""
+
+
+class Exposure(NamedTuple):
+    """How hard one run was."""
+
+    killed: frozenset[int] = frozenset()
+    outage_s: float = 0.0  # the longest time that a node was down or cut off
+    max_down: int = 0  # the most nodes that were down at once
+    notes: tuple[str, ...] = ()  # caveats, each to follow "in 3 seeds, "
+
+
+def _effective(faults: Iterable[Step], nodes: int) -> list[Step]:
+    """Drop the faults that had no effect, and shorten those that a later one ended."""
+    found, latest = list[Step](), dict[int, int]()  # each node's last outage in `found`
+    for one in faults:
+        fault = FAULTS[one.do]
+        if fault.nodes is None and len(set(one.nodes)) == nodes:
+            continue  # no node is on the other side
+        if fault.restarts_node or fault.takes_node_down:
+            at = latest.get(one.args[0])
+            if at is not None and (old := found[at]).ends_s > one.at_s:
+                if not fault.ends(FAULTS[old.do]):
+                    continue
+                found[at] = replace(old, lasts_s=one.at_s - old.at_s)
+            elif fault.restarts_node:
+                continue  # the node is running
+            if fault.takes_node_down:
+                latest[one.args[0]] = len(found)
+        found.append(one)
+    return found
+
+
+def _describe_idle(plan: Sequence[Step], due: list[Step], hit: list[Step]) -> list[str]:
+    """Name the planned faults that were `due` but are not among those that `hit`."""
+    planned, left = {(x.at_s, x.do) for x in plan}, list(due)
+    for one in hit if plan else ():  # its duration may have been shortened
+        left.remove(next(x for x in left if replace(x, lasts_s=one.lasts_s) == one))
+    return [f"'{x}' had no effect" for x in left if (x.at_s, x.do) in planned]
+
+
+def _aim_names(aims: Iterable[Aim]) -> list[str]:
+    """Return a distinct name for each aim: those that read alike are numbered."""
+    names = list(map(str, aims))
+    return [x + f" (aim {n})" * (names.count(x) > 1) for n, x in enumerate(names, 1)]
+
+
+def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exposure:
+    """Measure the faults of a run that ended at `ends_s`."""
+    down: dict[int, float] = {}  # until when each node is down
+    outage_s, max_down = 0.0, 0
+    for one in faults:
+        until_s = min(one.ends_s, ends_s)
+        if FAULTS[one.do].takes_node_down:
+            down = {n: x for n, x in down.items() if x > one.at_s}
+            down[one.args[0]] = until_s
+            max_down = max(max_down, len(down))
+        if FAULTS[one.do].is_outage:
+            outage_s = max(outage_s, until_s - one.at_s)
+    killed = frozenset(one.args[0] for one in faults if FAULTS[one.do].crashes_node)
+    return Exposure(killed, outage_s, max_down, tuple(notes))
+
+
+def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> str:
+    """Say what some runs did not exercise."""
+    spared = [n for n in range(nodes) if all(n not in one.killed for one in runs)]
+    names = ", ".join(f"n{one:02}" for one in spared[:5])
+    names += f" and {len(spared) - 5:,} more" if spared[5:] else ""
+    who = "any node" if len(spared) == nodes else names
+    parts = [f"a crash of {who}"] if spared else []
+    outage_s, down = max(x.outage_s for x in runs), max(x.max_down for x in runs)
+    parts += [f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"]
+    parts += [f"{down + 1} nodes down at once"] if 0 < down < nodes else []
+    share = calls.ok * 100 // max(1, sum(calls))
+    notes = Counter(note for one in runs for note in one.notes)
+    lines = [f"In {n:,} of {len(runs):,} seeds, {note}." for note, n in notes.items()]
+    last = f"Not exercised: {'; '.join(parts)}. {share}% of calls succeeded."
+    return "\n".join([*lines, last])
+
+
+def reached(
+    cluster: Cluster, faults: Iterable[Step], hit: Iterable[str]
+) -> CoverageSet:
+    """Return one run's coverage; `hit` lists the targeted faults that fired."""
+    run = cluster.run
+    sent = simulation_of(run).kinds_sent() if run.is_virtual else cluster.counters.sent
+    found = {("events", type(one.event).__name__) for one in kept(run.trace)}
+    found |= {("messages", name) for name in sent}
+    found |= {("faults", one.do) for one in faults}
+    return frozenset(found | {("aims", name) for name in hit})
+
+
+def count(
+    protocol: type[Any], aims: Iterable[Aim], runs: Sequence[CoverageSet]
+) -> dict[str, dict[str, int]]:
+    """Count the runs that reached each item, including items with a count of zero."""
+    counts = Counter(item for one in runs for item in one)
+    messages = getattr(getattr(protocol, "codec", None), "types", ())
+    counts.update({("events", name): 0 for name in _events_of(protocol)})
+    counts.update({("messages", one.__name__): 0 for one in messages})
+    counts.update({("aims", name): 0 for name in _aim_names(aims)})
+    items = sorted(counts.items())
+    found = {x: {name: n for (group, name), n in items if group == x} for x in GROUPS}
+    return {group: some for group, some in found.items() if some}
+
+
+def _events_of(protocol: type[Any]) -> set[str]:
+    """Return the events that a protocol's module defines or its methods refer to."""
+    found = set()
+    for base in protocol.__mro__:
+        for method in vars(base).values() if base is not Protocol else ():
+            for name, one in getattr(method, "__globals__", {}).items():
+                if isinstance(one, type) and issubclass(one, Event):
+                    is_own = one.__module__ == base.__module__
+                    is_used = is_own or name in method.__code__.co_names
+                    if is_used and not one.__subclasses__():
+                        found.add(one.__name__)
+    return found

@@ -1,0 +1,150 @@
+"""The source line of a failed assertion or an exception, and the values in it."""
+
+import ast
+import linecache
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dis import get_instructions
+from functools import lru_cache
+from inspect import isfunction, ismethod
+from itertools import pairwise, takewhile
+from pathlib import Path
+from textwrap import dedent
+from traceback import walk_tb
+from types import CodeType, FrameType
+from typing import Any, NamedTuple
+
+from p2pkit.core import Address, Record
+from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.harness.support.node_state import stable_text, truncate
+
+MAX_VALUES = 12
+"""Maximum number of values that are shown for one statement."""
+
+MAX_VALUE_CHARS = 600
+"""Maximum length of each value shown."""
+
+
+class Failure(NamedTuple):
+    """The statement that raised an exception."""
+
+    place: str  # file, line and function
+    source: str
+    values: tuple[tuple[str, str], ...]  # expressions and local variables
+    records: tuple[Record, ...]  # the emitted events that the statement is about
+
+    def __str__(self) -> str:
+        lines = [*self.source.splitlines(), *(f"  {a} = {b}" for a, b in self.values)]
+        return "\n    ".join([f"{self.place}:", *lines])
+
+
+@lru_cache(maxsize=64)  # an invariant is judged after every event
+def only_returns_none(code: CodeType) -> bool:
+    """Return whether a function's code has no ``return`` with a value but None."""
+    return all(
+        "_CONST" in load.opname and load.argval is None and not step.is_jump_target
+        for load, step in pairwise(get_instructions(code))
+        if step.opname.startswith("RETURN_") and step.argrepr != "None"
+    )
+
+
+def sole_callee(function: Any) -> Any:
+    """Return the Python function `f` if a function's body is ``return f(...)``."""
+    code, found = function.__code__, None
+    match _path_of_sole_callee(code):
+        case [name, *attributes]:
+            if name in code.co_freevars:
+                found = function.__closure__[code.co_freevars.index(name)].cell_contents
+            else:
+                found = function.__globals__.get(name)
+            for attribute in attributes:
+                found = getattr(found, attribute, None)
+    return found if isfunction(found) or ismethod(found) else None
+
+
+@lru_cache(maxsize=64)
+def _path_of_sole_callee(code: CodeType) -> tuple[str, ...]:
+    """Return ``("a", "b")`` for the body ``return a.b(...)``, and () for any other."""
+    steps = list(get_instructions(code))
+    names = [step.opname for step in steps]
+    returns = [at for at, name in enumerate(names) if name.startswith("RETURN_")]
+    has_several_statements = any(
+        first.startswith("CALL") and second.startswith(("POP_TOP", "STORE_"))
+        for first, second in pairwise(names)
+    )
+    if len(returns) != 1 or has_several_statements:
+        return ()
+    if steps[returns[0]].is_jump_target or not names[returns[0] - 1].startswith("CALL"):
+        return ()
+    first, *rest = (step for step in steps if step.opname.startswith("LOAD_"))
+    is_local = first.argval in code.co_cellvars
+    if is_local or first.opname not in ("LOAD_GLOBAL", "LOAD_DEREF"):
+        return ()
+    attributes = takewhile(lambda x: x.opname in ("LOAD_ATTR", "LOAD_METHOD"), rest)
+    return first.argval, *(step.argval for step in attributes)
+
+
+def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | None:
+    """Describe the last statement of the user's own code in an error's traceback."""
+    frames = walk_tb(error.__traceback__)
+    own = [x for x in frames if not x[0].f_code.co_filename.startswith(LIBRARY_DIRS)]
+    if not own:
+        return None
+    frame, line = own[-1]
+    file = frame.f_code.co_filename
+    source, tree = _statement_at(tuple(linecache.getlines(file)), line)
+    found = dict(_variable_values(tree, frame))
+    # locals, such as a loop variable, identify the case
+    if isinstance(tree, ast.Assert):
+        found |= {
+            name: value
+            for name, value in frame.f_locals.items()
+            if isinstance(value, (int, str, tuple)) and name.isidentifier()
+        }
+    records = tuple(one for one in found.values() if isinstance(one, Record))
+    texts = ((name, _text(value, names)) for name, value in found.items())
+    values = [one for one in texts if not one[1].startswith("<")][:MAX_VALUES]
+    place = f"{Path(file).name}, line {line}, in {frame.f_code.co_name}"
+    return Failure(place, source, tuple(values), records)
+
+
+def _text(value: Any, names: Mapping[Address, str]) -> str:
+    # Its timestamp uses a different clock than the report
+    if isinstance(value, Record):
+        return f"{value.node} emitted {_text(value.event, names)}"
+    return truncate(stable_text(value, names), MAX_VALUE_CHARS)
+
+
+@lru_cache(maxsize=16)  # shrinking hits the same failure repeatedly
+def _statement_at(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST]:
+    """Return the simple statement at a line, or the condition of a compound one."""
+    found: ast.AST = ast.Pass()
+    source = "".join(lines[line - 1 : line])
+    with suppress(SyntaxError, ValueError):  # a notebook cell, or an edited file
+        for node in ast.walk(ast.parse("".join(lines))):
+            part: Any = getattr(node, "test", None) if hasattr(node, "body") else node
+            if isinstance(node, ast.stmt) and part is not None:
+                first, last = part.lineno, part.end_lineno or part.lineno
+                if first <= line <= last:
+                    found, source = part, "".join(lines[first - 1 : last])
+    return dedent(source).rstrip(), found
+
+
+def _variable_values(node: ast.AST, frame: FrameType) -> Iterator[tuple[str, Any]]:
+    """Yield a statement's variables, and its attribute and index lookups."""
+    is_lookup = isinstance(node, (ast.Attribute, ast.Subscript))
+    calls = (ast.Call, ast.NamedExpr, ast.Await, ast.Yield)
+    if is_lookup and not any(isinstance(one, calls) for one in ast.walk(node)):
+        with suppress(Exception):  # it may be the very lookup that failed
+            text = ast.unparse(node)
+            if not callable(value := eval(text, frame.f_globals, frame.f_locals)):
+                yield text, value
+                is_field = isinstance(node, ast.Attribute)
+                while is_field and isinstance(node, ast.Attribute):
+                    node = node.value
+                if is_field and not isinstance(node, ast.Name):
+                    return
+    if isinstance(node, ast.Name) and node.id in frame.f_locals:
+        yield node.id, frame.f_locals[node.id]
+    for child in ast.iter_child_nodes(node):
+        yield from _variable_values(child, frame)

@@ -1,0 +1,150 @@
+"""Runs in which the properties hold for the wrong reason, and so show nothing."""
+
+import dis
+import inspect
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from types import SimpleNamespace
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from p2pkit.core import Record
+from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.core.trace import kept
+from p2pkit.harness.support.node_state import IGNORED_PACKAGES, _data_attributes
+from p2pkit.observe.verdict import Verdict
+
+NETWORK_ERROR = re.compile(r"Connect|Timeout|BrokenPipe|EOF|IncompleteRead|gaierror")
+"""Matches the classes of error with which a fault may end a task of a right program."""
+
+TaskErrors = dict[str, list[Record]]
+"""The `BackgroundError` records of a run, by the error's class and line."""
+
+_SHARED = WeakKeyDictionary[type, str]()
+"""An attribute that a run changed, by protocol; a replay would leave it as it is."""
+
+
+def class_state(protocol: type) -> dict[str, str]:
+    """Return the data in the attributes of the user's classes, as text by name."""
+    data = {
+        f"{one.__name__}:{name}": value
+        for one in _user_classes(protocol)
+        for name, value in vars(one).items()
+        if not (name[:2] == "__" or callable(value))
+    }
+    return {
+        x: repr(value) for x, value in _data_attributes(SimpleNamespace(**data), "", [])
+    }
+
+
+@lru_cache(maxsize=8)
+def _user_classes(protocol: type[Any]) -> list[type[Any]]:
+    """Return a protocol's own classes, and those that their methods refer to."""
+    found, todo = list[type[Any]](), list(protocol.__mro__)
+    for one in todo:
+        if one in found or one.__module__.partition(".")[0] in IGNORED_PACKAGES:
+            continue
+        found.append(one)
+        functions = filter(inspect.isfunction, vars(one).values())
+        for method in map(inspect.unwrap, functions):
+            names = method.__code__.co_names if inspect.isfunction(method) else ()
+            used = [method.__globals__.get(name) for name in names]
+            for module in filter(inspect.ismodule, used.copy()):
+                used += map(vars(module).get, names)
+            for helper in filter(inspect.isclass, used):
+                # An installed library may keep caches in its classes.
+                file = getattr(sys.modules.get(helper.__module__), "__file__", None)
+                is_library = (file or "").startswith(LIBRARY_DIRS)
+                if helper.__module__ == one.__module__ or not is_library:
+                    todo += helper.__mro__
+    return found
+
+
+def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdict]:
+    """Yield an inconclusive verdict if a class attribute differs from `before`."""
+    for name, value in class_state(protocol).items():
+        if before.get(name) != value:
+            _SHARED.setdefault(protocol, name.replace(":", "."))
+    if protocol in _SHARED:
+        detail = (
+            f"The class attribute {_SHARED[protocol]} changed. All nodes share it "
+            "without a message, and it survives crashes: set it on self in __init__."
+        )
+        yield Verdict("each node has its own state", 0, 0, detail)
+
+
+@lru_cache(maxsize=16)
+def _has_own_state(protocol: Any) -> bool:
+    members = (x for one in protocol.__mro__ for x in vars(one).values())
+    methods = filter(inspect.isfunction, members)
+    steps = (x for one in methods for x in dis.get_instructions(one))
+    assigned = (x.argval for x in steps if x.opname == "STORE_ATTR")
+    return hasattr(protocol, "state") or "state" in assigned
+
+
+class _StateReads:
+    """Watches `Node.state`, which a property may mistake for the protocol's state."""
+
+    def __init__(self, protocol: Any) -> None:
+        self.protocol, self.caveat, self.is_mistaken = protocol, "", False
+
+    def __call__(self, state: str) -> str:
+        if not _has_own_state(self.protocol):
+            return state
+        self.caveat = (
+            "a property read node.state, which is 'alive', 'paused' or 'dead': "
+            f"for {self.protocol.__name__}.state, use node.inspect()['state']"
+        )
+        watched = _WatchedState(state)
+        watched.reads = self
+        return watched
+
+
+class _WatchedState(str):
+    """A node's state that notices a comparison with a value that it never has."""
+
+    reads: _StateReads
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        self.reads.is_mistaken |= str(other) not in ("alive", "paused", "dead", "None")
+        return str(self) == other
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+
+def task_errors(trace: Iterable[Record]) -> TaskErrors:
+    """Return the expected errors that ended tasks of an asyncio program."""
+    found: TaskErrors = {}
+    for one in kept(trace):
+        event: Any = one.event
+        if type(event).__name__ == "BackgroundError":
+            name = f"{event.error.partition(':')[0]} {event.where}".strip()
+            found.setdefault(name, []).append(one)
+    return found
+
+
+def dead_tasks(
+    protocol: type[Any], errors: TaskErrors, nodes: int, calm_until_s: float
+) -> Iterator[Verdict]:
+    """Yield an inconclusive verdict for each task that died on every node.
+
+    Network errors count only if they came once on each node and before any fault, as
+    a task per connection or per message may die of them often.
+    """
+    for name, records in errors.items():
+        kind = name.partition(" ")[0]
+        expected = (one.__name__ for one in protocol.expected_errors)
+        is_excused = kind != "OSError" and kind in expected
+        if NETWORK_ERROR.search(kind):
+            is_excused |= "Timeout" in kind or len(records) > nodes
+            is_excused |= records[-1].at_s >= calm_until_s
+        if not is_excused and len({one.node for one in records}) >= nodes:
+            detail = (
+                f"A task died on every node, of {name}. If that is harmless, name the "
+                "error's own class in the adapter's expected_errors."
+            )
+            yield Verdict("background tasks keep running", 0, 0, detail)

@@ -1,0 +1,56 @@
+"""A UDP client of the node under test."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import count
+from typing import TypeVar
+
+from p2pkit.core import (
+    Address,
+    RemoteProtocolError,
+    RequestTimeout,
+    format_address,
+)
+from p2pkit.harness.conformance.rules import (
+    Deviation,
+)
+
+TIMEOUT_S, TRIES = 0.3, 4
+"""The timeout of a datagram request, and how many times it is sent."""
+
+T = TypeVar("T")
+
+
+class Line:
+    """A UDP socket that sends requests to one node."""
+
+    def __init__(self, address: Address, asker: socket.socket) -> None:
+        self.address, self.socket, self.numbers = address, asker, count(1)
+        self.host, self.port = asker.getsockname()[:2]
+
+    def ask(self, data: bytes, read: Callable[[bytes], T | None]) -> T:
+        """Send a datagram, with retries, until `read` accepts a response."""
+        for _ in range(TRIES):
+            self.socket.send(data)
+            with suppress(TimeoutError, ConnectionRefusedError):
+                while True:
+                    data_in = self.socket.recv(65_536)
+                    try:
+                        found = read(data_in)
+                    except (IndexError, ValueError, RemoteProtocolError) as error:
+                        reason = f"{data_in[:60]!r} cannot be parsed: {error}"
+                        raise Deviation(reason) from None
+                    if found is not None:
+                        return found
+        reason = (
+            f"{format_address(self.address)} does not answer {data[:60]!r}: is a node "
+            "of this protocol there?"
+        )
+        raise RequestTimeout(reason)
+
+
+STREAM_TIMEOUT_S = 5.0
+"""The timeout of a read from a stream."""

@@ -1,0 +1,155 @@
+"""Run one disturbance of the overlay contract, and judge the protocol."""
+
+import warnings
+from collections.abc import Container
+from dataclasses import replace
+from typing import Any
+
+from p2pkit.core import CrashWarning, P2PError
+from p2pkit.core.description import Contract
+from p2pkit.core.driver import infrequent_gc
+from p2pkit.harness.checkers.judging import no_crash
+from p2pkit.harness.contract.claims import (
+    CLAIMS,
+    MAX_WRITERS,
+    SPREAD_S,
+    Cell,
+    has_fixed_topology,
+    make_cluster,
+)
+from p2pkit.harness.contract.disturbances import DISTURBANCES, ON_SOCKETS
+from p2pkit.harness.support import validation
+from p2pkit.harness.support.validation import is_integer, require
+from p2pkit.harness.trials.arguments import require_protocol
+from p2pkit.observe.verdict import Verdict
+from p2pkit.protocols.registry import describe
+
+DEFAULT_NODES, MIN_NODES = 10, 6
+
+
+def check_contract(
+    protocol: type[Any],
+    disturbance: str,
+    seed: int = 0,
+    *,
+    name: str | None = None,
+    nodes: int = DEFAULT_NODES,
+    carrier: str = "virtual",
+) -> Verdict:
+    """Run one disturbance, and return whether the protocol keeps its contract.
+
+    Parameters
+    ----------
+    protocol : type
+        A class whose description has `contracts`.
+    disturbance : str
+        Such as ``partition-2h``; an unknown name raises an error that lists all.
+    seed : int
+        In virtual time the same seed gives the same run.
+    name : str, optional
+        Which of the protocol's contracts; needed only if it has several.
+    nodes : int
+        Size of the cluster, at least 6. ``growth`` starts with half as many.
+    carrier : {"virtual", "real"}
+        On real sockets the cluster does not age, and only ``short-outage`` and
+        ``restart-all`` run.
+
+    Returns
+    -------
+    Verdict
+        The first claim that fails, or else the sum of all. If the description declares
+        every failure of the run as inherent, ``evidence["inherent"]`` is the reason.
+    """
+    contract = _find_contract(protocol, name)
+    known = list(DISTURBANCES if carrier == "virtual" else ON_SOCKETS)
+    require(disturbance in known, f"disturbance must be one of {known}", disturbance)
+    is_size = is_integer(nodes) and nodes >= MIN_NODES
+    require(is_size, f"nodes must be an integer of at least {MIN_NODES}", nodes)
+    require(is_integer(seed), "a seed must be an integer", seed)
+    excuses = {
+        claim: one.reason
+        for one in contract.inherent
+        for claim in one.claims
+        if disturbance in one.disturbances
+    }
+    size = first = nodes // 2 if disturbance == "growth" else nodes
+    if disturbance == "growth" and has_fixed_topology(protocol, contract):
+        size *= 10
+    cluster = make_cluster(protocol, contract, size, seed, carrier)
+    with warnings.catch_warnings(), infrequent_gc(), cluster:
+        warnings.simplefilter("ignore", CrashWarning)  # it becomes a verdict
+        cluster.kill(range(first, size))
+        cell = Cell(cluster, contract)
+        try:
+            found = _before(cell)
+            if all(found.values()):
+                DISTURBANCES[disturbance](cell)
+                found = _after(cell, excuses)
+        except P2PError as error:
+            found = {"error": Verdict("the run completes", 0, 1, str(error))}
+        if not (running := no_crash(cluster)):
+            return running
+    wrong = {claim: one for claim, one in found.items() if not one}
+    for claim, one in wrong.items():
+        if claim not in excuses:
+            return one
+    for claim, one in wrong.items():
+        return replace(one, evidence={"inherent": excuses[claim]})
+    total = sum(one.total for one in found.values())
+    return Verdict("; ".join(CLAIMS[one] for one in found), total, total)
+
+
+def _before(cell: Cell) -> dict[str, Verdict]:
+    """Write to the young and to the aged cluster; return the failures, if any."""
+    cluster = cell.cluster.wait_ready()
+    cell.set_up(cell.alive())
+    if cluster.run.is_virtual:
+        cluster.advance(SPREAD_S)
+        if cell.contract.write is not None:
+            cell.at_each(cell.write, cell.alive()[:MAX_WRITERS])
+        found = cell.judge_within(1.1 * cell.longest_timer_s() + cell.spread_s())
+    else:
+        found = cell.judge_within(cell.contract.within_s)
+    return {
+        f"{claim} before": replace(
+            one, claim=f"before the disturbance, {one.claim}", evidence={}
+        )
+        for claim, one in found.items()
+        if not one
+    }
+
+
+def _after(cell: Cell, excused: Container[str]) -> dict[str, Verdict]:
+    """Check what the overlay delivers after the disturbance, and then what it costs."""
+    contract = cell.contract
+    found = cell.judge_within(contract.within_s, excused)
+    if contract.holds is not None:
+        found["copies"] = cell.judge_copies()
+    if contract.max_idle_ratio is not None and cell.cluster.run.is_virtual:
+        found["idle"] = cell.judge_idle_traffic(contract.max_idle_ratio)
+    return found
+
+
+def _find_contract(protocol: type[Any], name: str | None) -> Contract:
+    """Return a protocol's contract, after validating what it declares."""
+    require_protocol(protocol, (), ())
+    contracts = describe(protocol).contracts
+    require(bool(contracts), "the protocol's description needs contracts", protocol)
+    some = [one for one in contracts if name in (None, one.name)]
+    names = [one.name for one in contracts]
+    require(len(some) == 1, f"name must be one of {names}", name)
+    [it] = some
+    is_whole = (it.write is None) == (it.read is None) and bool(it.write or it.check)
+    require(is_whole, "a contract needs write and read, or check", it)
+    validation.require_positive(within_s=it.within_s, age_s=it.age_s)
+    validation.require_counts(readers=1 if it.readers is None else it.readers)
+    if it.max_idle_ratio is not None:
+        validation.require_positive(max_idle_ratio=it.max_idle_ratio)
+    counts_copies = it.holds is not None and it.write is not None
+    is_whole = counts_copies or (it.holds is None and it.copies is None)
+    require(is_whole, "to count copies, a contract needs write, holds and copies", it)
+    for one in it.inherent:
+        for given, known in (one.disturbances, DISTURBANCES), (one.claims, CLAIMS):
+            is_known = bool(given) and set(given) <= set(known)
+            require(is_known, f"an Inherent lists some of {list(known)}", given)
+    return it

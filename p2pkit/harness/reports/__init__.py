@@ -1,0 +1,1 @@
+"""Reports of a run that failed: its timeline, diagrams and HTML page."""

@@ -1,0 +1,1 @@
+"""Scripted scenarios, which the checks of labs apply to a student's code."""

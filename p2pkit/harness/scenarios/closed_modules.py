@@ -1,0 +1,92 @@
+"""Find the modules that an answer uses, so that a lab can refuse those it closes."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+PACKAGE = __name__.partition(".")[0]
+"""The name of this package, which a function may import to reach a subpackage."""
+
+WRAPPER_ATTRIBUTES = ("__func__", "__wrapped__", "fget", "func")
+"""Attributes in which methods, properties and other wrappers hold their function."""
+
+
+def is_within(module: str, places: Iterable[str]) -> bool:
+    """Return whether a module is one of the given ones, or inside one.
+
+    Examples
+    --------
+    >>> is_within("json.decoder", ["json"]), is_within("jsonx", ["json"])
+    (True, False)
+    """
+    return any(f"{module}.".startswith(f"{one}.") for one in places)
+
+
+def homes(found: Any, own: str) -> Iterator[str]:
+    """Yield the modules that a class or function depends on.
+
+    Only objects defined in the module `own` are searched recursively.
+
+    Examples
+    --------
+    >>> import json
+    >>> def read(text): return json.loads(text)
+    >>> sorted(set(homes(read, __name__)))
+    ['json']
+    """
+    todo, seen = [found], dict[int, Any]()
+    while todo:
+        one = todo.pop()
+        if id(one) in seen:
+            continue
+        seen[id(one)] = one  # keep a reference, so that its id is not reused
+        if isinstance(one, ModuleType):
+            yield one.__name__
+        elif isinstance(one, (property, partial, staticmethod, classmethod)):
+            todo += [getattr(one, name, None) for name in WRAPPER_ATTRIBUTES]
+        elif (home := getattr(one, "__module__", None)) != own:
+            if isinstance(home, str):
+                yield home
+        elif isinstance(one, type):
+            todo += [*one.__bases__, *filter(_is_code, vars(one).values())]
+        elif isinstance(one, FunctionType):
+            todo += _dependencies(one)
+        else:
+            todo += [
+                type(one),
+                *(getattr(one, name, None) for name in WRAPPER_ATTRIBUTES),
+            ]
+
+
+def _is_code(value: Any) -> bool:
+    return callable(value) or isinstance(value, (property, staticmethod, classmethod))
+
+
+def _dependencies(function: FunctionType) -> list[Any]:
+    """Return the globals, closure values and imports that a function refers to."""
+    names = dict.fromkeys(_names_in(function.__code__))
+    found = [function.__globals__[one] for one in names if one in function.__globals__]
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # the cell is still empty
+            found.append(cell.cell_contents)
+    modules = [one for one in found if isinstance(one, ModuleType)]
+    modules += [sys.modules[one] for one in names if one == PACKAGE]
+    for module in modules:  # attributes that it uses, such as json.loads
+        inner = [vars(module)[name] for name in names if name in vars(module)]
+        found += inner
+        modules += [x for x in inner if isinstance(x, ModuleType) and x not in modules]
+    return [*found, *(ModuleType(name) for name in names if "." in name)]
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for one in code.co_consts:
+        if isinstance(one, CodeType):
+            yield from _names_in(one)
+        elif isinstance(one, str) and one.startswith(f"{PACKAGE}."):
+            yield one  # for imports that name the module in a string

@@ -1,0 +1,164 @@
+"""The journal of a run: the messages that each node sent, received and lost.
+
+A node's own reports may be wrong or dishonest, whereas the driver records what it
+actually sent and received. Checks therefore rely only on the journal.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import Any, Literal, NamedTuple
+
+from p2pkit.core import (
+    Address,
+    Node,
+    Sighting,
+    format_address,
+)
+from p2pkit.observe.frames import (
+    MessageTransit,
+    pair,
+)
+
+MAX_SHOWN_BYTES = 24
+"""Maximum length in bytes of a text field that is shown in full."""
+
+Direction = Literal["sent", "heard", "lost"]
+
+
+class Entry(NamedTuple):
+    """One message as seen by its sender or its receiver.
+
+    `at_s` is the run time in seconds, `node` and `peer` are names, `message` is the
+    decoded value (None if it was lost), and `data` its bytes.
+    """
+
+    at_s: float
+    node: str
+    peer: str
+    way: Direction
+    message: Any
+    data: bytes
+
+    def __str__(self) -> str:
+        arrow = {"sent": "->", "heard": "<-", "lost": "-x"}[self.way]
+        text = shown(self.message) if self.way != "lost" else "lost"
+        return f"T={self.at_s:.3f} {self.node} {arrow} {self.peer}: {text}"
+
+
+class Journal:
+    """A tap that records every message, up to a limit.
+
+    Parameters
+    ----------
+    names : dict of Address to str
+        Node names by address; may grow.
+    now : callable
+        The run's clock, in seconds.
+    most : int
+        The number of sent messages at which the run is stopped.
+    """
+
+    sends, hears = True, True
+
+    def __init__(
+        self, names: dict[Address, str], now: Callable[[], float], most: int
+    ) -> None:
+        self.names, self.now, self.most = names, now, most
+        self.entries: list[Entry] = []
+        self.messages_sent = 0
+        self.is_endless = False  # stuck in a timer loop; set by the runner
+
+    @property
+    def is_full(self) -> bool:
+        """Whether more messages were sent than allowed."""
+        return self.messages_sent > self.most
+
+    def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
+        """Record a message that a node sent."""
+        self.messages_sent += 1
+        self._record(node, to, "sent", message, data)
+
+    def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
+        """Record a message that a node received."""
+        self._record(node, sender, "heard", message, data)
+
+    def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
+        """Record a message that was dropped at a node."""
+        self._record(node, peer, "lost", None, data)
+
+    def name_of(self, address: Address) -> str:
+        """Return the name of the node at an address."""
+        return self.names.get(address) or format_address(address)
+
+    def of(self, way: Direction, kind: type[Any] | None = None) -> Iterator[Entry]:
+        """Yield the sent or received messages in order, of one class or of all."""
+        for entry in self.entries:
+            if entry.way == way and (kind is None or type(entry.message) is kind):
+                yield entry
+
+    def count(self, way: Direction, kind: type[Any] | None = None) -> int:
+        """Return how many messages were sent or received."""
+        return sum(1 for _ in self.of(way, kind))
+
+    def counts(self) -> dict[str, int]:
+        """Return how many messages of each class were sent."""
+        kinds = Counter(type(entry.message).__name__ for entry in self.of("sent"))
+        return dict(sorted(kinds.items()))
+
+    def bytes_sent(self) -> int:
+        """Return the total payload bytes sent."""
+        return sum(len(entry.data) for entry in self.of("sent"))
+
+    def first_heard(self, kind: type[Any]) -> dict[str, Entry]:
+        """Return the first message of a class that each node received."""
+        first: dict[str, Entry] = {}
+        for entry in self.of("heard", kind):
+            first.setdefault(entry.node, entry)
+        return first
+
+    def flights(self) -> list[MessageTransit]:
+        """Pair each send with its receipt, for a space-time diagram."""
+        back = {name: address for address, name in self.names.items()}
+        sightings = [
+            Sighting(
+                one.at_s,
+                one.node,
+                back.get(one.peer, (one.peer, 0)),
+                one.way,
+                type(one.message).__name__ if one.message is not None else "",
+                one.data,
+                "lost" if one.way == "lost" else "",
+            )
+            for one in self.entries
+        ]
+        return pair(sightings, self.name_of)
+
+    def _record(
+        self, node: Node, peer: Address, way: Direction, message: Any, data: bytes
+    ) -> None:
+        if not self.is_full:
+            name = self.name_of(peer)
+            self.entries.append(Entry(self.now(), node.name, name, way, message, data))
+
+
+def shown(message: Any) -> str:
+    """Format a message for display, with ids in hex and long values truncated."""
+    if message is None:
+        return "nothing"
+    fields = (
+        f"{name}={_format_field(getattr(message, name))}"
+        for name in getattr(message, "__struct_fields__", ())
+    )
+    return f"{type(message).__name__}({', '.join(fields)})"
+
+
+def _format_field(value: Any) -> str:
+    if isinstance(value, bytes):
+        is_text = value.isascii() and len(value) <= MAX_SHOWN_BYTES
+        return repr(value) if is_text else value.hex()[:8]
+    if isinstance(value, (list, tuple)):
+        shown_items = ", ".join(_format_field(one) for one in value[:4])
+        return f"[{shown_items}{', ...' if len(value) > 4 else ''}]"
+    return repr(value)

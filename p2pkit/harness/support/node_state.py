@@ -1,0 +1,172 @@
+"""Reach the nodes of a virtual run, extract their state, and format it as text."""
+
+import sys
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Set
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from enum import Enum
+from itertools import islice
+from typing import Any, cast
+
+import msgspec
+
+from p2pkit.cluster.run import ClusterRun
+from p2pkit.core import Address, Crashed, Protocol
+from p2pkit.core.context import DATA_TYPES, HIDDEN_ATTRIBUTES
+from p2pkit.core.driver import NodeTimer
+from p2pkit.observe.calls import shown
+from p2pkit.sim import Simulation
+
+STATE_TYPES = (*DATA_TYPES, Enum, deque, bytearray)
+"""Types of the attributes that count as state."""
+
+IGNORED_PACKAGES = frozenset({"p2pkit", *sys.stdlib_module_names}) - {
+    "__main__",
+    "types",
+}
+"""Packages whose objects are not state, such as sockets, timers and generators."""
+
+MAX_BYTES = 2_000
+"""Maximum length of a payload that a report shows."""
+
+MAX_ITEMS = 200
+"""Maximum number of items of one collection that a report shows."""
+
+MAX_DEPTH = 5
+"""Maximum nesting of a value that a report shows."""
+
+
+def has_own_inspect(protocol: Any) -> bool:
+    """Return whether a node's class overrides ``inspect`` to report its state."""
+    return getattr(type(protocol), "inspect", Protocol.inspect) is not Protocol.inspect
+
+
+def state_of(protocol: Any) -> dict[str, Any]:
+    """Return a node's state by name, without copying it.
+
+    That is what its own ``inspect`` returns, or else its attributes that are data. The
+    attributes of the objects that it holds appear as ``outer.inner``.
+    """
+    if has_own_inspect(protocol):
+        found = protocol.inspect()
+        return dict(found) if isinstance(found, Mapping) else {"inspect()": found}
+    return dict(_data_attributes(protocol, "", [protocol]))
+
+
+def _data_attributes(
+    holder: Any, prefix: str, seen: list[Any]
+) -> Iterator[tuple[str, Any]]:
+    for name, value in _attributes(holder):
+        if name in HIDDEN_ATTRIBUTES or isinstance(value, NodeTimer):
+            continue
+        if isinstance(value, STATE_TYPES):
+            yield prefix + name, value
+        elif (
+            prefix.count(".") < 2
+            and type(value).__module__.partition(".")[0] not in IGNORED_PACKAGES
+            and not any(value is one for one in seen)
+        ):
+            seen.append(value)
+            yield from _data_attributes(value, f"{prefix}{name}.", seen)
+
+
+def _attributes(value: Any) -> Iterable[tuple[str, Any]]:
+    if isinstance(value, msgspec.Struct):
+        return msgspec.structs.asdict(value).items()
+    if is_dataclass(value) and not isinstance(value, type):
+        return [(one.name, getattr(value, one.name, None)) for one in fields(value)]
+    return getattr(value, "__dict__", {}).items()
+
+
+def stable_text(
+    value: Any, names: Mapping[Address, str], depth: int = MAX_DEPTH
+) -> str:
+    """Return a value as text that is the same in every process.
+
+    Examples
+    --------
+    >>> peer = "127.0.0.1", 9000
+    >>> stable_text({"votes": {peer}, "t": 0.1 + 0.2}, {peer: "n00"})
+    "{'votes': {n00}, 't': 0.3}"
+    """
+    if isinstance(value, Enum):
+        return value.name
+    if isinstance(value, Crashed):  # without its traceback
+        return f"Crashed({value.error.removesuffix(': ')})"
+    if isinstance(value, float):
+        return f"{value:.6g}"
+    if value is None or isinstance(value, (int, str, bytes, bytearray)):
+        return shown(value)
+    is_pair = isinstance(value, (tuple, list)) and list(map(type, value)) == [str, int]
+    if is_pair and (name := names.get(tuple(value))):
+        return name
+    if not depth:
+        return "..."
+
+    def inner(part: Any) -> str:
+        return stable_text(part, names, depth - 1)
+
+    if isinstance(value, Mapping):
+        pairs = (f"{inner(key)}: {inner(part)}" for key, part in value.items())
+        return _join_items("{}", pairs, len(value))
+    if isinstance(value, Set):
+        return _join_items("{}", sorted(map(inner, value)), len(value))
+    if isinstance(value, (tuple, list, deque)):
+        brackets = "()" if isinstance(value, tuple) else "[]"
+        return _join_items(brackets, map(inner, value), len(value))
+    kind = type(value).__name__
+    is_struct = isinstance(value, msgspec.Struct) and not isinstance(value, NodeTimer)
+    if is_struct or is_dataclass(value):
+        parts = (f"{name}={inner(part)}" for name, part in _attributes(value))
+        return f"{kind}({', '.join(parts)})"
+    return f"<{kind}>"
+
+
+def _join_items(brackets: str, items: Iterable[str], count: int) -> str:
+    more = f", ... {count:,} items" if count > MAX_ITEMS else ""
+    return f"{brackets[0]}{', '.join(islice(items, MAX_ITEMS))}{more}{brackets[1]}"
+
+
+def truncate(text: str, most: int = 160) -> str:
+    """Truncate a text to at most `most` characters."""
+    return text if len(text) <= most else f"{text[: most - 1]}…"
+
+
+def message_text(kind: str, message: Any, names: Mapping[Address, str]) -> str:
+    """Format a message; show bytes as text or MessagePack if they decode as such.
+
+    Examples
+    --------
+    >>> message_text("vote", b'{"type": "vote"}', {})
+    'vote {"type": "vote"}'
+    >>> message_text("bytes", bytes([0, 255]), {})
+    'bytes 00ff'
+    """
+
+    def content(value: Any) -> str:
+        if not isinstance(value, bytes):
+            return stable_text(value, names)
+        with suppress(UnicodeDecodeError):
+            if (text := value.decode().rstrip("\r\n")).isprintable():
+                return truncate(text, MAX_BYTES)
+        with suppress(msgspec.DecodeError, RecursionError, TypeError, ValueError):
+            if isinstance(parsed := msgspec.msgpack.decode(value), (list, dict)):
+                return stable_text(parsed, names)
+        value = value[:MAX_BYTES]
+        is_text = sum(32 <= one < 127 for one in value) >= 0.75 * len(value)
+        return truncate(repr(value)[2:-1] if is_text else value.hex(), MAX_BYTES)
+
+    if any(one.__module__ == "p2pkit.aio.wire" for one in type(message).__mro__):
+        # The other fields are a simulated header, which the program never sees.
+        return f"{kind} {content(message.data)}".rstrip()
+    if not (isinstance(message, msgspec.Struct) or is_dataclass(message)):
+        return f"{kind} {content(message)}"
+    parts = (f"{name}={content(value)}" for name, value in _attributes(message))
+    return f"{kind}({', '.join(parts)})"
+
+
+def simulation_of(run: ClusterRun) -> Simulation:
+    """Return the simulation of a run in virtual time."""
+    carrier: Any = run.carrier
+    return cast("Simulation", carrier.simulation)

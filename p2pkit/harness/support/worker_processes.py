@@ -1,0 +1,147 @@
+"""Run a function on many cases in parallel, in worker processes."""
+
+import os
+import pickle
+import signal
+import sys
+from collections import deque
+from collections.abc import Callable, Generator, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+from contextlib import ExitStack, contextmanager, suppress
+from functools import lru_cache
+from multiprocessing import get_context
+from multiprocessing.connection import Connection
+from threading import Thread
+from traceback import format_exception_only
+from types import ModuleType
+from typing import TypeVar
+
+from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
+from p2pkit.core.driver import infrequent_gc
+from p2pkit.harness.support.watchdog import report_stalls
+
+YIELD_S = 0.001
+"""Pause that lets the threads of the pool run; a busy main thread starves them."""
+
+C = TypeVar("C")
+T = TypeVar("T")
+
+
+def map_parallel(
+    run: Callable[[C], T],
+    cases: Sequence[C],
+    most: int | None = None,
+    *,
+    here_too: bool = False,
+    hash_seed: int | None = None,
+) -> Generator[tuple[int, T], None, None]:
+    """Yield the index and the result of each case, in order of completion.
+
+    `most` limits the number of processes (default: one per processor). With `here_too`
+    this process is one of them and works while the others start. Workers run the code
+    that is loaded here, whether it comes from a cell or from a file edited since.
+    `hash_seed` is their ``PYTHONHASHSEED``.
+    """
+    packer = Packer()
+    work = packer.pack(run, first=True)
+    context = get_context("spawn")  # the caller may have threads
+    reader, writer = context.Pipe(duplex=False)
+    others = max(1, min(most or _processors(), len(cases)) - here_too)
+    with _safe_path():  # this starts the resource tracker
+        pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
+    left, running = deque(enumerate(cases)), dict[Future[bytes], int]()
+    try:
+        while left or running:
+            while left and len(running) < min(3 * others, others + len(left) // 2):
+                index, case = left.popleft()
+                running[_submit(pool, work, packer.pack(case), hash_seed)] = index
+            if here_too and left:
+                wait(running, YIELD_S)
+                index, case = left.popleft()
+                yield index, run(case)
+            else:
+                wait(running, return_when=FIRST_COMPLETED)
+            for one in [one for one in running if one.done()]:
+                yield running.pop(one), unpack(one.result())
+    finally:
+        # A worker may end in the middle of a message. While this process holds the
+        # workers' ends of the pipes, the pool would wait for the rest for ever.
+        with suppress(AttributeError, OSError):  # a broken pool closes them itself
+            pool._call_queue._reader.close()  # type: ignore[attr-defined]
+            pool._result_queue._writer.close()  # type: ignore[attr-defined]
+        writer.close()
+        reader.close()
+        pool.shutdown(cancel_futures=True)
+
+
+def _processors() -> int:
+    """Return how many processors this process may use."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
+
+
+@contextmanager
+def _safe_path() -> Iterator[None]:
+    """Keep new interpreters from importing the current folder's ``queue.py``, say."""
+    os.environ.setdefault("PYTHONSAFEPATH", __name__)  # the value marks it as ours
+    try:
+        yield
+    finally:
+        _unset_safe_path()
+
+
+def _unset_safe_path() -> None:
+    if os.environ.get("PYTHONSAFEPATH") == __name__:
+        del os.environ["PYTHONSAFEPATH"]
+
+
+def _submit(
+    pool: ProcessPoolExecutor, work: bytes, case: bytes, hash_seed: int | None
+) -> Future[bytes]:
+    """Submit a case, which may start a worker.
+
+    The worker must not import the main script, which would run again, nor get Ctrl-C.
+    """
+    with _safe_path(), ExitStack() as undo:
+        if sys.platform != "win32":
+            mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+            undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
+        if hash_seed is not None:
+            if (before := os.environ.get("PYTHONHASHSEED")) is not None:
+                undo.callback(os.environ.update, PYTHONHASHSEED=before)
+            undo.callback(os.environ.pop, "PYTHONHASHSEED")
+            os.environ["PYTHONHASHSEED"] = str(hash_seed)
+        undo.callback(sys.modules.__setitem__, "__main__", sys.modules["__main__"])
+        sys.modules["__main__"] = ModuleType("__main__")
+        return pool.submit(_run_case, work, case)
+
+
+def _init_worker(pipe: Connection) -> None:
+    """Set up a worker: ignore Ctrl-C, and exit when the caller closes the pipe."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    _unset_safe_path()  # a script that a case starts may import from its own folder
+
+    def watch_parent() -> None:
+        try:
+            pipe.poll(None)
+            report_stalls()
+        finally:
+            os._exit(1)
+
+    Thread(target=watch_parent, daemon=True).start()
+
+
+_load = lru_cache(maxsize=1)(unpack)
+
+
+@infrequent_gc()
+def _run_case(work: bytes, case: bytes) -> bytes:
+    try:
+        return pack_for_parent(_load(work)(unpack(case)))
+    except BaseException as error:
+        try:
+            unpack(pickle.dumps(error))
+        except Exception:  # noqa: BLE001  # the pool would report this one, or break
+            raise RuntimeError("".join(format_exception_only(error)).strip()) from error
+        raise

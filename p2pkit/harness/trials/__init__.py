@@ -1,0 +1,1 @@
+"""Trials: seeded runs under random workloads and faults. Read ``trial.py`` first."""

@@ -1,0 +1,217 @@
+"""The checks of each run of a trial, besides its own properties.
+
+A check reads a `RunRecord` and yields the verdicts that keep the run from passing. Its
+docstring is its row in ``docs/testing_reference.md``: the reason, and what to do.
+"""
+
+# ruff: noqa: D401
+
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from math import inf
+
+from p2pkit.harness.checkers import coverage, false_passes, judging
+from p2pkit.harness.support import asyncio_programs
+from p2pkit.harness.trials import recovery
+from p2pkit.harness.trials.run_record import RunRecord
+from p2pkit.observe.verdict import Verdict
+
+LIVE_CLAIM = "the nodes keep answering"
+
+
+def _inconclusive(claim: str, detail: str) -> Verdict:
+    return Verdict(claim, 0, 0, detail)
+
+
+def _is_clean(record: RunRecord) -> bool:
+    """Return whether the run came to its end, and its properties hold."""
+    return all(record.properties) and record.runaway is None
+
+
+def describe_no_success(record: RunRecord) -> str:
+    """Say which calls never succeeded, not in the probes either; "" if too few."""
+    min_calls = judging.MIN_ATTEMPTS if record.faults else 1  # they may hit a few
+    attempts = record.attempts
+    if record.probes.late_methods:
+        attempts = attempts + Counter((x, "ok") for x in record.probes.late_methods)
+    return judging.describe_no_success(attempts, min_calls)
+
+
+def responsiveness(record: RunRecord) -> Iterator[Verdict]:
+    """No call succeeded, or none of ten or more calls of one method.
+
+    Read the errors in ``trial.play(seed).history``.
+    """
+    if _is_clean(record) and (detail := describe_no_success(record)):
+        yield _inconclusive(judging.RESPONSIVE_CLAIM, detail)
+
+
+def complete_trace(record: RunRecord) -> Iterator[Verdict]:
+    """The trace has dropped events.
+
+    Pass a larger ``trace_limit``.
+    """
+    if record.dropped_events:
+        detail = (
+            f"{record.dropped_events:,} events were dropped, so a check that reads it "
+            "may be wrong. Pass a larger trace_limit=, use a shorter run, or emit "
+            "fewer events."
+        )
+        yield _inconclusive("the trace is complete", detail)
+
+
+def protocol_state(record: RunRecord) -> Iterator[Verdict]:
+    """A property took ``node.state`` for the protocol's attribute.
+
+    Write ``node.inspect()["state"]``.
+    """
+    if record.state_reads.is_mistaken:
+        yield _inconclusive("the protocol's state is read", record.state_reads.caveat)
+
+
+def recovers(record: RunRecord) -> Iterator[Verdict]:
+    """After the last fault, a node that must serve did not (fails), or was not called.
+
+    See Recovery, below.
+    """
+    for one in record.probes.unserved:
+        where = "" if one.node is None else f" on {record.cluster[one.node].name}"
+        if one.is_failure:
+            last = one.calls[-1]
+            when = "after it" if record.faults else "of a run without faults"
+            detail = (
+                f"None of {len(one.calls):,} calls of {one.verb}{where} succeeded in "
+                f"the {one.waited_s:.0f} s {when}. "
+                f"The last: {last.said()} ({last.result or 'no answer'}). If that is "
+                "intended, name the nodes that must serve with recovers=, or pass "
+                "recovers=False to the Trial."
+            )
+            yield Verdict(recovery.CLAIM, 0, 1, detail)
+            return
+        if record.is_recovery_stated:
+            detail = (
+                f"The clients stopped calling {one.verb}{where}. Keep them calling, or "
+                "name only the other methods in recovers={...}."
+            )
+            yield _inconclusive(recovery.CLAIM, detail)
+
+
+def deadlock(record: RunRecord) -> Iterator[Verdict]:
+    """A node served a method and then, without a fault, stopped answering it.
+
+    Look for a deadlock, or pass ``recovers=False``.
+    """
+    for one in record.probes.silent:
+        if one.is_probed and one.node is not None:
+            detail = (
+                f"{record.cluster[one.node].name} served {one.verb}, and then answered "
+                f"none of {len(one.calls):,} calls in {one.waited_s:.0f} s, without a "
+                f"fault. The first: {one.calls[0].said()}. If it is no deadlock, pass "
+                "recovers=False to the Trial."
+            )
+            yield _inconclusive(LIVE_CLAIM, detail)
+            return
+
+
+def baseline(record: RunRecord) -> Iterator[Verdict]:
+    """Without faults, seed 0 has a crash, a storm or a deadlock.
+
+    Run that seed without the trial's faults.
+    """
+    if not (record.faults and record.is_recovery_checked and _is_clean(record)):
+        return
+    # The recovery check takes a node that hangs without faults for no server.
+    for one in record.baseline.undecided:
+        if one.claim == LIVE_CLAIM and not record.probes.silent:
+            yield replace(one, detail=f"In another run, {one.detail}")
+    for one in record.baseline.wrong:
+        yield _inconclusive(one.claim, f"Seed 0 fails without faults: {one.detail}")
+
+
+def asserts_enabled(_: RunRecord) -> Iterator[Verdict]:
+    """Python skips ``assert`` statements.
+
+    Unset ``PYTHONOPTIMIZE``, and do not pass ``-O``.
+    """
+    if sys.flags.optimize:
+        detail = "Python skips every assert: unset PYTHONOPTIMIZE, and do not pass -O."
+        yield _inconclusive("asserts are checked", detail)
+
+
+def _task_errors(record: RunRecord) -> false_passes.TaskErrors:
+    is_asyncio = asyncio_programs.is_asyncio(record.protocol)
+    return false_passes.task_errors(record.cluster.trace) if is_asyncio else {}
+
+
+def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
+    """An asyncio task died on every node, of an error that no fault explains.
+
+    Fix it, or name the error's own class in ``expected_errors``.
+    """
+    cluster, errors = record.cluster, _task_errors(record)
+    calm_until_s = record.began_s + (record.faults[0].at_s if record.faults else inf)
+    nodes = len(cluster.run.records)
+    dead = list(false_passes.dead_tasks(record.protocol, errors, nodes, calm_until_s))
+    # A fault does not excuse a task that also dies without one.
+    undecided = record.baseline.undecided
+    yield from dead or (x for x in undecided for name in errors if name in x.detail)
+
+
+def own_state(record: RunRecord) -> Iterator[Verdict]:
+    """A class attribute changed, which all nodes share.
+
+    Set it on ``self``. Module-level variables are shared too, and are not detected.
+    """
+    yield from false_passes.shared_state(record.protocol, record.class_state)
+
+
+RUN_CHECKS: tuple[Callable[[RunRecord], Iterator[Verdict]], ...] = (
+    responsiveness,
+    complete_trace,
+    protocol_state,
+    recovers,
+    deadlock,
+    baseline,
+    asserts_enabled,
+    dead_tasks,
+    own_state,
+)
+
+
+def caveats(record: RunRecord) -> Iterator[str]:
+    """Yield what limits a pass of this run; each text follows "In 3 of 5 seeds, "."""
+    for step in record.plan:
+        if step.at_s > record.ends_s:
+            yield f"the run ended before '{step}'"
+    yield from coverage._describe_idle(record.plan, record.faults, record.struck)
+    yield from filter(None, (one.evidence.get("caveat") for one in record.properties))
+    if record.state_reads.caveat and not record.state_reads.is_mistaken:
+        yield record.state_reads.caveat
+    if record.has_failed_rejoin:
+        yield "a node's bootstrap failed after a restart"
+    if record.is_patience_unused:
+        yield "patience_s had no effect, as only generator clients wait"
+    yield from _recovery_caveats(record)
+    yield from (f"a task died of {name}" for name in _task_errors(record))
+
+
+def _recovery_caveats(record: RunRecord) -> Iterator[str]:
+    probes = record.probes
+    if probes.skipped:
+        yield f"recovery was not checked, as {probes.skipped}"
+    for verb in probes.late_methods:
+        yield f"{verb} succeeded only in further calls after the run"
+    # No verdict, as a client may assume that it starts on an unused system.
+    for error in probes.client_errors:
+        yield f"a client raised {error!r} in the recovery check"
+    for one in probes.unserved:
+        unchecked = f"recovery was not checked for {one.verb}"
+        if not one.is_due:
+            yield f"{unchecked}, as it may fail without faults"
+        elif not one.is_probed:
+            yield f"{unchecked}, as clients stopped calling it"
+    # No verdict, as the probes ignore the rate that the trial has set.
+    for claim in probes.broken_invariants:
+        yield f"the recovery check violated {claim!r}"

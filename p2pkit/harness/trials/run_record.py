@@ -1,0 +1,64 @@
+"""The record of one run of a trial, to which ``run_checks.py`` applies its checks."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from p2pkit.cluster import Cluster
+from p2pkit.cluster.nemesis import Step
+from p2pkit.harness.checkers.false_passes import _StateReads
+from p2pkit.harness.checkers.judging import Attempts
+from p2pkit.harness.trials.recovery import Service, Unserved
+from p2pkit.observe.calls import Call
+from p2pkit.observe.verdict import Verdict
+
+
+class Baseline(NamedTuple):
+    """What seed 0 of a trial shows without faults and without properties."""
+
+    served: dict[str, Service]
+    wrong: Sequence[Verdict] = ()
+    undecided: Sequence[Verdict] = ()
+
+
+@dataclass
+class ProbeResults:
+    """What the further calls after a run have shown; empty if none were made."""
+
+    skipped: str = ""  # why recovery was not checked
+    unserved: Sequence[Unserved] = ()
+    late_methods: Sequence[str] = ()  # those that succeeded only now
+    silent: Sequence[Unserved] = ()
+    client_errors: Sequence[BaseException] = ()
+    broken_invariants: Sequence[str] = ()
+
+
+@dataclass
+class RunRecord:
+    """What happened in one run. Its times count from `began_s`.
+
+    Only the cluster, the `runaway` and the `probes` include what happened during the
+    probes.
+    """
+
+    protocol: type[Any]
+    cluster: Cluster  # its clock stands, and no check calls a node
+    began_s: float
+    ends_s: float
+    steps: tuple[Step, ...]  # all calls and faults, also those that the run added
+    faults: list[Step]  # those that were due before the end
+    struck: list[Step]  # those that had an effect
+    plan: Sequence[Step]
+    history: tuple[Call, ...]
+    attempts: Attempts
+    properties: list[Verdict]  # of the invariants and of the properties at the end
+    runaway: Verdict | None  # on the storm or the stuck handler that ended the run
+    dropped_events: int
+    has_failed_rejoin: bool
+    state_reads: _StateReads
+    class_state: dict[str, str]  # of the protocol's classes, before the run
+    is_recovery_checked: bool  # whether the trial asks for that
+    is_recovery_stated: bool  # whether it names the nodes that must serve
+    is_patience_unused: bool
+    baseline: Baseline
+    probes: ProbeResults = field(default_factory=ProbeResults)

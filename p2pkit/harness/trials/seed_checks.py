@@ -1,0 +1,215 @@
+"""The checks of whether a trial's seeds together exercised enough to pass.
+
+A check returns why they did not, or "". Its docstring is its row in
+``docs/testing_reference.md``: the reason, and what to do.
+"""
+
+# ruff: noqa: D401
+
+from __future__ import annotations
+
+from collections import ChainMap, Counter
+from collections.abc import Callable, Iterable, Mapping
+from operator import attrgetter
+from typing import NamedTuple
+
+from p2pkit.cluster.external import is_external
+from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.harness.checkers import coverage, judging
+from p2pkit.harness.checkers.judging import Attempts
+from p2pkit.harness.faults.nemesis import Nemesis
+from p2pkit.harness.trials.definition import Definition
+from p2pkit.harness.trials.recovery import end_s
+from p2pkit.harness.trials.results import Played, Seeds
+from p2pkit.observe.calls import Operations
+
+MIN_SUCCESS_SHARE = 0.1
+"""Minimum share of successful calls, times the nodes: perhaps only a leader serves."""
+
+MAX_CHANCE = 1e-6
+"""Accepted probability that a correct protocol leaves a key unread in every seed."""
+
+
+class RunSummary(NamedTuple):
+    """What is kept of each run of a search."""
+
+    seed: int
+    holds: bool | None
+    attempts: Attempts
+    after_faults: Operations  # the calls that began when the last fault had ended
+    reason: str  # why it is inconclusive
+    is_storm: bool
+    reached: coverage.CoverageSet
+    exposure: coverage.Exposure
+    keys_read: list[dict[str, bool]]  # by checker and written key: if a read succeeded
+
+
+class SeedsRecord(NamedTuple):
+    """The runs of a trial, and their totals."""
+
+    trial: Definition
+    runs: list[RunSummary]
+    attempts: Attempts
+    operations: Operations
+    reached: Mapping[str, Mapping[str, int]]
+
+
+def some_calls(record: SeedsRecord) -> str:
+    """A dictionary workload made no call in any seed.
+
+    Raise ``rate_hz`` or ``lasts_s``. For no calls, pass a client that yields nothing.
+    """
+    if record.runs and record.trial.calls and not record.attempts:
+        return "The workload made no call: raise rate_hz or lasts_s."
+    return ""
+
+
+def shared_keys(record: SeedsRecord) -> str:
+    """No key was both written and read in any seed.
+
+    Draw fewer keys, and let ``key`` return the key without the value.
+    """
+    checked = [run.keys_read for run in record.runs if run.keys_read]
+    if checked and not any(map(all, checked)):
+        return "No key was both written and read: draw fewer keys, or correct key=."
+    return ""
+
+
+def working_methods(record: SeedsRecord) -> str:
+    """A method succeeded in no seed.
+
+    Read the errors in ``trial.play(seed).history``.
+    """
+    return judging.describe_no_success(record.attempts)
+
+
+def aims_hit(record: SeedsRecord) -> str:
+    """An ``Aim`` had no effect in any seed.
+
+    Compare its trigger with the coverage.
+    """
+    for name, runs in record.reached.get("aims", {}).items():
+        if not runs:
+            return (
+                f"The aim '{name}' never hit: check its trigger, its node and at_s. "
+                "A fault without effect, such as a restart of a live node, is no hit."
+            )
+    return ""
+
+
+def enough_successes(record: SeedsRecord) -> str:
+    """Under 10% of the calls, divided by the nodes, succeeded, even after the faults.
+
+    Read the errors, or lower ``rate_hz``.
+    """
+    calls, min_share = record.operations, MIN_SUCCESS_SHARE / record.trial.nodes
+    # A correct lock or transaction may refuse every call while a fault lasts.
+    later_ok = sum(run.after_faults.ok for run in record.runs)
+    later = sum(sum(run.after_faults) for run in record.runs)
+    has_recovered = later_ok > 0 and later_ok >= min_share * later
+    if calls.ok < min_share * sum(calls) and not has_recovered:
+        return f"Only {calls.ok:,} of {sum(calls):,} calls succeeded."
+    return ""
+
+
+def enough_kills(record: SeedsRecord) -> str:
+    """A trial that asks for crashes killed no node in ten seeds, or spared a server.
+
+    Run more seeds, or put kills into the ``plan``.
+    """
+    trial = record.trial
+    killed = {node for run in record.runs for node in run.exposure.killed}
+    if len(killed) < _min_killed(trial, len(record.runs)):
+        return (
+            f"The trial asks for crashes, but only {len(killed)} of {trial.nodes} "
+            "nodes were ever killed: run more seeds, or put kills into the plan."
+        )
+    return ""
+
+
+def _min_killed(trial: Definition, seeds: int) -> int:
+    """Return how many nodes so many seeds must have killed to pass."""
+    if is_external(trial.protocol):  # few seeds must read the disk of every server
+        return trial.nodes if getattr(trial.chaos, "kill", False) else 0
+    fault = "kill" if isinstance(trial.chaos, Nemesis) else "tear"
+    return int(getattr(trial.chaos, fault, 0) and seeds >= coverage.MIN_KILL_SEEDS)
+
+
+def readable_keys(record: SeedsRecord) -> str:
+    """One written key could be read in no seed, unlike the others.
+
+    Look for a read that hangs or is refused for that key.
+    """
+    runs = (ChainMap(*run.keys_read) for run in record.runs)
+    seen = Counter(item for run in runs for item in run.items())
+    total, misses = seen.total(), sum(n for (_, ok), n in seen.items() if not ok)
+    for (key, _), n in seen.items():
+        share = (misses - n + 1) / (total - n + 2)  # of other keys, by Laplace's rule
+        if not seen[key, True] and len(seen) * share**n < MAX_CHANCE:
+            return f"No read of the key {key} succeeded in {n:,} seeds."
+    return ""
+
+
+SEED_CHECKS: tuple[Callable[[SeedsRecord], str], ...] = (
+    some_calls,
+    shared_keys,
+    working_methods,
+    aims_hit,
+    enough_successes,
+    enough_kills,
+    readable_keys,
+)
+
+
+def summarize(seed: int, played: Played) -> RunSummary:
+    """Return what the checks need of a run."""
+    holds = played.holds or (False if played.wrong else None)
+    faults = [step for step in played.case.steps if step.do != "call"]
+    healed_s = max(map(end_s, faults), default=0.0)
+    keys = (one.evidence.get("keys_read") for one in played.verdicts)
+    return RunSummary(
+        seed,
+        holds,
+        judging.count_attempts(played.history),
+        Operations.of([one for one in played.history if one.began_s >= healed_s]),
+        f"Seed {seed}: {played.undecided[0].line()}" if holds is None else "",
+        played.is_storm,
+        played.reached,
+        played.exposure,
+        [one for one in keys if one is not None],
+    )
+
+
+def combine(trial: Definition, planned: int, summaries: Iterable[RunSummary]) -> Seeds:
+    """Combine the results of runs; none passes if one of `SEED_CHECKS` objects."""
+    runs = sorted(summaries, key=attrgetter("seed"))
+    attempts: Attempts = Counter()
+    for run in runs:
+        attempts.update(run.attempts)
+    outcomes = Counter[str]()
+    for (_, outcome), count in attempts.items():
+        outcomes[outcome] += count
+    operations = Operations(*(outcomes[one] for one in Operations._fields))
+    reached = coverage.count(trial.protocol, trial.aims, [x.reached for x in runs])
+    record = SeedsRecord(trial, runs, attempts, operations, reached)
+
+    objection = next(filter(None, (check(record) for check in SEED_CHECKS)), "")
+    tried = {run.seed: None if objection and run.holds else run.holds for run in runs}
+    reason = objection or next((run.reason for run in runs if run.reason), "")
+    limits = _describe_limits(record)
+    return Seeds(planned, tried, operations, reason, reached=reached, limits=limits)
+
+
+def _describe_limits(record: SeedsRecord) -> str:
+    """Say what the runs did not exercise."""
+    trial, exposures = record.trial, [run.exposure for run in record.runs]
+    limits = ""
+    if exposures:
+        limits = coverage.describe_limits(exposures, trial.nodes, record.operations)
+    faults = [FAULTS[name] for name in record.reached.get("faults", ())]
+    is_aimed = isinstance(trial.chaos, Nemesis)
+    injected = {x.nemesis_option if is_aimed else x.chaos_option for x in faults}
+    idle = [x for x in FAULTS if getattr(trial.chaos, x, 0) and x not in injected]
+    if idle:
+        return f"Enabled but never injected: {', '.join(idle)}.\n{limits}"
+    return limits
