@@ -213,13 +213,14 @@ class OutsideContext:
         self._ctx, self.me, self.rng = ctx, ctx.me, ctx.rng
 
     def now(self) -> Any:
-        return _call_outside(self._ctx.now)
+        return call_outside(self._ctx.now)
 
     def emit(self, event: Any) -> None:
-        _call_outside(self._ctx.emit, event)
+        call_outside(self._ctx.emit, event)
 
 
-def _call_outside(call: Callable[..., Any], *args: Any) -> Any:
+def call_outside(call: Callable[..., Any], *args: Any) -> Any:
+    """Call a function as if no node's event loop were running."""
     loop, running.loop = running.loop, None
     try:
         return call(*args)

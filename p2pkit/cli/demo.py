@@ -19,7 +19,7 @@ from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import PROTOCOLS, describe, find
 from p2pkit.view import LiveView, watch
 from p2pkit.view.guides import guided_name
-from p2pkit.view.live import _open_browser
+from p2pkit.view.live import open_browser
 
 EXAMPLE_METHODS = (
     "put", "film", "publish", "refresh", "broadcast", "list_members", "sample",
@@ -59,7 +59,7 @@ def run_demo(
     try:
         view = scenes.open_guide() if guided else scenes.open(virtual=virtual)
         if browser:
-            _open_browser(view.url)
+            open_browser(view.url)
         if seconds is not None:
             timer.start()
         # A signal that another thread receives is handled only when this one wakes.

@@ -502,7 +502,7 @@ class Delay(Fault):
         a, b = run.record_of(source), run.record_of(to)
         scheduler = _scheduler(run)
         if not (entries := _in_flight(run, {a.address}, {b.address})):
-            run._idle_delays.add((scheduler.now_s, self.name, a.index, b.index))
+            run.idle_delays.add((scheduler.now_s, self.name, a.index, b.index))
         if self.copies_messages:  # copies of copies would multiply
             entries = list({id(entry[4]): entry for entry in entries}.values())
         for entry in entries:

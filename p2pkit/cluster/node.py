@@ -71,7 +71,7 @@ class Node:
     def state(self) -> str:
         """One of ``alive``, ``paused`` and ``dead``."""
         state, run = self._record.state, self._cluster._run
-        return run._read_state(state) if run else state
+        return run.read_state(state) if run else state
 
     @property
     def is_attacker(self) -> bool:

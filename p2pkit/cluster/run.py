@@ -103,9 +103,9 @@ class ClusterRun:
         self.scene_latency_s = 0.0  # what a demo scene gives every link is no fault
         # The addresses of departed nodes, and the records that their successors have
         self.departed: dict[Address, NodeRecord] = {}
-        self._idle_delays = set[tuple[object, ...]]()  # those with nothing in flight
-        self._has_failed_rejoin = False
-        self._read_state: Callable[[str], str] = str  # a trial watches `Node.state`
+        self.idle_delays = set[tuple[object, ...]]()  # those with nothing in flight
+        self.has_failed_rejoin = False
+        self.read_state: Callable[[str], str] = str  # a trial watches `Node.state`
         self.churns = 0  # number of churn models applied so far
         self.network_model = task.network_model
         # Programs that are not exempt from faults
@@ -452,7 +452,7 @@ class ClusterRun:
             failed = None if future.exception() else future.result()
             self.set_joined(node, failed is not None and not failed)
             errors = [f"{name}: {why}" for name, why in failed or ()]
-            self._has_failed_rejoin |= members.warn_of_failed_joins(errors)
+            self.has_failed_rejoin |= members.warn_of_failed_joins(errors)
 
         inside = self.members.indices(but=node.index) or self.running_except([node])
         argument = [(node.name, self.bootstrap_peers(node, inside, rng))]

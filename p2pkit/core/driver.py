@@ -113,7 +113,7 @@ class Driver(Protocol):
         ...
 
 
-def _require_ran(result: Any) -> None:
+def require_ran(result: Any) -> None:
     """Raise if a callback's result shows that its body has not run."""
     is_lazy = type(result) in (CoroutineType, GeneratorType, AsyncGeneratorType)
     if is_lazy and (name := result.__name__) != "<genexpr>":
@@ -134,6 +134,20 @@ class NodeTimer(msgspec.Struct, eq=False):
     _cause: int = 0  # the node's when it set the timer
 
     @property
+    def node(self) -> Node | None:
+        """The node that set the timer."""
+        return self._node
+
+    @property
+    def call(self) -> Callable[[], object] | None:
+        """The callback, which an observer may replace; None once it cannot run."""
+        return self._call
+
+    @call.setter
+    def call(self, call: Callable[[], object]) -> None:
+        self._call = call
+
+    @property
     def is_canceled(self) -> bool:
         """Whether it can never fire: it was canceled, or its node is dead."""
         node = self._node
@@ -149,7 +163,7 @@ class NodeTimer(msgspec.Struct, eq=False):
         if call is None:
             return
         if node is None:
-            _require_ran(call())
+            require_ran(call())
         elif node.state is ALIVE:
             self._call, node.cause = None, self._cause | VIA_TIMER
             node.guard(call)
@@ -324,7 +338,7 @@ class Node:
         """Call into the protocol; an exception affects only this node."""
         try:
             if (result := call(*arguments)) is not None:
-                _require_ran(result)
+                require_ran(result)
         except RemoteProtocolError as error:
             self._counters.reject(error.reason)
         except self._crashes_on as error:  # a bug in one protocol's class

@@ -70,13 +70,13 @@ class Trace:
         A class also matches its earlier definitions, so the events are still found
         after its cell has run again or its module was reloaded.
         """
-        check_kinds(self, [kind.__name__ for kind in _flatten(types)])
+        check_kinds(self, [kind.__name__ for kind in flatten_types(types)])
         records = kept(self)
         found = {
             kind
             for kind in {type(record.event) for record in records}
             if issubclass(kind, types)
-            or any(_redefines(one, base) for one in types for base in kind.__mro__)
+            or any(redefines(one, base) for one in types for base in kind.__mro__)
         }
         return [record for record in records if type(record.event) in found]
 
@@ -164,6 +164,11 @@ def kept(records: Iterable[Record]) -> list[Record]:
     return list(records._records if isinstance(records, Trace) else records)
 
 
+def dropped_count(trace: Trace) -> int:
+    """Return how many records a trace lacks."""
+    return trace._losses.count
+
+
 def check_kinds(records: Iterable[Record], kinds: Iterable[str]) -> None:
     """Warn if a trace may have dropped events of the classes with these names."""
     if isinstance(records, Trace):
@@ -194,15 +199,15 @@ def select(
     return [record for record in kept(records) if isinstance(record.event, types)]
 
 
-def _flatten(types: Any) -> list[type]:
+def flatten_types(types: Any) -> list[type]:
     """Return the classes in tuples and unions, as `issubclass` accepts them."""
     if isinstance(types, type):
         return [types]
     parts = types if isinstance(types, tuple) else get_args(types)
-    return [kind for part in parts for kind in _flatten(part)]
+    return [kind for part in parts for kind in flatten_types(part)]
 
 
-def _redefines(new: object, old: type) -> bool:
+def redefines(new: object, old: type) -> bool:
     """Return whether two classes are definitions of one global name."""
     return (
         isinstance(new, type)

@@ -57,7 +57,7 @@ POLL_S = 0.001
 _MAX_WAIT_S = 0.02 if sys.platform == "win32" else 2 * POLL_S  # Windows sleeps 16 ms
 
 
-class _StallFreeClock:
+class StallFreeClock:
     """Real time, without the stalls that would expire a correct protocol's timeouts.
 
     Between two calls of `poll` it counts our processor time and one short wait.
@@ -163,7 +163,7 @@ class Network:
         await self._tasks.__aexit__(kind, error, trace)
 
     def now(self) -> float:
-        return self.wheel._clock() - self._began_s
+        return self.wheel.clock() - self._began_s
 
     def add(
         self,

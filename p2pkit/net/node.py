@@ -162,7 +162,7 @@ class TimerWheel:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._clock: Callable[[], float] = time.monotonic  # the network's as well
+        self.clock: Callable[[], float] = time.monotonic  # the network's as well
         self._buckets: dict[int, list[tuple[Callable[..., None], tuple[Any, ...]]]] = {}
         self._ticks: list[int] = []  # the keys of `_buckets` as a heap
         self._last_tick = -1  # the last tick processed
@@ -175,7 +175,7 @@ class TimerWheel:
 
     def add(self, delay_s: float, call: Callable[..., None], *arguments: Any) -> None:
         """Call `call` after `delay_s` seconds, rounded up to the next tick."""
-        due = math.ceil((self._clock() + delay_s) * TICKS_PER_S)
+        due = math.ceil((self.clock() + delay_s) * TICKS_PER_S)
         tick = max(due, self._last_tick + 1)
         bucket = self._buckets.get(tick)
         if bucket is None:
@@ -216,13 +216,13 @@ class TimerWheel:
                 return
             self._handle.cancel()
         self._armed_for = tick
-        delay_s = max(0.0, tick / TICKS_PER_S - self._clock())
+        delay_s = max(0.0, tick / TICKS_PER_S - self.clock())
         self._handle = self._loop.call_later(delay_s, self._on_tick)
 
     def _on_tick(self) -> None:
         self._handle = None
         # The loop may fire slightly early; buckets not yet due wait for the next call.
-        now = math.floor(self._clock() * TICKS_PER_S)
+        now = math.floor(self.clock() * TICKS_PER_S)
         self._last_tick = max(self._last_tick, now)
         while self._ticks and self._ticks[0] <= now:
             bucket = self._buckets.pop(heapq.heappop(self._ticks))

@@ -341,7 +341,7 @@ class DelayQueue:
         self._waiting.append(data)
         self.waiting_bytes += len(data or b"")
         # Each timer releases the oldest entry, which preserves the order.
-        now_s = self._wheel._clock()
+        now_s = self._wheel.clock()
         self._due_s = max(self._due_s, now_s + delay_s)
         self._wheel.add(self._due_s - now_s, self._release)
 

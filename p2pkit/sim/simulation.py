@@ -356,11 +356,15 @@ class Scheduler:
         """Number of pending deliveries and timers."""
         return len(self._heap) + len(self._fifo)
 
+    def pending_timers(self) -> list[tuple[float, NodeTimer]]:
+        """Return each scheduled timer with its time, in no particular order."""
+        return [(x[0], x[2]) for x in self._heap if isinstance(x[2], NodeTimer)]
+
     def next_timer(self) -> Callable[[], object] | None:
         """Return the callback of the next event, if that is a node's timer."""
         first = min([*self._heap[:1], *itertools.islice(self._fifo, 1)], default=None)
         timer = first and first[2]
-        return timer._call if isinstance(timer, NodeTimer) and timer._node else None
+        return timer.call if isinstance(timer, NodeTimer) and timer.node else None
 
     @property
     def next_s(self) -> float:

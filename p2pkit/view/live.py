@@ -255,7 +255,7 @@ class LiveView(Closing):
         """Show the view: in this cell, or in a browser if there is one."""
         if self._page is not None:
             print(f"The overlay is at {self._page.url}", flush=True)  # noqa: T201
-            _open_browser(self._page.url)
+            open_browser(self._page.url)
         else:
             self._cell.show()
 
@@ -505,7 +505,8 @@ def _request(shell: Any) -> dict[str, Any]:
     return (shell.get_parent() if hasattr(shell, "get_parent") else None) or {}
 
 
-def _open_browser(url: str | None, wait_s: float = 1.0) -> None:
+def open_browser(url: str | None, wait_s: float = 1.0) -> None:
+    """Open a page if there is a display, and wait at most `wait_s` for the browser."""
     # With a browser that it does not know, `webbrowser.open` blocks until that exits.
     if url and has_display():
         opening = threading.Thread(target=webbrowser.open, args=[url], daemon=True)

@@ -16,7 +16,7 @@ from p2pkit import _aliases
 from p2pkit.classroom import listing
 from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.guards import is_allowed
-from p2pkit.cluster.processes.pickling import _protocol_package
+from p2pkit.cluster.processes.pickling import protocol_package
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
 from p2pkit.protocols import PROTOCOLS, describe, named
@@ -105,7 +105,7 @@ def test_a_protocol_keeps_its_description_and_is_found_by_its_class_path(name):
 
     assert describe(kind).hints
     assert named(f"{kind.__module__}.{kind.__qualname__}") is kind
-    assert kind.__module__ in _protocol_package(kind.__module__)
+    assert kind.__module__ in protocol_package(kind.__module__)
 
 
 @pytest.mark.slow

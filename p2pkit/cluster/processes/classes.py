@@ -28,7 +28,7 @@ STRUCT_OPTIONS = (
 )  # fmt: skip
 """The options of a struct class, which its `__struct_config__` reports."""
 
-_GENERATED = (
+GENERATED_ATTRIBUTES = (
     "__struct_", "__msgspec_", "__slots__", "__dict__", "__weakref__", "_abc_",
 )  # fmt: skip
 """Prefixes of the attributes that a struct class gets when it is created or used."""
@@ -56,12 +56,12 @@ def reduce_class(kind: Any, generic: ReduceTuple) -> ReduceTuple:
     attributes = {k: v for k, v in attributes.items() if not k.startswith("__msgspec_")}
     attributes.pop("__annotations_cache__", None)
     if annotations := get_annotations(kind):
-        attributes["__annotations__"] = _resolve_annotations(kind, annotations)
+        attributes["__annotations__"] = resolve_annotations(kind, annotations)
     fill, members = generic[-1], {}
     if issubclass(kind, msgspec.Struct):
-        make, args = _make_struct, _struct_shape(kind)
+        make, args = _make_struct, struct_shape(kind)
         for key in list(attributes):
-            if key in kind.__struct_fields__ or key.startswith(_GENERATED):
+            if key in kind.__struct_fields__ or key.startswith(GENERATED_ATTRIBUTES):
                 del attributes[key]
     elif issubclass(kind, enum.Enum):  # its `__init__` may have set attributes
         members = {one.name: vars(one) for one in kind}
@@ -73,7 +73,7 @@ def reduce_class(kind: Any, generic: ReduceTuple) -> ReduceTuple:
     return _get_or_make_class, identity, state, None, None, _fill_class
 
 
-def _resolve_annotations(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
+def resolve_annotations(kind: type, annotations: dict[str, Any]) -> dict[str, Any]:
     """Evaluate the field types that are strings: the receiver lacks their namespace."""
     if dataclasses.is_dataclass(kind) or issubclass(
         kind, (msgspec.Struct, tuple, dict)
@@ -85,7 +85,8 @@ def _resolve_annotations(kind: type, annotations: dict[str, Any]) -> dict[str, A
     return annotations
 
 
-def _struct_shape(kind: Any) -> tuple[Any, ...]:
+def struct_shape(kind: Any) -> tuple[Any, ...]:
+    """Return what is needed to create a struct class again."""
     names, defaults = kind.__struct_fields__, kind.__struct_defaults__
     own = [one for one in get_annotations(kind) if one in names]
     options = {one: getattr(kind.__struct_config__, one) for one in STRUCT_OPTIONS}

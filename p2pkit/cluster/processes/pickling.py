@@ -35,10 +35,10 @@ from p2pkit.protocols.registry import package_of
 unpack = pickle.loads
 
 _PROCESS_ID = uuid.uuid4().hex
-_LRU_CACHE_TYPE = type(functools.cache(int))
+LRU_CACHE_TYPE = type(functools.cache(int))
 _ALIAS_TYPE: Any = getattr(typing, "TypeAliasType", typing.NewType)  # since Python 3.12
-_WRAPPER_TYPES = _LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
-_SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__")
+_WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
+SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__")
 _GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
 _GENERATOR_TYPES = {"random": "Random", "numpy.random": "BitGenerator"}
 _registry_lock = threading.RLock()
@@ -143,9 +143,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def unpicklable_global(self) -> str:
         """Name the global variable that cannot be pickled, if one is the cause."""
         for function in reversed(self._functions):
-            for name in sorted(_names_in(function) & function.__globals__.keys()):
+            for name in sorted(names_in(function) & function.__globals__.keys()):
                 value = function.__globals__[name]
-                if isinstance(value, (type, FunctionType, ModuleType, _LRU_CACHE_TYPE)):
+                if isinstance(value, (type, FunctionType, ModuleType, LRU_CACHE_TYPE)):
                     continue
                 try:
                     Pickler(self._policy, self._shared).dump(value)
@@ -182,9 +182,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return classes.reduce_received(value)
         home = getattr(value, "__module__", None) or "__main__"
         by_value = self._by_value(home)
-        if isinstance(value, (type, FunctionType)) and not _is_dispatcher(value):
+        if isinstance(value, (type, FunctionType)) and not is_dispatcher(value):
             return self._reduce_definition(value, home if by_value else "")
-        if by_value or not _is_global(value):
+        if by_value or not is_global(value):
             return _reduce_wrapper(value)
         return NotImplemented
 
@@ -197,7 +197,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if name not in self._shared and name not in self.imported:
             sources = self._policy.sources(name)
             self._sources |= sources
-            names = {*sources, *_protocol_package(name)} - self._shared - self.imported
+            names = {*sources, *protocol_package(name)} - self._shared - self.imported
             self.imported |= names
             if found := [one for n in sorted(names) for one in modules.assignments(n)]:
                 self._pending.append(Call(modules.assign, found))
@@ -223,7 +223,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
 
     def _note_function(self, function: FunctionType) -> None:
         self._functions.append(function)
-        names = _names_in(function)
+        names = names_in(function)
         self._names |= names
         if "display" in names and hasattr(builtins, "display"):  # IPython's
             self._pending.append(Call(_provide_display))
@@ -239,7 +239,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not self._by_value(name):
             self._packages.append(module)
             return NotImplemented
-        state = {k: v for k, v in vars(module).items() if k not in _SKIPPED_GLOBALS}
+        state = {k: v for k, v in vars(module).items() if k not in SKIPPED_GLOBALS}
         return _register_module, (self._module_stub(module),), state
 
     def _module_stub(self, module: ModuleType) -> Call:
@@ -283,12 +283,13 @@ def global_generator(value: Any) -> str:
     return ""
 
 
-def _names_in(function: FunctionType) -> set[str]:
+def names_in(function: FunctionType) -> set[str]:
+    """Return the global and attribute names that a function uses, at any depth."""
     codes = modules.nested_code(function.__code__)
     return {name for one in codes for name in one.co_names}
 
 
-def _protocol_package(name: str) -> list[str]:
+def protocol_package(name: str) -> list[str]:
     """Return the loaded modules of the built-in protocol that a module belongs to."""
     if (package := package_of(name)) is None:
         return []
@@ -296,7 +297,8 @@ def _protocol_package(name: str) -> list[str]:
     return [one for one in list(sys.modules) if f"{one}.".startswith(prefix)]
 
 
-def _is_global(value: Any) -> bool:
+def is_global(value: Any) -> bool:
+    """Return whether a value is found in its module under its own name."""
     found: Any = sys.modules.get(value.__module__)
     name = getattr(value, "__name__", "")  # a type alias has no qualified one
     for part in getattr(value, "__qualname__", name).split("."):
@@ -304,7 +306,8 @@ def _is_global(value: Any) -> bool:
     return found is value
 
 
-def _is_dispatcher(value: Any) -> bool:
+def is_dispatcher(value: Any) -> bool:
+    """Return whether a value is a single-dispatch function."""
     is_function = isinstance(value, FunctionType)
     return is_function and {"registry", "dispatch"} <= vars(value).keys()
 
@@ -321,7 +324,7 @@ def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
         box: list[Any] = []  # filled afterwards, since an alias may refer to itself
         head = value.__name__, ", ".join(one.__name__ for one in parameters), box
         return _new_alias, head, (box, aliased(value)), None, None, _fill_alias
-    if _is_dispatcher(value):
+    if is_dispatcher(value):
         args, cases = (value.__wrapped__,), dict(value.registry)
         return functools.singledispatch, args, cases, None, None, _register_cases
     return _with_lru_cache, (value.__wrapped__, value.cache_parameters())

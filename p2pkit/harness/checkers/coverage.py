@@ -33,7 +33,7 @@ class Exposure(NamedTuple):
     notes: tuple[str, ...] = ()  # caveats, each to follow "in 3 seeds, "
 
 
-def _effective(faults: Iterable[Step], nodes: int) -> list[Step]:
+def effective_faults(faults: Iterable[Step], nodes: int) -> list[Step]:
     """Drop the faults that had no effect, and shorten those that a later one ended."""
     found, latest = list[Step](), dict[int, int]()  # each node's last outage in `found`
     for one in faults:
@@ -54,7 +54,7 @@ def _effective(faults: Iterable[Step], nodes: int) -> list[Step]:
     return found
 
 
-def _describe_idle(plan: Sequence[Step], due: list[Step], hit: list[Step]) -> list[str]:
+def describe_idle(plan: Sequence[Step], due: list[Step], hit: list[Step]) -> list[str]:
     """Name the planned faults that were `due` but are not among those that `hit`."""
     planned, left = {(x.at_s, x.do) for x in plan}, list(due)
     for one in hit if plan else ():  # its duration may have been shortened
@@ -62,7 +62,7 @@ def _describe_idle(plan: Sequence[Step], due: list[Step], hit: list[Step]) -> li
     return [f"'{x}' had no effect" for x in left if (x.at_s, x.do) in planned]
 
 
-def _aim_names(aims: Iterable[Aim]) -> list[str]:
+def aim_names(aims: Iterable[Aim]) -> list[str]:
     """Return a distinct name for each aim: those that read alike are numbered."""
     names = list(map(str, aims))
     return [x + f" (aim {n})" * (names.count(x) > 1) for n, x in enumerate(names, 1)]
@@ -121,7 +121,7 @@ def count(
     messages = getattr(getattr(protocol, "codec", None), "types", ())
     counts.update({("events", name): 0 for name in _events_of(protocol)})
     counts.update({("messages", one.__name__): 0 for one in messages})
-    counts.update({("aims", name): 0 for name in _aim_names(aims)})
+    counts.update({("aims", name): 0 for name in aim_names(aims)})
     items = sorted(counts.items())
     found = {x: {name: n for (group, name), n in items if group == x} for x in GROUPS}
     return {group: some for group, some in found.items() if some}

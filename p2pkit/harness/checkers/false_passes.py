@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 from p2pkit.core import Record
 from p2pkit.core.events import LIBRARY_DIRS
 from p2pkit.core.trace import kept
-from p2pkit.harness.support.node_state import IGNORED_PACKAGES, _data_attributes
+from p2pkit.harness.support.node_state import IGNORED_PACKAGES, data_attributes
 from p2pkit.observe.verdict import Verdict
 
 NETWORK_ERROR = re.compile(r"Connect|Timeout|BrokenPipe|EOF|IncompleteRead|gaierror")
@@ -35,7 +35,7 @@ def class_state(protocol: type) -> dict[str, str]:
         if not (name[:2] == "__" or callable(value))
     }
     return {
-        x: repr(value) for x, value in _data_attributes(SimpleNamespace(**data), "", [])
+        x: repr(value) for x, value in data_attributes(SimpleNamespace(**data), "", [])
     }
 
 
@@ -84,13 +84,14 @@ def _has_own_state(protocol: Any) -> bool:
     return hasattr(protocol, "state") or "state" in assigned
 
 
-class _StateReads:
+class StateReads:
     """Watches `Node.state`, which a property may mistake for the protocol's state."""
 
     def __init__(self, protocol: Any) -> None:
         self.protocol, self.caveat, self.is_mistaken = protocol, "", False
 
     def __call__(self, state: str) -> str:
+        """Return the state, watched if the protocol has a `state` of its own."""
         if not _has_own_state(self.protocol):
             return state
         self.caveat = (
@@ -105,7 +106,7 @@ class _StateReads:
 class _WatchedState(str):
     """A node's state that notices a comparison with a value that it never has."""
 
-    reads: _StateReads
+    reads: StateReads
     __hash__ = str.__hash__
 
     def __eq__(self, other: object) -> bool:

@@ -214,9 +214,9 @@ def _replay_command(seed: int) -> str:
 
 @contextmanager
 def _live_view(cluster: Cluster) -> Iterator[None]:
-    from p2pkit.view.live import _open_browser, watch
+    from p2pkit.view.live import open_browser, watch
 
     with closing(watch(cluster, layout="loop", where="browser", show=False)) as view:
         say(f"Live view: {view.url}")
-        _open_browser(view.url)
+        open_browser(view.url)
         yield

@@ -15,17 +15,18 @@ from p2pkit.core import (
     RequestTimeout,
     format_address,
 )
-from p2pkit.harness.conformance.kademlia import OUR_ID, _hash_id
+from p2pkit.harness.conformance.kademlia import OUR_ID
 from p2pkit.harness.conformance.rules import (
     NotObserved,
     Rule,
-    _require,
-    _rule,
+    add_rule,
+    expect,
+    hash_id,
 )
 from p2pkit.harness.conformance.udp_client import STREAM_TIMEOUT_S, Line
 
 GNUTELLA: list[Rule] = []
-_servent_must = partial(_rule, GNUTELLA)
+_servent_must = partial(add_rule, GNUTELLA)
 _servent_may = partial(_servent_must, is_must=False)
 
 
@@ -98,7 +99,7 @@ def _read(stream: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
         data_in = stream.recv(size - len(data))
-        _require(data_in, f"the node closed the connection after {data[:60]!r}")
+        expect(data_in, f"the node closed the connection after {data[:60]!r}")
         data += data_in
     return data
 
@@ -113,7 +114,7 @@ class Neighbor:
         self, kind: Kind, data: bytes = b"", guid: bytes = b"", ttl: int = 3
     ) -> bytes:
         """Send a message that has made one hop; return its id."""
-        guid = guid or _hash_id(f"{self.stream} {next(self.numbers)}")[:16]
+        guid = guid or hash_id(f"{self.stream} {next(self.numbers)}")[:16]
         head = guid + bytes([kind, ttl, 1]) + len(data).to_bytes(4, "little")
         self.stream.sendall(head + data)
         return guid
@@ -161,7 +162,7 @@ def _answers_handshake(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
     is_status = data_in.startswith(b"GNUTELLA/0.") and data_in[13:16].isdigit()
-    _require(is_status, f"the response is {data_in[:60]!r}")
+    expect(is_status, f"the response is {data_in[:60]!r}")
 
 
 @_servent_must(
@@ -170,7 +171,7 @@ def _answers_handshake(peer: ServentPeer) -> None:
 def _answers_ping(peer: ServentPeer) -> None:
     with peer.neighbors(1) as (one,):
         port = int.from_bytes(one.ping()[:2], "little")
-    _require(port == peer.line.address[1], f"it carries port {port}")
+    expect(port == peer.line.address[1], f"it carries port {port}")
 
 
 @_servent_must(
@@ -179,14 +180,14 @@ def _answers_ping(peer: ServentPeer) -> None:
 def _floods_query(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         _, ttl, hops, _ = other.last(Kind.QUERY, one.ask("conform"))
-    _require((ttl, hops) == (2, 2), f"TTL 3 and hops 1 become {ttl} and {hops}")
+    expect((ttl, hops) == (2, 2), f"TTL 3 and hops 1 become {ttl} and {hops}")
 
 
 @_servent_must("Gnutella 0.6, 2.2.7.1", "a query whose TTL has expired is dropped")
 def _drops_expired(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         forwarded = _forwarded_messages(one, other, one.ask("conform", ttl=1))
-    _require(not forwarded, "it was forwarded")
+    expect(not forwarded, "it was forwarded")
 
 
 @_servent_must("Gnutella 0.6, 2.2.7.1", "a duplicate query is dropped")
@@ -195,14 +196,14 @@ def _drops_duplicate(peer: ServentPeer) -> None:
         guid = one.ask("conform")
         one.ask("conform", guid)
         times = len(_forwarded_messages(one, other, guid))
-    _require(times == 1, f"it was forwarded {times} times")
+    expect(times == 1, f"it was forwarded {times} times")
 
 
 @_servent_must("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
 def _routes_hit(peer: ServentPeer) -> None:
     with peer.neighbors(3) as (asks, has, other):
         seen = _forwarded_messages(asks, other, _query_hit(asks, has))
-    _require(all(x[0] != Kind.HIT for x in seen), "another neighbor received it too")
+    expect(all(x[0] != Kind.HIT for x in seen), "another neighbor received it too")
 
 
 @_servent_must("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
@@ -211,7 +212,7 @@ def _routes_push(peer: ServentPeer) -> None:
         _query_hit(asks, has)
         wanted = OUR_ID[:16] + b"\1\0\0\0" + b"\x7f\0\0\1" + b"\1\0"
         data_in = has.last(Kind.PUSH, asks.say(Kind.PUSH, wanted))[3]
-    _require(data_in == wanted, f"it arrived as {data_in!r}")
+    expect(data_in == wanted, f"it arrived as {data_in!r}")
 
 
 def _query_hit(asks: Neighbor, has: Neighbor) -> bytes:
@@ -236,14 +237,14 @@ def _survives_unknown_type(peer: ServentPeer) -> None:
 def _limits_hops(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         seen = _forwarded_messages(one, other, one.ask("conform", ttl=9))
-    _require(all(ttl + hops <= 7 for _, ttl, hops, _ in seen), f"forwarded: {seen}")
+    expect(all(ttl + hops <= 7 for _, ttl, hops, _ in seen), f"forwarded: {seen}")
 
 
 @_servent_may("Gnutella 0.6, 2.2.7.1", "a hit without a matching query is dropped")
 def _drops_orphan_hit(peer: ServentPeer) -> None:
     with peer.neighbors(2) as (one, other):
         forwarded = _forwarded_messages(one, other, one.say(Kind.HIT, b"\0" * 27))
-    _require(not forwarded, "it was forwarded")
+    expect(not forwarded, "it was forwarded")
 
 
 @_servent_may("Gnutella 0.6, 2.2.9", "Bye closes the connection")
@@ -264,4 +265,4 @@ def _accepts_extension(peer: ServentPeer) -> None:
 def _accepts_v04(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.4\n\n")
-    _require(data_in.startswith(b"GNUTELLA OK"), f"the response is {data_in[:60]!r}")
+    expect(data_in.startswith(b"GNUTELLA OK"), f"the response is {data_in[:60]!r}")

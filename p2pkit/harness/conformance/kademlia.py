@@ -13,8 +13,9 @@ from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.harness.conformance.rules import (
     Deviation,
     Rule,
-    _require,
-    _rule,
+    add_rule,
+    expect,
+    hash_id,
 )
 from p2pkit.harness.conformance.udp_client import Line
 
@@ -79,22 +80,22 @@ def _describe(answer: Fields) -> str:
 KRPC: list[Rule] = []
 
 
-_must, _should = partial(_rule, KRPC), partial(_rule, KRPC, is_must=False)
+_must, _should = partial(add_rule, KRPC), partial(add_rule, KRPC, is_must=False)
 
 
 def _split_field(values: Fields, key: bytes, size: int) -> list[bytes]:
     """Split the string under `key` into pieces of `size` bytes."""
     raw: Any = values.get(key)
     is_whole = type(raw) is bytes and not len(raw) % size
-    _require(is_whole, f"{key.decode()} is {raw!r:.60}")
+    expect(is_whole, f"{key.decode()} is {raw!r:.60}")
     return [raw[at : at + size] for at in range(0, len(raw), size)]
 
 
 @_must("BEP 5, ping", "a ping returns the same 20-byte node id each time")
 def _ping(peer: KrpcPeer) -> None:
     ids = [peer.reply(b"ping").get(b"id") for _ in range(2)]
-    _require(type(ids[0]) is bytes and len(ids[0]) == 20, f"the id is {ids[0]!r}")
-    _require(ids[0] == ids[1], "the id changes")
+    expect(type(ids[0]) is bytes and len(ids[0]) == 20, f"the id is {ids[0]!r}")
+    expect(ids[0] == ids[1], "the id changes")
 
 
 @_must("BEP 5, KRPC Protocol", "a response echoes a transaction id of any length")
@@ -105,15 +106,15 @@ def _echoes_tid(peer: KrpcPeer) -> None:
 
 @_must("BEP 5, find_node", "find_node returns 26-byte contacts")
 def _find_node(peer: KrpcPeer) -> None:
-    _split_field(peer.reply(b"find_node", target=_hash_id("node")), b"nodes", 26)
+    _split_field(peer.reply(b"find_node", target=hash_id("node")), b"nodes", 26)
 
 
 @_must(
     "BEP 5, get_peers", "get_peers returns a token, and contacts if no peer is known"
 )
 def _get_peers(peer: KrpcPeer) -> None:
-    values = peer.reply(b"get_peers", info_hash=_hash_id("nobody"))
-    _require(type(values.get(b"token")) is bytes, "there is no token")
+    values = peer.reply(b"get_peers", info_hash=hash_id("nobody"))
+    expect(type(values.get(b"token")) is bytes, "there is no token")
     _split_field(values, b"nodes", 26)
 
 
@@ -121,23 +122,21 @@ def _get_peers(peer: KrpcPeer) -> None:
     "BEP 5, announce_peer", "an announcement with a valid token is stored with its port"
 )
 def _announce(peer: KrpcPeer) -> None:
-    _require(
-        (found := _announced_port(peer, "port", port=7777)) == 7777, f"port {found}"
-    )
+    expect((found := _announced_port(peer, "port", port=7777)) == 7777, f"port {found}")
 
 
 @_must("BEP 5, announce_peer", "with implied_port, the source port is stored")
 def _implied_port(peer: KrpcPeer) -> None:
     found = _announced_port(peer, "implied", port=7777, implied_port=1)
-    _require(found == peer.port, f"port {found}, not {peer.port}")
+    expect(found == peer.port, f"port {found}, not {peer.port}")
 
 
 @_must("BEP 5, announce_peer", "an announcement with an invalid token is not stored")
 def _ignores_bad_token(peer: KrpcPeer) -> None:
-    torrent = _hash_id("thief")
+    torrent = hash_id("thief")
     peer.ask(b"announce_peer", info_hash=torrent, port=7777, token=b"guess")
     values = peer.reply(b"get_peers", info_hash=torrent).get(b"values")
-    _require(not values, f"get_peers returns {values!r}")
+    expect(not values, f"get_peers returns {values!r}")
 
 
 @_should(
@@ -145,7 +144,7 @@ def _ignores_bad_token(peer: KrpcPeer) -> None:
 )
 def _omits_silent_peer(peer: KrpcPeer) -> None:
     known = _split_field(peer.reply(b"find_node", target=OUR_ID), b"nodes", 26)
-    _require(all(one[:20] != OUR_ID for one in known), "it was returned")
+    expect(all(one[:20] != OUR_ID for one in known), "it was returned")
 
 
 @_must("BEP 5, KRPC Protocol", "the node survives malformed datagrams")
@@ -158,7 +157,7 @@ def _survives_garbage(peer: KrpcPeer) -> None:
 
 @_should("BEP 5, Errors", "an invalid token gets error 203")
 def _rejects_bad_token(peer: KrpcPeer) -> None:
-    given = {"info_hash": _hash_id("thief"), "port": 7777, "token": b"guess"}
+    given = {"info_hash": hash_id("thief"), "port": 7777, "token": b"guess"}
     peer.refusal(b"announce_peer", 203, **given)
 
 
@@ -169,19 +168,19 @@ def _rejects_no_target(peer: KrpcPeer) -> None:
 
 @_should("BEP 5, Errors", "an unknown method gets error 204")
 def _rejects_unknown_method(peer: KrpcPeer) -> None:
-    peer.refusal(b"vote", 204, target=_hash_id("vote"))
+    peer.refusal(b"vote", 204, target=hash_id("vote"))
 
 
 @_should("BEP 32", "want=n6 returns 38-byte IPv6 contacts")
 def _honors_want(peer: KrpcPeer) -> None:
-    want = peer.reply(b"find_node", target=_hash_id("node"), want=[b"n6"])
+    want = peer.reply(b"find_node", target=hash_id("node"), want=[b"n6"])
     _split_field(want, b"nodes6", 38)
 
 
 @_should("BEP 42", "a response contains the requester's address")
 def _reports_ip(peer: KrpcPeer) -> None:
     reported = peer.ask(b"ping").get(b"ip")
-    _require(type(reported) is bytes and len(reported) in (6, 18), "no valid ip field")
+    expect(type(reported) is bytes and len(reported) in (6, 18), "no valid ip field")
 
 
 @_should("BEP 44, immutable items", "a stored value is returned under its hash")
@@ -190,31 +189,27 @@ def _stores_item(peer: KrpcPeer) -> None:
     token = peer.reply(b"get", target=key).get(b"token")
     peer.reply(b"put", v=b"conform", token=token or b"")
     found = peer.reply(b"get", target=key).get(b"v")
-    _require(found == b"conform", f"get returns {found!r}")
+    expect(found == b"conform", f"get returns {found!r}")
 
 
 @_should("BEP 44, messages", "a value of more than 1000 bytes gets error 205")
 def _rejects_big_item(peer: KrpcPeer) -> None:
-    token = peer.reply(b"get", target=_hash_id("big")).get(b"token")
+    token = peer.reply(b"get", target=hash_id("big")).get(b"token")
     peer.refusal(b"put", 205, v=b"x" * 1001, token=token or b"")
 
 
 @_should("BEP 51", "sample_infohashes returns a sample")
 def _samples_infohashes(peer: KrpcPeer) -> None:
-    sampled = peer.reply(b"sample_infohashes", target=_hash_id("sample"))
+    sampled = peer.reply(b"sample_infohashes", target=hash_id("sample"))
     _split_field(sampled, b"samples", 20)
-
-
-def _hash_id(name: str) -> bytes:
-    return sha1(name.encode()).digest()
 
 
 def _announced_port(peer: KrpcPeer, name: str, **arguments: int) -> int:
     """Announce a peer on our host; return the port that `get_peers` reports."""
-    torrent = _hash_id(f"{name} {peer.port}")
+    torrent = hash_id(f"{name} {peer.port}")
     token = peer.reply(b"get_peers", info_hash=torrent).get(b"token", b"")
     peer.reply(b"announce_peer", info_hash=torrent, token=token, **arguments)
     values: Any = peer.reply(b"get_peers", info_hash=torrent).get(b"values")
     is_found = type(values) is list and values and type(values[0]) is bytes
-    _require(is_found, "get_peers does not return the announced peer")
+    expect(is_found, "get_peers does not return the announced peer")
     return int.from_bytes(values[0][-2:], "big")

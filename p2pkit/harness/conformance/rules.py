@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from hashlib import sha1
 from typing import Any, NamedTuple
 
 
@@ -45,9 +46,11 @@ class Found(NamedTuple):
 Check = Callable[[Any], None]
 
 
-def _rule(
+def add_rule(
     wire: list[Rule], section: str, claim: str, *, is_must: bool = True
 ) -> Callable[[Check], Check]:
+    """Return a decorator that adds its function to a list of rules."""
+
     def add(ask: Check) -> Check:
         wire.append(Rule(section, claim, ask, is_must))
         return ask
@@ -55,6 +58,12 @@ def _rule(
     return add
 
 
-def _require(holds: object, otherwise: str) -> None:
+def expect(holds: object, otherwise: str) -> None:
+    """Raise `Deviation` with the text `otherwise`, unless a condition holds."""
     if not holds:
         raise Deviation(otherwise)
+
+
+def hash_id(name: str) -> bytes:
+    """Return a 20-byte id that is derived from a name."""
+    return sha1(name.encode()).digest()

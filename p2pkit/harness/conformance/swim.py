@@ -14,14 +14,17 @@ import msgspec
 
 from p2pkit.harness.conformance.rules import (
     Rule,
-    _require,
-    _rule,
+    add_rule,
+    expect,
 )
 from p2pkit.harness.conformance.udp_client import STREAM_TIMEOUT_S, Line
 from p2pkit.protocols.swim.wire import lzw_decompress
 
 SWIM: list[Rule] = []
-_swim_must, _swim_should = partial(_rule, SWIM), partial(_rule, SWIM, is_must=False)
+_swim_must, _swim_should = (
+    partial(add_rule, SWIM),
+    partial(add_rule, SWIM, is_must=False),
+)
 
 
 # SWIM in memberlist's format: a type byte, then msgpack. A datagram may have a
@@ -97,7 +100,7 @@ def _acks_ping(peer: SwimPeer) -> None:
 @_swim_must("memberlist, ping", "a ping for another member is not acknowledged")
 def _ignores_other_name(peer: SwimPeer) -> None:
     seen = peer.acknowledged(_swim_ping(2, "nobody"), number=3)
-    _require(2 not in seen, "it was acknowledged")
+    expect(2 not in seen, "it was acknowledged")
 
 
 @_swim_must("memberlist, compound", "every part of a compound message is handled")
@@ -106,7 +109,7 @@ def _handles_compound(peer: SwimPeer) -> None:
     lengths = b"".join(len(one).to_bytes(2, "big") for one in pings)
     both = bytes([COMPOUND, len(pings)]) + lengths + b"".join(pings)
     seen = peer.acknowledged(both, number=6)
-    _require({4, 5} <= {*seen}, f"pings 4 and 5 got the acks {seen[:-1]}")
+    expect({4, 5} <= {*seen}, f"pings 4 and 5 got the acks {seen[:-1]}")
 
 
 @_swim_must("memberlist, messages", "the node survives malformed datagrams")
@@ -119,7 +122,7 @@ def _answers_push_pull(peer: SwimPeer) -> None:
     with socket.create_connection(peer.line.address, STREAM_TIMEOUT_S) as stream:
         stream.sendall(_encode(PUSH_PULL, Nodes=0, UserStateLen=0, Join=False))
         data_in = stream.recv(1)
-    _require(data_in in (b"\x06", b"\x09"), f"the answer begins with {data_in!r}")
+    expect(data_in in (b"\x06", b"\x09"), f"the answer begins with {data_in!r}")
 
 
 @_swim_should("SWIM 3.1, ping-req", "a ping-req pings the target and forwards its ack")

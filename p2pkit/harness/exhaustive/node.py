@@ -19,7 +19,7 @@ from p2pkit.core import (
     RemoteProtocolError,
     Requests,
 )
-from p2pkit.core.driver import MAX_DATAGRAM_BYTES, _require_ran
+from p2pkit.core.driver import MAX_DATAGRAM_BYTES, require_ran
 from p2pkit.core.events import detached
 from p2pkit.harness.exhaustive.fingerprint import Fingerprinter, Value, global_ids
 from p2pkit.harness.exhaustive.randomness import ModelRandom
@@ -173,7 +173,7 @@ class ModelNode:
     def on_timer(self, index: int) -> None:
         """Fire a timer."""
         with suppress(RemoteProtocolError):
-            _require_ran(self.ctx.timers.take(index)())
+            require_ran(self.ctx.timers.take(index)())
 
     def on_clock(self, now_s: float) -> None:
         """Advance the clock."""

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, NoReturn, Self
 
 from p2pkit.cluster.calls import require_method
 from p2pkit.core import ClusterError, Counters, Event, Id, Record, RequestTimeout
-from p2pkit.core.trace import Trace, _flatten
+from p2pkit.core.trace import Trace, flatten_types
 from p2pkit.harness.checkers import false_passes, judging
 from p2pkit.harness.exhaustive.fingerprint import Value, hidden_state
 from p2pkit.harness.exhaustive.log import ENTRY_S
@@ -57,7 +57,7 @@ class ClusterView:
         spec = system.setup.specs[0]
         self.protocol_class, self.config = spec.protocol, spec.config
         self.seed, self.addresses = spec.seed, list(spec.indices)
-        self._state_reads = false_passes._StateReads(spec.protocol)
+        self._state_reads = false_passes.StateReads(spec.protocol)
         self._nodes = [NodeView(self, index) for index in range(len(state.nodes))]
 
     def _read(self, *question: Any) -> Any:
@@ -179,7 +179,7 @@ class TraceView:
 
     def of(self, *types: type[Event]) -> list[Record]:
         """Return the records of these classes."""
-        return self._cluster._trace_of(_flatten(types)).of(*types)
+        return self._cluster._trace_of(flatten_types(types)).of(*types)
 
     def __iter__(self) -> Iterator[Record]:
         return iter(self.of(Event))

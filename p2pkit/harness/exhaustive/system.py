@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
-from p2pkit.core.trace import _redefines
+from p2pkit.core.trace import redefines
 from p2pkit.harness.exhaustive import networks
 from p2pkit.harness.exhaustive.log import Log
 from p2pkit.harness.exhaustive.node import ALIVE, NEW, Input, ModelNode, Output
@@ -31,7 +31,7 @@ class Tracking:
     def has_event(self, kind: type) -> bool:
         """Return whether the log keeps the events of a class."""
         return any(
-            base in self.events or any(_redefines(one, base) for one in self.events)
+            base in self.events or any(redefines(one, base) for one in self.events)
             for base in kind.__mro__
         )
 

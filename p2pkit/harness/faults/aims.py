@@ -181,7 +181,7 @@ class AimInjector:
         if self._armed:
             Signals(run, self._on_signal, self._armed)
 
-    def _hits_among(self, struck: Sequence[Step]) -> list[bool]:
+    def hits_among(self, struck: Sequence[Step]) -> list[bool]:
         """Return whether each aim injected one of the faults that had an effect."""
         begun = [Step(one.at_s, one.do, one.args) for one in struck]  # no duration yet
         return [any(one in begun for one in own) for own in self._injected]

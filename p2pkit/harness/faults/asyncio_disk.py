@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from p2pkit.aio.escapes import Halt, program_loop, refuse, running
-from p2pkit.aio.process import MAKE_DISK, Process, _call_outside, list_folder
-from p2pkit.harness.faults.disk import _ROOT, _Directory, _Durability, _File, _Listing
+from p2pkit.aio.process import MAKE_DISK, Process, call_outside, list_folder
+from p2pkit.harness.faults.disk import ROOT, Directory, Durability, File, Listing
 
 _SYNC_FLAGS = getattr(os, "O_SYNC", 0) | getattr(os, "O_DSYNC", 0)
 _REMEDY = "write files in self.folder and call os.fsync, or leave out power and tear"
@@ -57,18 +57,18 @@ def _refuse(what: str) -> NoReturn:
     refuse(f"a power failure with {what}", _REMEDY)
 
 
-class _FolderDisk(_Durability):
+class _FolderDisk(Durability):
     """Follows the files and the syncs of one node's program."""
 
     def __init__(self, process: Process) -> None:
         self._loop, self._folder = process.loop, process.make_folder().resolve()
         # A hard link keeps a replaced file readable, and its inode from being reused.
         self._links = Path(tempfile.mkdtemp(".links", dir=self._folder.parent))
-        self._files: dict[int, _File] = {}  # by inode, in order of creation
-        self._directories: dict[int, _Directory] = {}  # by inode, as last scanned
+        self._files: dict[int, File] = {}  # by inode, in order of creation
+        self._directories: dict[int, Directory] = {}  # by inode, as last scanned
         self._created: set[Path] = set()  # by Python's own functions
         # The calls of a scan are not the program's.
-        super().__init__(partial(_call_outside, self._scan), self._halt)
+        super().__init__(partial(call_outside, self._scan), self._halt)
 
     def close(self) -> None:
         """Release the files, before a dead node's tasks unwind."""
@@ -127,15 +127,15 @@ class _FolderDisk(_Durability):
             if file := self._files.get(path.stat().st_ino):
                 file.was_emptied = True
 
-    def _scan(self) -> _Listing:
-        listing: _Listing = {}
-        directories = {self._folder: _ROOT}
+    def _scan(self) -> Listing:
+        listing: Listing = {}
+        directories = {self._folder: ROOT}
         for name, one in list_folder(self._folder).items():  # parents come first
             path = self._folder / name
             key = directories[path.parent], path.name
             if one is None:
                 known = self._directories.get(path.stat().st_ino)
-                listing[key] = directories[path] = known or _Directory()
+                listing[key] = directories[path] = known or Directory()
             else:
                 listing[key] = self._file_at(one) if isinstance(one, Path) else one
         # Removed directories are forgotten, since their inodes are reused.
@@ -144,13 +144,13 @@ class _FolderDisk(_Durability):
         ages: dict[Any, int] = {x: age for age, x in enumerate(self._files.values())}
         return dict(sorted(listing.items(), key=lambda one: ages.get(one[1], -1)))
 
-    def _file_at(self, path: Path) -> _File:
+    def _file_at(self, path: Path) -> File:
         if (inode := path.stat().st_ino) not in self._files:
             if path not in self._created:
                 self._unsupported = f"native code wrote {path.name}: {_REMEDY}"
             link = self._links / str(inode)
             link.hardlink_to(path)
-            self._files[inode] = _File(link.read_bytes)
+            self._files[inode] = File(link.read_bytes)
         return self._files[inode]
 
     def _halt(self, power_off: Callable[[], None]) -> None:

@@ -30,7 +30,7 @@ from p2pkit.harness.support.node_state import simulation_of
 LOST_SHARE, TORN_SHARE = 0.4, 0.45
 """Probabilities that a file loses all its unsynced bytes, or only the last ones."""
 
-_TORN = WeakKeyDictionary[ClusterRun, set[int]]()
+TORN_NODES = WeakKeyDictionary[ClusterRun, set[int]]()
 """The nodes that a ``tear`` has struck, by run; it misses one that does not sync."""
 
 
@@ -41,7 +41,7 @@ class WriteLost(Event, frozen=True):
     detail: str
 
 
-class _File:
+class File:
     """A file, under whichever name; `read` returns its current bytes."""
 
     def __init__(self, read: Callable[[], bytes]) -> None:
@@ -63,39 +63,39 @@ class _File:
         return new[:end] + old[end:]
 
 
-class _Directory:
+class Directory:
     """A directory, under whichever name."""
 
 
-_ROOT = _Directory()
+ROOT = Directory()
 
-_Listing = dict[tuple[_Directory, str], _File | _Directory | str]
+Listing = dict[tuple[Directory, str], File | Directory | str]
 """By directory and name: a file, a directory, or the target of a symbolic link."""
 
 
 class _Change:
     """One change of names; it is durable once `unsynced` has no directory left."""
 
-    def __init__(self, before: _Listing, after: _Listing) -> None:
+    def __init__(self, before: Listing, after: Listing) -> None:
         self.after = after
         self.added = {key: one for key, one in after.items() if before.get(key) != one}
         self.removed = before.keys() - after.keys()
         self.unsynced = {directory for directory, _ in self.added or self.removed}
 
-    def apply(self, listing: _Listing) -> _Listing:
+    def apply(self, listing: Listing) -> Listing:
         """Return a listing with this change, which may lack earlier ones."""
         left = {key: one for key, one in listing.items() if key not in self.removed}
         return left | self.added
 
 
-def _by_path(listing: _Listing) -> dict[str, _File | _Directory | str]:
+def _by_path(listing: Listing) -> dict[str, File | Directory | str]:
     """Return the entries that can be reached from the root, in the listing's order."""
-    prefixes = {_ROOT: ""}
-    pending = [_ROOT]
+    prefixes = {ROOT: ""}
+    pending = [ROOT]
     while pending:
         parent = pending.pop()
         for (directory, name), one in listing.items():
-            if directory is not parent or not isinstance(one, _Directory):
+            if directory is not parent or not isinstance(one, Directory):
                 continue
             if one not in prefixes:
                 prefixes[one] = f"{prefixes[parent]}{name}/"
@@ -107,7 +107,7 @@ def _by_path(listing: _Listing) -> dict[str, _File | _Directory | str]:
     }
 
 
-class _Durability:
+class Durability:
     """Tracks which part of a node's files would survive a power failure.
 
     `list_files` returns the current names, with the files in order of creation.
@@ -116,23 +116,23 @@ class _Durability:
 
     def __init__(
         self,
-        list_files: Callable[[], _Listing],
+        list_files: Callable[[], Listing],
         abort: Callable[[Callable[[], None]], None],
     ) -> None:
         self._list_files, self._abort = list_files, abort
-        self._durable: _Listing = {}
+        self._durable: Listing = {}
         self._changes: list[_Change] = []  # since then; the first is not durable
         self._on_sync: Callable[[], None] | None = None
         self._syncs, self._unsupported = 0, ""  # or why the files cannot be followed
 
-    def note_names(self) -> _Listing:
+    def note_names(self) -> Listing:
         """Record and return the current names; call it before each change of them."""
         before = self._changes[-1].after if self._changes else self._durable
         if (listing := self._list_files()) != before:
             self._changes.append(_Change(before, listing))
         return listing
 
-    def sync(self, targets: Iterable[_File | _Directory] | None = None) -> None:
+    def sync(self, targets: Iterable[File | Directory] | None = None) -> None:
         """Make files' bytes and directories' names durable; by default those of all."""
         self._syncs += 1
         if self._on_sync is not None:
@@ -141,9 +141,9 @@ class _Durability:
         if targets is None:
             self._changes.clear()
         for one in listing.values() if targets is None else targets:
-            if isinstance(one, _File):
+            if isinstance(one, File):
                 one.synced, one.was_emptied = one.read(), False
-            elif isinstance(one, _Directory):
+            elif isinstance(one, Directory):
                 for change in self._changes:
                     change.unsynced.discard(one)
         while self._changes and not self._changes[0].unsynced:
@@ -174,7 +174,7 @@ class _Durability:
         def on_sync() -> None:
             if self._syncs == due:
                 self._on_sync = None
-                _TORN.setdefault(run, set()).add(record.index)
+                TORN_NODES.setdefault(run, set()).add(record.index)
                 self._abort(partial(power_off, *self._draw_survivors(rng)))
 
         def end() -> None:
@@ -189,7 +189,7 @@ class _Durability:
             power_off(*self._draw_survivors(rng))
         return end
 
-    def _draw_names(self, rng: Rng) -> _Listing:
+    def _draw_names(self, rng: Rng) -> Listing:
         """Draw the names that survive: the changes up to a point, and synced ones."""
         listings = [self._durable, *(change.after for change in self._changes)]
         total = len(self._changes)
@@ -211,9 +211,9 @@ class _Durability:
         ]
         files: dict[str, Any] = dict(kept)
         for name, one in kept.items():
-            if isinstance(one, _Directory):
+            if isinstance(one, Directory):
                 files[name] = None
-            elif isinstance(one, _File):
+            elif isinstance(one, File):
                 files[name] = data = one.after_failure(rng)
                 if data != (written := one.read()):
                     how = "as last synced" if data == one.synced else "torn"
@@ -245,8 +245,8 @@ class Disk:
     """
 
     def __init__(self) -> None:
-        self._files: dict[str, tuple[_File, bytearray]] = {}
-        self._durability = _Durability(self._list_files, _abort_handler)
+        self._files: dict[str, tuple[File, bytearray]] = {}
+        self._durability = Durability(self._list_files, _abort_handler)
 
     def names(self) -> list[str]:
         """Return the sorted names of the files."""
@@ -285,26 +285,26 @@ class Disk:
 
     def sync(self, name: str | None = None) -> None:
         """Make all names durable, and the bytes of this file or of all."""
-        self._durability.sync(None if name is None else [self._require(name), _ROOT])
+        self._durability.sync(None if name is None else [self._require(name), ROOT])
 
-    def _require(self, name: str) -> _File:
+    def _require(self, name: str) -> File:
         if name not in self._files:
             reason = f"the disk has no file {name!r}, only {self.names()}"
             raise FileNotFoundError(reason)
         return self._files[name][0]
 
-    def _open(self, name: object) -> tuple[_File, bytearray]:
+    def _open(self, name: object) -> tuple[File, bytearray]:
         if not isinstance(name, str):
             reason = f"a file's name must be a str, not {name!r}"
             raise TypeError(reason)
         if name not in self._files:
             self._durability.note_names()
             content = bytearray()
-            self._files[name] = _File(partial(bytes, content)), content
+            self._files[name] = File(partial(bytes, content)), content
         return self._files[name]
 
-    def _list_files(self) -> _Listing:
-        return {(_ROOT, name): file for name, (file, _) in self._files.items()}
+    def _list_files(self) -> Listing:
+        return {(ROOT, name): file for name, (file, _) in self._files.items()}
 
 
 class DiskNode(Protocol):
@@ -324,7 +324,7 @@ class DiskNode(Protocol):
         return self
 
     @property
-    def _durability(self) -> _Durability | None:
+    def _durability(self) -> Durability | None:
         return self.disk._durability if type(self).save is DiskNode.save else None
 
     def recover(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
 from typing import Any, TypeVar
@@ -36,8 +36,8 @@ from p2pkit.harness.scenarios.playback import (
 )
 from p2pkit.harness.scenarios.scenario import Act, Cut, Fate, NodeAt, Scenario
 from p2pkit.harness.scenarios.student_errors import StudentError
-from p2pkit.harness.scenarios.student_protocol import Examined
-from p2pkit.net.network import Network, _StallFreeClock
+from p2pkit.harness.scenarios.student_protocol import Examined, one_run, register_peer
+from p2pkit.net.network import Network, StallFreeClock
 from p2pkit.observe.frames import (
     HUES,
     Mark,
@@ -330,8 +330,7 @@ def play(
     run = Run(scenario, Journal({}, sim.now, scenario.most_messages))
     sim.on_record, sim.tap = run.records.append, run.journal
     sim.between_batches = partial(_abort_if_runaway, run, count(1))
-    is_examined = issubclass(protocol, Examined)
-    with protocol._running() if is_examined else nullcontext(), suppress(_RunAborted):
+    with one_run(protocol), suppress(_RunAborted):
         for at_s, call in Stage(sim, run, protocol, scenario.address).calendar():
             sim.scheduler.call_at(at_s, call)
         while (left_s := scenario.lasts_s - sim.now()) > 0:
@@ -387,7 +386,7 @@ def play_on_sockets(
         network = Network(seed=scenario.seed, faults=Plan(link=scenario.link))
         run = Run(scenario, Journal({}, network.now, scenario.most_messages))
         network.on_record, network.tap = run.records.append, run.journal
-        network.wheel._clock = clock = _StallFreeClock()
+        network.wheel.clock = clock = StallFreeClock()
 
         def is_over() -> bool:
             clock.poll()
@@ -475,8 +474,8 @@ class Stage:
         protocol, config = scenario.others.get(number, self.protocol), scenario.config
         node = self.driver.add(name, protocol, address, config=config, node_id=node_id)
         self.run.journal.names[node.me.address] = name
-        if protocol is not self.protocol and issubclass(self.protocol, Examined):
-            self.protocol._register_peer(node.me.address)
+        if protocol is not self.protocol:
+            register_peer(self.protocol, node.me.address)
         return node
 
     def _address(self, number: int) -> Address:

@@ -26,7 +26,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.core.context import done
-from p2pkit.core.driver import _require_ran
+from p2pkit.core.driver import require_ran
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
@@ -82,7 +82,7 @@ class ExaminedContext:
             reason = "ctx.after takes a function, such as self.on_round without ()"
             raise StudentError(reason)
         name = getattr(call, "__name__", "a timer")
-        guarded = partial(self._guard, name, lambda: _require_ran(what()))
+        guarded = partial(self._guard, name, lambda: require_ran(what()))
         timer: Timer = self._inner.after(float(delay_s), guarded)
         return timer
 
@@ -150,7 +150,7 @@ class Examined(Protocol):
     def receive(self, sender: Address, message: Any) -> None:
         """Handle one message."""
         self._guard(
-            "receive", lambda: _require_ran(self._wrapped.receive(sender, message))
+            "receive", lambda: require_ran(self._wrapped.receive(sender, message))
         )
 
     def on_connected(self, peer: Address) -> None:
@@ -197,6 +197,17 @@ class Examined(Protocol):
         except (Exception, Endless) as error:
             self.failure = student_error(error, f"{self.inside.__name__}.{name}")
             raise self.failure from error
+
+
+def one_run(protocol: type[Any]) -> AbstractContextManager[None]:
+    """Return a context in which all new nodes of a wrapped class belong to one run."""
+    return protocol._running() if issubclass(protocol, Examined) else nullcontext()
+
+
+def register_peer(protocol: type[Any], address: Address) -> None:
+    """Tell a wrapped class of a node in the same run that runs another class."""
+    if issubclass(protocol, Examined):
+        protocol._register_peer(address)
 
 
 def _require_no_result(verb: str, ended: Operation[Any]) -> None:

@@ -9,6 +9,7 @@ from p2pkit.cluster.carrier import HONEST_KIND
 from p2pkit.cluster.external import NO_CLOCK_FAULT
 from p2pkit.cluster.packets.suspension import SocketPopulation
 from p2pkit.core import ClusterError, Operation, Protocol
+from p2pkit.harness.servers.machine import Machine
 from p2pkit.harness.servers.server import Server
 
 
@@ -26,21 +27,26 @@ class ServerPopulation(SocketPopulation):
 
     def do_call(self, name: str, verb: str, args: Any, kwargs: Any, *more: Any) -> Any:
         """Call a client method in a thread, or a base `Protocol` method directly."""
-        server = self._protocol(name)
-        if hasattr(Protocol, verb) or not isinstance(server, Server):
+        machine = self._machine_of(name)
+        if machine is None or hasattr(Protocol, verb):
             return super().do_call(name, verb, args, kwargs, *more)
-        method = partial(getattr(server, verb), *args, **kwargs)
-        return self._track(name, server._machine.call(verb, method))
+        method = partial(getattr(self._protocol(name), verb), *args, **kwargs)
+        return self._track(name, machine.call(verb, method))
 
     def do_stop(self, name: str) -> Any:
         """Send SIGTERM, and keep forwarding packets until the program has exited."""
-        server, stop = self._protocol(name), super().do_stop
-        if not isinstance(server, Server):
+        machine = self._machine_of(name)
+        stop = super().do_stop
+        if machine is None:
             return stop(name)
         stopped: Operation[bytes | None] = Operation("stop")
-        exited = self._track(name, server._machine.stop())
+        exited = self._track(name, machine.stop())
         exited.then(lambda _: stopped.finish(stop(name)))
         return stopped
+
+    def _machine_of(self, name: str) -> Machine | None:
+        server = self._protocol(name)
+        return server._machine if isinstance(server, Server) else None
 
     def do_clock_rate(self, name: str, pace: float) -> None:
         """Raise `ClusterError`: programs read the machine's clock."""

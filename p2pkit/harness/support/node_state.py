@@ -51,12 +51,13 @@ def state_of(protocol: Any) -> dict[str, Any]:
     if has_own_inspect(protocol):
         found = protocol.inspect()
         return dict(found) if isinstance(found, Mapping) else {"inspect()": found}
-    return dict(_data_attributes(protocol, "", [protocol]))
+    return dict(data_attributes(protocol, "", [protocol]))
 
 
-def _data_attributes(
+def data_attributes(
     holder: Any, prefix: str, seen: list[Any]
 ) -> Iterator[tuple[str, Any]]:
+    """Yield an object's data by dotted name, including that of its helper objects."""
     for name, value in _attributes(holder):
         if name in HIDDEN_ATTRIBUTES or isinstance(value, NodeTimer):
             continue
@@ -68,7 +69,7 @@ def _data_attributes(
             and not any(value is one for one in seen)
         ):
             seen.append(value)
-            yield from _data_attributes(value, f"{prefix}{name}.", seen)
+            yield from data_attributes(value, f"{prefix}{name}.", seen)
 
 
 def _attributes(value: Any) -> Iterable[tuple[str, Any]]:

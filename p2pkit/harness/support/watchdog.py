@@ -51,7 +51,7 @@ class Watchdog(threading.Thread):
         while not self.is_over.wait(TICK_S):
             current, now, node, place = self.current, None, "", ""
             with suppress(AttributeError):  # the cluster is starting
-                now = current and current[1]._run.carrier.now()  # `run` would start it
+                now = current and _run_of(current[1]).carrier.now()
             if current and (current, now) == before:
                 frame = sys._current_frames()[self.owner]
                 node, place = _locate(reversed(list(walk_stack(frame))), current[1])
@@ -62,7 +62,7 @@ class Watchdog(threading.Thread):
                 if stuck_s >= current[2]:
                     # The next event ends the run if a bare `except` hides the error.
                     with suppress(AttributeError):  # the cluster is starting
-                        scheduler = current[1]._run.carrier.simulation.scheduler
+                        scheduler = _run_of(current[1]).carrier.simulation.scheduler
                         scheduler.call_at(scheduler.now_s, _raise_stuck)
                     self._interrupt(f"In seed {current[0]}, {node} is stuck at {place}")
 
@@ -153,6 +153,11 @@ def report_stalls() -> None:
         _warn(f"Interrupted in {stall}")
 
 
+def _run_of(cluster: Any) -> Any:
+    """Return a cluster's run, or None before its start; `run` would start it."""
+    return cluster._run
+
+
 def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, str]:
     """Return the node that runs in a stack ("" if none), and the user's last line."""
     node, frames = "", list[tuple[FrameType, int]]()
@@ -164,7 +169,7 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
             if issubclass(type(owner), Protocol | Node):
                 node, frames = "a node", []
                 with suppress(AttributeError, KeyError):  # it is starting
-                    names = {one.address: one.name for one in cluster._run.records}
+                    names = {one.address: one.name for one in _run_of(cluster).records}
                     node = names[getattr(owner, "ctx", owner).me.address]
         if frame.f_code is not Watchdog.on_signal.__code__:
             frames.append((frame, line))

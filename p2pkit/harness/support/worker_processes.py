@@ -46,7 +46,7 @@ def map_parallel(
     work = packer.pack(run, first=True)
     context = get_context("spawn")  # the caller may have threads
     reader, writer = context.Pipe(duplex=False)
-    others = max(1, min(most or _processors(), len(cases)) - here_too)
+    others = max(1, min(most or processor_count(), len(cases)) - here_too)
     with _safe_path():  # this starts the resource tracker
         pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
     left, running = deque(enumerate(cases)), dict[Future[bytes], int]()
@@ -74,7 +74,7 @@ def map_parallel(
         pool.shutdown(cancel_futures=True)
 
 
-def _processors() -> int:
+def processor_count() -> int:
     """Return how many processors this process may use."""
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))

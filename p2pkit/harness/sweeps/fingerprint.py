@@ -22,8 +22,9 @@ _CODE_FIELDS = (
     "co_argcount", "co_posonlyargcount", "co_kwonlyargcount", "co_exceptiontable",
 )  # fmt: skip
 _IGNORED = (
-    *classes._GENERATED, *pickling._SKIPPED_GLOBALS, "__firstlineno__", "__slotnames__",
-    "__warningregistry__", "__cached__", "__annotate_func__", "__annotations_cache__",
+    *classes.GENERATED_ATTRIBUTES, *pickling.SKIPPED_GLOBALS, "__firstlineno__",
+    "__slotnames__", "__warningregistry__", "__cached__", "__annotate_func__",
+    "__annotations_cache__",
 )  # fmt: skip
 """Prefixes of attributes that Python maintains, and that do not affect behavior."""
 
@@ -54,7 +55,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [repr(value)]
         if isinstance(value, functools.cached_property):
             return [value.func]
-        kinds = (type, FunctionType, ModuleType, pickling._LRU_CACHE_TYPE)
+        kinds = (type, FunctionType, ModuleType, pickling.LRU_CACHE_TYPE)
         if not isinstance(value, kinds):
             return pickling.global_generator(value).encode() or None  # not its state
         if id(value) in self._seen:
@@ -69,20 +70,20 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                 return [name, self._patches(name)]
             return [name, _attributes(value)]
         home, name = value.__module__ or "__main__", getattr(value, "__qualname__", "")
-        if _is_library(home) and (home == "builtins" or pickling._is_global(value)):
+        if _is_library(home) and (home == "builtins" or pickling.is_global(value)):
             return [home, name, self._patches(home)]
         if isinstance(value, type):
             # First, since reading the annotations creates that attribute.
-            hints = classes._resolve_annotations(value, get_annotations(value))
+            hints = classes.resolve_annotations(value, get_annotations(value))
             found = [name, type(value), value.__bases__, _attributes(value), hints]
             if issubclass(value, msgspec.Struct):
-                found.append(classes._struct_shape(value))
+                found.append(classes.struct_shape(value))
             return found
-        if pickling._is_dispatcher(value):
+        if pickling.is_dispatcher(value):
             return [dict(value.registry)]
         if not isinstance(value, FunctionType):
             return [value.__wrapped__]
-        names, scope = pickling._names_in(value), value.__globals__
+        names, scope = pickling.names_in(value), value.__globals__
         used = sorted(names & scope.keys())
         return [
             name,
@@ -100,7 +101,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if home in self._homes:
             return []
         self._homes.add(home)
-        names = sorted(pickling._protocol_package(home))
+        names = sorted(pickling.protocol_package(home))
         return [one for name in names for one in modules.assignments(name)]
 
 

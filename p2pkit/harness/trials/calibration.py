@@ -17,7 +17,6 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import ScheduleRunner
 from p2pkit.cluster.run import ClusterRun
-from p2pkit.core.driver import NodeTimer
 from p2pkit.harness.faults.aims import Aim
 from p2pkit.harness.faults.mix import FaultMix, ProtocolProfile
 from p2pkit.harness.faults.triggers import Signal, Signals
@@ -131,8 +130,8 @@ def _sample_timers(run: ClusterRun, found_s: list[float]) -> None:
     scheduler = simulation_of(run).scheduler
     found_s += [
         at_s - scheduler.now_s
-        for at_s, _, timer, *_ in scheduler._heap
-        if isinstance(timer, NodeTimer) and timer._node and not timer.is_canceled
+        for at_s, timer in scheduler.pending_timers()
+        if timer.node and not timer.is_canceled
     ]
 
 

@@ -185,7 +185,7 @@ def caveats(record: RunRecord) -> Iterator[str]:
     for step in record.plan:
         if step.at_s > record.ends_s:
             yield f"the run ended before '{step}'"
-    yield from coverage._describe_idle(record.plan, record.faults, record.struck)
+    yield from coverage.describe_idle(record.plan, record.faults, record.struck)
     yield from filter(None, (one.evidence.get("caveat") for one in record.properties))
     if record.state_reads.caveat and not record.state_reads.is_mistaken:
         yield record.state_reads.caveat

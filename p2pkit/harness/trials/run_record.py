@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.nemesis import Step
-from p2pkit.harness.checkers.false_passes import _StateReads
+from p2pkit.harness.checkers.false_passes import StateReads
 from p2pkit.harness.checkers.judging import Attempts
 from p2pkit.harness.trials.recovery import Service, Unserved
 from p2pkit.observe.calls import Call
@@ -55,7 +55,7 @@ class RunRecord:
     runaway: Verdict | None  # on the storm or the stuck handler that ended the run
     dropped_events: int
     has_failed_rejoin: bool
-    state_reads: _StateReads
+    state_reads: StateReads
     class_state: dict[str, str]  # of the protocol's classes, before the run
     is_recovery_checked: bool  # whether the trial asks for that
     is_recovery_stated: bool  # whether it names the nodes that must serve

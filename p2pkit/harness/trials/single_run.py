@@ -23,12 +23,13 @@ from p2pkit.cluster.nemesis import ScheduleRunner, Step, follow
 from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import ClusterError, ControlLost, Counters, CrashWarning
 from p2pkit.core.driver import LazyRng
+from p2pkit.core.trace import dropped_count
 from p2pkit.core.trace_losses import IncompleteTraceWarning
 from p2pkit.faults import Link
 from p2pkit.faults.link import Constant
 from p2pkit.harness.checkers import coverage, false_passes, judging
 from p2pkit.harness.faults.aims import MAX_COPIES, AimInjector
-from p2pkit.harness.faults.disk import _TORN
+from p2pkit.harness.faults.disk import TORN_NODES
 from p2pkit.harness.faults.message_delays import DeliveryLog, LoggedLink
 from p2pkit.harness.faults.mix import FaultMix
 from p2pkit.harness.faults.nemesis import Nemesis
@@ -207,8 +208,8 @@ class Execution:
         if self._on_start is not None:
             self._on_start(run)
         self._began_s, self._calm_rules = cluster.now(), run.rules
-        self._state_reads = false_passes._StateReads(self.trial.protocol)
-        run._read_state = self._state_reads
+        self._state_reads = false_passes.StateReads(self.trial.protocol)
+        run.read_state = self._state_reads
         self._invariants = judging.Invariants(self.trial.always, cluster)
         follow(run, case.steps)  # the cluster's journal need not copy them
         if self.trial.plan:  # it may name nodes, and a case numbers them
@@ -332,8 +333,8 @@ class Execution:
             attempts=judging.count_attempts(history),
             properties=properties,
             runaway=runaway,
-            dropped_events=cluster.trace._losses.count,
-            has_failed_rejoin=cluster.run._has_failed_rejoin,
+            dropped_events=dropped_count(cluster.trace),
+            has_failed_rejoin=cluster.run.has_failed_rejoin,
             state_reads=self._state_reads,
             class_state=class_state,
             is_recovery_checked=bool(trial.recovers),
@@ -351,20 +352,20 @@ class Execution:
     def _struck(self, faults: list[Step]) -> list[Step]:
         """Return the faults that had an effect."""
         run = self.cluster.run
-        torn = _TORN.get(run, ())
+        torn = TORN_NODES.get(run, ())
         struck = [
             one
             for one in faults
             if (not FAULTS[one.do].waits_for_sync or one.args[0] in torn)
-            and (self._began_s + one.at_s, one.do, *one.nodes) not in run._idle_delays
+            and (self._began_s + one.at_s, one.do, *one.nodes) not in run.idle_delays
         ]
-        return coverage._effective(struck, len(run.records))
+        return coverage.effective_faults(struck, len(run.records))
 
     def _result(self, record: RunRecord) -> Played:
         """Return the result of the run, as yet without verdicts."""
         cluster, aims, injector = self.cluster, self.trial.aims, self._injector
-        hits = injector._hits_among(record.struck) if injector and aims else ()
-        hit_aims = compress(coverage._aim_names(aims), hits)
+        hits = injector.hits_among(record.struck) if injector and aims else ()
+        hit_aims = compress(coverage.aim_names(aims), hits)
         flights = () if self._window is None else self._window.flights
         return Played(
             case=structs.replace(self.case, steps=record.steps),

@@ -73,12 +73,11 @@ class Recording(Observer):
             return timer
 
         scheduler.call_at = watched_call_at
-        for _, _, target, *_ in scheduler._heap:
-            if isinstance(target, NodeTimer):
-                self._watch(target, None)
+        for _, timer in scheduler.pending_timers():
+            self._watch(timer, None)
 
     def _watch(self, timer: NodeTimer, set_s: float | None) -> None:
-        call, node = timer._call, timer._node
+        call, node = timer.call, timer.node
         # The timers of an asyncio program only wake its event loop.
         if call is None or node is None or is_asyncio(type(node.protocol)):
             return
@@ -89,7 +88,7 @@ class Recording(Observer):
             self.timers.append(Firing(at_s, node.name, _name_of(call), set_s))
             return call()
 
-        timer._call = fire
+        timer.call = fire
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Remember the message, as the cause of what changes next."""

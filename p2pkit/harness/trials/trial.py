@@ -39,7 +39,7 @@ from p2pkit.harness.support import validation, watchdog
 from p2pkit.harness.support.asyncio_programs import hash_seed, is_asyncio, replay_advice
 from p2pkit.harness.support.statistics import Rate, try_often, wilson
 from p2pkit.harness.support.validation import require
-from p2pkit.harness.support.worker_processes import _processors, map_parallel
+from p2pkit.harness.support.worker_processes import map_parallel, processor_count
 from p2pkit.harness.support.workload_types import Arguments, Client
 from p2pkit.harness.trials import arguments, recovery, seed_checks
 from p2pkit.harness.trials.calibration import profile_protocol
@@ -445,7 +445,7 @@ class Trial:
             that ran.
         """
         todo = validation.seed_list(seeds)
-        workers = _processors() if processes is None else processes
+        workers = processor_count() if processes is None else processes
         validation.require_counts(processes=workers)
         if is_asyncio(self.protocol) and hash_seed() is None:
             workers = 1  # a failure that a worker finds might not replay here
