@@ -51,7 +51,8 @@ def without(protocol: str, safeguard: str) -> Trial:
     known = list(BUGS[protocol])
     is_known = str(safeguard) in BUGS[protocol]
     require(is_known, f"safeguard must be one of {known}", safeguard)
-    intact, remove = WHOLE[protocol], BUGS[protocol][safeguard]
+    intact = WHOLE[protocol]
+    remove = BUGS[protocol][safeguard]
     if isinstance(remove, Mapping):
         return intact.of(intact.protocol, **remove)
 
@@ -59,7 +60,8 @@ def without(protocol: str, safeguard: str) -> Trial:
         intact.protocol.__init__(node, *args)
         remove(node)
 
-    name, body = intact.protocol.__name__, {"__init__": __init__}
+    name = intact.protocol.__name__
+    body = {"__init__": __init__}
     return intact.of(type(name, (intact.protocol,), body))
 
 
@@ -83,7 +85,8 @@ def _check_delivery(run: Any, number: bytes) -> Verdict:
     events = ChainMap(*run.run.hosts.request_all("events_since_restart"))
     remaining = {one.name: events[one.name] for one in run.alive}
     received: dict[str, set[bytes]] = {name: set() for name in remaining}
-    twice, trace = set[str](), run.trace
+    twice = set[str]()
+    trace = run.trace
     scanned = trace.let_go + len(trace)
 
     def note(record: Record) -> None:
@@ -130,7 +133,8 @@ def _check_views_full(run: Any) -> Verdict:
 
     with suppress(RequestTimeout):
         run.wait_until(lambda _: not underfilled(), timeout_s=10 * run.config.shuffle_s)
-    names, nodes = underfilled(), len(run.alive)
+    names = underfilled()
+    nodes = len(run.alive)
     detail = f"{', '.join(names)} could have more neighbors." if names else ""
     return Verdict("active views are filled", nodes - len(names), nodes, detail)
 

@@ -35,7 +35,8 @@ class Exposure(NamedTuple):
 
 def effective_faults(faults: Iterable[Step], nodes: int) -> list[Step]:
     """Drop the faults that had no effect, and shorten those that a later one ended."""
-    found, latest = list[Step](), dict[int, int]()  # each node's last outage in `found`
+    found = list[Step]()
+    latest = dict[int, int]()  # each node's last outage in `found`
     for one in faults:
         fault = FAULTS[one.do]
         if fault.nodes is None and len(set(one.nodes)) == nodes:
@@ -56,8 +57,11 @@ def effective_faults(faults: Iterable[Step], nodes: int) -> list[Step]:
 
 def describe_idle(plan: Sequence[Step], due: list[Step], hit: list[Step]) -> list[str]:
     """Name the planned faults that were `due` but are not among those that `hit`."""
-    planned, left = {(x.at_s, x.do) for x in plan}, list(due)
-    for one in hit if plan else ():  # its duration may have been shortened
+    if not plan:
+        return []
+    planned = {(x.at_s, x.do) for x in plan}
+    left = list(due)
+    for one in hit:  # its duration may have been shortened
         left.remove(next(x for x in left if replace(x, lasts_s=one.lasts_s) == one))
     return [f"'{x}' had no effect" for x in left if (x.at_s, x.do) in planned]
 
@@ -71,7 +75,8 @@ def aim_names(aims: Iterable[Aim]) -> list[str]:
 def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exposure:
     """Measure the faults of a run that ended at `ends_s`."""
     down: dict[int, float] = {}  # until when each node is down
-    outage_s, max_down = 0.0, 0
+    outage_s = 0.0
+    max_down = 0
     for one in faults:
         until_s = min(one.ends_s, ends_s)
         if FAULTS[one.do].takes_node_down:
@@ -91,7 +96,8 @@ def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> 
     names += f" and {len(spared) - 5:,} more" if spared[5:] else ""
     who = "any node" if len(spared) == nodes else names
     parts = [f"a crash of {who}"] if spared else []
-    outage_s, down = max(x.outage_s for x in runs), max(x.max_down for x in runs)
+    outage_s = max(x.outage_s for x in runs)
+    down = max(x.max_down for x in runs)
     parts += [f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"]
     parts += [f"{down + 1} nodes down at once"] if 0 < down < nodes else []
     share = calls.ok * 100 // max(1, sum(calls))
@@ -131,7 +137,9 @@ def _events_of(protocol: type[Any]) -> set[str]:
     """Return the events that a protocol's module defines or its methods refer to."""
     found = set()
     for base in protocol.__mro__:
-        for method in vars(base).values() if base is not Protocol else ():
+        if base is Protocol:
+            continue
+        for method in vars(base).values():
             for name, one in getattr(method, "__globals__", {}).items():
                 if isinstance(one, type) and issubclass(one, Event):
                     is_own = one.__module__ == base.__module__

@@ -38,7 +38,8 @@ def canonical_json(value: Any) -> bytes:
 
 def unique_results(calls: Sequence[Call], verb: str) -> Verdict:
     """Check that no two calls of `verb` returned the same JSON value."""
-    claim, done = "every id is unique", successful_calls(calls, verb)
+    claim = "every id is unique"
+    done = successful_calls(calls, verb)
     by_result: dict[Hashable, list[Call]] = {}
     for call in done:
         by_result.setdefault(canonical_json(call.result), []).append(call)

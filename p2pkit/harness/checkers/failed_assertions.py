@@ -50,7 +50,8 @@ def only_returns_none(code: CodeType) -> bool:
 
 def sole_callee(function: Any) -> Any:
     """Return the Python function `f` if a function's body is ``return f(...)``."""
-    code, found = function.__code__, None
+    code = function.__code__
+    found = None
     match _path_of_sole_callee(code):
         case [name, *attributes]:
             if name in code.co_freevars:

@@ -42,7 +42,8 @@ def class_state(protocol: type) -> dict[str, str]:
 @lru_cache(maxsize=8)
 def _user_classes(protocol: type[Any]) -> list[type[Any]]:
     """Return a protocol's own classes, and those that their methods refer to."""
-    found, todo = list[type[Any]](), list(protocol.__mro__)
+    found = list[type[Any]]()
+    todo = list(protocol.__mro__)
     for one in todo:
         if one in found or one.__module__.partition(".")[0] in IGNORED_PACKAGES:
             continue
@@ -88,7 +89,9 @@ class StateReads:
     """Watches `Node.state`, which a property may mistake for the protocol's state."""
 
     def __init__(self, protocol: Any) -> None:
-        self.protocol, self.caveat, self.is_mistaken = protocol, "", False
+        self.protocol = protocol
+        self.caveat = ""
+        self.is_mistaken = False
 
     def __call__(self, state: str) -> str:
         """Return the state, watched if the protocol has a `state` of its own."""

@@ -67,7 +67,8 @@ def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
     >>> linearizable(Register(0))(SimpleNamespace(history=[write, stale])).outcome
     'fails'
     """
-    model, name = _model("linearizable", single, key), "the history is linearizable"
+    model = _model("linearizable", single, key)
+    name = "the history is linearizable"
 
     def check(calls: list[Call]) -> tuple[list[Call], bool]:
         return model.unexplained(calls), _reveals_state(model, calls)
@@ -171,7 +172,9 @@ def _check_per_key(
             parts = _by_key(calls, key, model)
         except Undecided as error:
             return Verdict(name, 0, 0, str(error), evidence)
-        witnesses, undecided, is_tested = [], [], False
+        witnesses = []
+        undecided = []
+        is_tested = False
         for part in parts.values():
             try:
                 witness, could_fail = check(part)

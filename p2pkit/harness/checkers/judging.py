@@ -100,7 +100,8 @@ def _returns_a_value(claim: Any) -> bool:
 
 def judge_at_end(claim: Claim, cluster: Cluster) -> Verdict:
     """Evaluate a property, and note in a failure whether more time may repair it."""
-    found, function = judge(claim, cluster), getattr(claim, "func", claim)
+    found = judge(claim, cluster)
+    function = getattr(claim, "func", claim)
     is_built_in = getattr(function, "__module__", "") in CONVERGENCE_MODULES
     if not found and (is_built_in or hasattr(function, "is_eventual")):
         return replace(found, evidence={**found.evidence, "is_eventual": True})
@@ -157,7 +158,8 @@ def describe_no_success(attempts: Attempts, min_calls: int = 1) -> str:
     in all without a success.
     """
     for verb in sorted({verb for verb, _ in attempts}):
-        failed, unknown = attempts[verb, "failed"], attempts[verb, "unknown"]
+        failed = attempts[verb, "failed"]
+        unknown = attempts[verb, "unknown"]
         if not attempts[verb, "ok"] and failed + unknown >= MIN_ATTEMPTS:
             counts = f"{failed:,} failed, and {unknown:,} have an unknown outcome"
             return f"No call of {verb} succeeded: {counts}."
@@ -173,10 +175,12 @@ class Invariants:
     """
 
     def __init__(self, claims: Sequence[Claim], cluster: Cluster) -> None:
-        self._claims, self._cluster = claims, cluster
+        self._claims = claims
+        self._cluster = cluster
         self._verdicts: dict[int, Verdict] = {}
         self._began_s = cluster.now()
-        self._is_sampled, self._checks = not cluster.run.is_virtual, 0
+        self._is_sampled = not cluster.run.is_virtual
+        self._checks = 0
         if claims and not self._is_sampled:
             carrier: Any = cluster.run.carrier
             carrier.after_event(self._check)

@@ -56,7 +56,8 @@ def intervals(calls: Iterable[Call]) -> list[Interval]:
     for position, call in enumerate(calls):
         if call.outcome == "failed":
             continue
-        began_s, ended_s = call.began_s, call.ended_s
+        began_s = call.began_s
+        ended_s = call.ended_s
         begin = began_s, call.began_seq or position
         if call.outcome != "ok":
             end = NEVER
@@ -91,19 +92,24 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
     Raises `Undecided` after `MAX_STATES` states, or `MAX_WORK`.
     """
     order = _PartialOrder(actions)
-    for penalty in (1, 0) if len(order.unknown) > FEW_UNKNOWN else ():
-        if _finds_greedily(order, first, key, penalty):
-            return []
-    required, order.work = order.required, 0
+    if len(order.unknown) > FEW_UNKNOWN:
+        for penalty in (1, 0):
+            if _finds_greedily(order, first, key, penalty):
+                return []
+    required = order.required
+    order.work = 0
     # A state reached with fewer unknown calls subsumes one reached with more.
     seen: dict[tuple[int, Hashable], list[int]] = {(0, key): [0]}
-    stack, furthest, states = [(0, order.successors(0, first))], 0, 0
+    stack = [(0, order.successors(0, first))]
+    furthest = 0
+    states = 0
     while stack:
         done, successors = stack[-1]
         if done & required == required:
             return []
         for after, state, state_key in successors:
-            completed, unknown = after & required, after & ~required
+            completed = after & required
+            unknown = after & ~required
             known = seen.setdefault((completed, state_key), [])
             order.work += len(known) >> 7  # a comparison is much cheaper than a step
             if known and any(not one & ~unknown for one in known):
@@ -139,8 +145,10 @@ def _finds_greedily(
     one. It treats a call that leaves the state unchanged as a read, and does not return
     to a state that it has reached with other unknown calls.
     """
-    required, seen = order.required, set[tuple[int, Hashable]]()
-    heap, order.work = [(0, 0, 0, first, first_key)], 0
+    required = order.required
+    seen = set[tuple[int, Hashable]]()
+    heap = [(0, 0, 0, first, first_key)]
+    order.work = 0
     while heap and len(seen) < MAX_STATES and order.work < MAX_WORK / 2:
         _, _, done, state, key = heappop(heap)
         if done & required == required:
@@ -164,7 +172,9 @@ class _PartialOrder:
     """Decides which actions may come next; sets of actions are bit masks."""
 
     def __init__(self, actions: Sequence[Action]) -> None:
-        self.actions, self.required, self.work = actions, 0, 0
+        self.actions = actions
+        self.required = 0
+        self.work = 0
         # Each unknown action, with the interchangeable one before it as a mask
         self.unknown: list[tuple[int, int]] = []
         latest: dict[Hashable, int] = {}
@@ -177,8 +187,10 @@ class _PartialOrder:
 
     def successors(self, done: int, state: Any) -> Iterator[tuple[int, Any, Hashable]]:
         """Yield (applied calls, model state, state key) for each possible next call."""
-        actions, left = self.actions, self.required & ~done
-        deadline, ready = NEVER, []
+        actions = self.actions
+        left = self.required & ~done
+        deadline = NEVER
+        ready = []
         while left:
             at = (left & -left).bit_length() - 1
             left &= left - 1

@@ -57,7 +57,8 @@ def _check_delivery(sends: Sequence[Call], polls: Sequence[Call]) -> Verdict:
     if not missing:
         return Verdict(PROPERTY, len(sends), len(sends))
     if lost := [message for message in missing if message.is_lost]:
-        send, poll = lost[0].send, lost[0].poll
+        send = lost[0].send
+        poll = lost[0].poll
         what = f"Lost write: in the end no node returns {_describe_offset(send)}:"
         return violation(PROPERTY, len(sends) - len(lost), len(sends), what, send, poll)
     first = missing[0]
@@ -91,7 +92,8 @@ def _missing_messages(
     last_answer = {(poll.node, key): poll for poll in answered for key in poll.args[0]}
     holders = _nodes_by_message(answered)
     for send in sends:
-        key, offset = send.args[0], send.result
+        key = send.args[0]
+        offset = send.result
         lacking = [node for node in last_poll if node not in holders[key, offset]]
         answers = (last_answer.get((node, key)) for node in lacking)
         empty = [poll for poll in answers if poll and not poll.result.get(key)]
@@ -215,7 +217,8 @@ class _Logs:
         for poll in self.polls:
             for key, pairs in poll.result.items():
                 seen = [(offset, poll) for offset, _ in pairs or ()]
-                last, start = latest.get((client(poll), key)), poll.args[0].get(key)
+                last = latest.get((client(poll), key))
+                start = poll.args[0].get(key)
                 if last and start == last[0] + 1:  # it continues
                     seen.insert(0, last)
                 yield from self._check_offsets(key, seen)

@@ -62,7 +62,9 @@ class _Wildcard:
 
     def __init__(self, order: bool = True) -> None:
         self.compared: list[object] = []
-        self.order, self.is_copied, self.is_hashed = order, False, False
+        self.order = order
+        self.is_copied = False
+        self.is_hashed = False
 
     def __lt__(self, other: object) -> bool:
         return self.order
@@ -95,7 +97,8 @@ class _Choice(_Wildcard):
 
     def __init__(self, skips: int, root: "_Choice | None" = None) -> None:
         super().__init__()
-        self.skips, self._root = skips, self if root is None else root
+        self.skips = skips
+        self._root = self if root is None else root
         self._value: list[object] = []
         self._items: dict[str, _Choice] = {}
 
@@ -179,7 +182,8 @@ class Model(NamedTuple):
 
     def _search(self, calls: list[Call], unobserved: list[Call] | None) -> list[Call]:
         """Search for a counterexample; see `_guess` for `unobserved`."""
-        actions, reads = [], self.reads
+        actions = []
+        reads = self.reads
         observed = {frozen(x.result): x.result for x in calls if x.outcome == "ok"}
         results: dict[str, dict[Hashable, Any]] = {one.verb: {} for one in calls}
         for call in calls:
@@ -307,8 +311,11 @@ class _Guesser:
         observed: Iterable[Any],
         unobserved: list[Call] | None,
     ) -> None:
-        self._model, self._call, self._state = model, call, state
-        self._observed, self._unobserved = observed, unobserved
+        self._model = model
+        self._call = call
+        self._state = state
+        self._observed = observed
+        self._unobserved = unobserved
         self.errors: list[Exception] = []
 
     def try_results(self, results: Iterable[Any]) -> Iterator[_NextState]:
@@ -465,17 +472,23 @@ class Register(NamedTuple):
         known = [_Access((-inf, 0), (-inf, 0), start, "write", frozen(self.first))]
         others = []
         ignored = [self.ignore] if isinstance(self.ignore, str) else self.ignore
-        read, write, cas = self.read, self.write, self.cas
+        read = self.read
+        write = self.write
+        cas = self.cas
         for one in intervals(calls):
-            call, verb = one.call, one.call.verb
+            call = one.call
+            verb = one.call.verb
             if verb == read:
                 if call.outcome != "ok":
                     continue
-                kind, value = "read", call.result
+                kind = "read"
+                value = call.result
             elif verb == write and call.args:
-                kind, value = "write", call.args[-1]
+                kind = "write"
+                value = call.args[-1]
             elif verb == cas and len(call.args) > 1 and _cas_result(call) != "?":
-                kind, value = "cas", call.args[-1]
+                kind = "cas"
+                value = call.args[-1]
             elif verb in (write, cas):
                 reason = (
                     f"A Register cannot interpret {call.said()}: it expects "
@@ -584,11 +597,13 @@ class _WriteIndex:
 
     def of(self, read: _Access) -> tuple[_Access | None, Any]:
         """Return a read's earliest candidate write, and when the last one ended."""
-        first, last_end = None, (-inf, -inf)
+        first = None
+        last_end = (-inf, -inf)
         for value in read.value, *self._unmodeled:
             known = self._writes.get(value)
             if known and (count := bisect_right(known[0], read.end, key=_begin_of)):
-                earliest, last_end = known[0][0], max(last_end, known[1][count - 1])
+                earliest = known[0][0]
+                last_end = max(last_end, known[1][count - 1])
                 if first is None or earliest.begin < first.begin:
                     first = earliest
         return first, last_end
@@ -627,7 +642,9 @@ def _reads_and_writes(
     accesses: list[_Access],
 ) -> tuple[list[_Access], list[_Access], list[_Access]]:
     """Return the reads, the possible writes and the acknowledged writes, by start."""
-    reads, writes, acknowledged = [], [], []
+    reads = []
+    writes = []
+    acknowledged = []
     for access in sorted(accesses, key=_begin_of):
         if access.kind == "read":
             reads.append(access)

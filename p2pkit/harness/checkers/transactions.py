@@ -75,7 +75,8 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
     >>> isolated(skew, "serializable").outcome
     'fails'
     """
-    claim, level = f"the transactions are {model}", MODELS[model]
+    claim = f"the transactions are {model}"
+    level = MODELS[model]
     history = _Transactions([one for one in calls if one.verb == "txn"], level)
     for forbidden_from, what, *numbers in history.anomalies():
         if level >= forbidden_from:
@@ -102,7 +103,8 @@ class _Transactions:
     """The transactions of a history, identified by their index in `calls`."""
 
     def __init__(self, calls: list[Call], level: int) -> None:
-        self.calls, self.level = calls, level
+        self.calls = calls
+        self.level = level
         self.numbers = {id(call): at for at, call in enumerate(calls)}
         self.writer: dict[Any, dict[Hashable, int]] = defaultdict(dict)  # by key, value
         # By key, writer
@@ -112,10 +114,11 @@ class _Transactions:
         self.edges: list[tuple[int, int, str, Any]] = []
         self.has_cross_reads = False  # whether any read what another wrote
         self.has_zeros = False
+        transactions = (x.result if x.outcome == "ok" else x.args[0] for x in calls)
         self.is_list = any(
             kind == "append" or isinstance(value, list)
-            for one in calls
-            for kind, _, value in (one.result if one.outcome == "ok" else one.args[0])
+            for one in transactions
+            for kind, _, value in one
         )
         for number, call in enumerate(calls):
             for kind, key, value in call.args[0]:
@@ -236,7 +239,8 @@ class _Transactions:
             unread = (b for x, b in self.writer[key].items() if (key, x) not in seen)
             self.edges += [(a, b, "ww", key) for b in unread for a in writers[-1:]]
         for number, key, _, read in self.reads:
-            writer, order = self.writer[key], longest[key][1]
+            writer = self.writer[key]
+            order = longest[key][1]
             later = order[len(read) :][:1] or [x for x in writer if x not in order]
             self.edges += [(number, writer[x], "rw", key) for x in later]
 

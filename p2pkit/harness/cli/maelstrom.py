@@ -24,8 +24,9 @@ if TYPE_CHECKING:
 EXIT_CODES = {"holds": 0, "fails": 1, "inconclusive": 2}
 """The exit status for each outcome, as in Maelstrom."""
 
-EXIT_USAGE, EXIT_INTERNAL = 254, 255
-"""The exit status if the test could not be run, and after a bug in p2pkit."""
+# The exit status if the test could not be run, and after a bug in p2pkit.
+EXIT_USAGE = 254
+EXIT_INTERNAL = 255
 
 
 @contextmanager

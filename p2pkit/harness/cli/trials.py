@@ -16,8 +16,9 @@ from p2pkit.harness.exhaustive import results as explorations
 from p2pkit.harness.reports import evidence
 from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 
-SEARCH_SEEDS, SEARCH_S = 10_000, 100.0
-"""Default limits, in seeds and seconds, for testing with a `Nemesis`."""
+# Default limits, in seeds and seconds, for testing with a `Nemesis`.
+SEARCH_SEEDS = 10_000
+SEARCH_S = 100.0
 
 _Selection = str | list[str] | None
 """The name or names of the trials to run; None for all."""
@@ -37,7 +38,8 @@ def run_trials(
         planned = seeds or trial.usual_seeds
         if is_search and seeds is None and trial.is_repeatable:
             say(f"{name}: trying up to {SEARCH_SEEDS:,} seeds, for {SEARCH_S:g} s")
-            planned, limits["within_s"] = SEARCH_SEEDS, SEARCH_S
+            planned = SEARCH_SEEDS
+            limits["within_s"] = SEARCH_S
         result = trial.seeds(planned, **limits)
         say(f"{name}: {result._replace(limits='')!r}")
         if result.tried and not result.failed and result.reached:
@@ -65,7 +67,8 @@ def run_trials(
 
 def explore_trials(file: Path, only: _Selection, bounds: list[str]) -> None:
     """Search each trial within the same bounds; write a page for each violation."""
-    failed, keywords = False, dict(map(_parse_bound, bounds))
+    failed = False
+    keywords = dict(map(_parse_bound, bounds))
     for name, trial in _trials_of(file, only).items():
         try:
             result = trial.explore(**keywords)
@@ -154,7 +157,8 @@ def _run_file(file: Path) -> dict[str, Any]:
 
 def _trials_in(value: Any) -> Iterator[Trial]:
     """Yield the trials in nested collections and class attributes."""
-    todo, seen = [value], set[int]()
+    todo = [value]
+    seen = set[int]()
     while todo:
         if isinstance(one := todo.pop(), Trial):
             yield one

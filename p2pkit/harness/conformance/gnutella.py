@@ -37,7 +37,12 @@ _servent_may = partial(_servent_must, is_must=False)
 class Kind(IntEnum):
     """The payload type of a Gnutella message."""
 
-    PING, PONG, BYE, PUSH, QUERY, HIT = 0x00, 0x01, 0x02, 0x40, 0x80, 0x81
+    PING = 0x00
+    PONG = 0x01
+    BYE = 0x02
+    PUSH = 0x40
+    QUERY = 0x80
+    HIT = 0x81
     UNKNOWN = 0x77
 
 
@@ -108,7 +113,8 @@ class Neighbor:
     """One connection to a servent, after the handshake."""
 
     def __init__(self, stream: socket.socket, numbers: Iterator[int]) -> None:
-        self.stream, self.numbers = stream, numbers
+        self.stream = stream
+        self.numbers = numbers
 
     def say(
         self, kind: Kind, data: bytes = b"", guid: bytes = b"", ttl: int = 3

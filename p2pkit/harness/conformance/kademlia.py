@@ -28,7 +28,8 @@ class KrpcPeer:
     """A client of the Mainline DHT node under test."""
 
     def __init__(self, line: Line) -> None:
-        self.line, self.port = line, line.port
+        self.line = line
+        self.port = line.port
 
     def ask(self, method: bytes, tid: bytes = b"", **arguments: Any) -> Fields:
         """Send a query and return the whole response, whether reply or error."""
@@ -80,7 +81,8 @@ def _describe(answer: Fields) -> str:
 KRPC: list[Rule] = []
 
 
-_must, _should = partial(add_rule, KRPC), partial(add_rule, KRPC, is_must=False)
+_must = partial(add_rule, KRPC)
+_should = partial(add_rule, KRPC, is_must=False)
 
 
 def _split_field(values: Fields, key: bytes, size: int) -> list[bytes]:

@@ -21,18 +21,21 @@ from p2pkit.harness.conformance.udp_client import STREAM_TIMEOUT_S, Line
 from p2pkit.protocols.swim.wire import lzw_decompress
 
 SWIM: list[Rule] = []
-_swim_must, _swim_should = (
-    partial(add_rule, SWIM),
-    partial(add_rule, SWIM, is_must=False),
-)
+_swim_must = partial(add_rule, SWIM)
+_swim_should = partial(add_rule, SWIM, is_must=False)
 
 
 # SWIM in memberlist's format: a type byte, then msgpack. A datagram may have a
 # checksum, be compressed, or hold several messages.
 
-PING, INDIRECT_PING, ACK, PUSH_PULL, COMPOUND, COMPRESSED, NACK, CRC = (
-    0, 1, 2, 6, 7, 9, 11, 12,
-)  # fmt: skip
+PING = 0
+INDIRECT_PING = 1
+ACK = 2
+PUSH_PULL = 6
+COMPOUND = 7
+COMPRESSED = 9
+NACK = 11
+CRC = 12
 
 
 class SwimPeer:

@@ -18,8 +18,9 @@ from p2pkit.harness.conformance.rules import (
     Deviation,
 )
 
-TIMEOUT_S, TRIES = 0.3, 4
-"""The timeout of a datagram request, and how many times it is sent."""
+# The timeout of a datagram request, and how many times it is sent.
+TIMEOUT_S = 0.3
+TRIES = 4
 
 T = TypeVar("T")
 
@@ -28,7 +29,9 @@ class Line:
     """A UDP socket that sends requests to one node."""
 
     def __init__(self, address: Address, asker: socket.socket) -> None:
-        self.address, self.socket, self.numbers = address, asker, count(1)
+        self.address = address
+        self.socket = asker
+        self.numbers = count(1)
         self.host, self.port = asker.getsockname()[:2]
 
     def ask(self, data: bytes, read: Callable[[bytes], T | None]) -> T:

@@ -24,7 +24,8 @@ from p2pkit.harness.trials.arguments import require_protocol
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.registry import describe
 
-DEFAULT_NODES, MIN_NODES = 10, 6
+DEFAULT_NODES = 10
+MIN_NODES = 6
 
 
 def check_contract(

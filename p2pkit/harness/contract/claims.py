@@ -87,7 +87,8 @@ class _Runner(ScriptRunner):
 
 def _run(contract: Contract, part: str, node: Actor, *args: Any) -> Script:
     """Run a script of the contract; raise `TypeError` if it cannot be trusted."""
-    script, what = getattr(contract, part)(node, *args), f"the contract's {part}"
+    script = getattr(contract, part)(node, *args)
+    what = f"the contract's {part}"
     if not isinstance(script, Generator):
         reason = f"{what} returned {brief(script)}: write a script, which yields calls"
         raise TypeError(reason)
@@ -110,7 +111,8 @@ class Cell:
     """One run: a cluster, its workload, and the writes that were acknowledged."""
 
     def __init__(self, cluster: Cluster, contract: Contract) -> None:
-        self.cluster, self.contract = cluster, contract
+        self.cluster = cluster
+        self.contract = contract
         self.rng = seeded(cluster.seed, "contract")
         self.check = partial(_run, contract, "check")
         self.writes: list[_Write] = []
@@ -134,7 +136,8 @@ class Cell:
 
     def begin(self, script: Callable[[Actor], Script], node: int) -> Future[Any]:
         """Start a script at a node; its result may be the `P2PError` that ended it."""
-        run, future = self.cluster.run, Future[Any]()
+        run = self.cluster.run
+        future = Future[Any]()
 
         def on_end(result: Any, error: Exception | None) -> None:
             if error is None or isinstance(error, P2PError):
@@ -143,10 +146,12 @@ class Cell:
                 future.set_exception(error)
 
         records = partial(run.trace.since, self._first_record)
-        config, now = run.task.config, run.carrier.now
+        config = run.task.config
+        now = run.carrier.now
         stage = Stage(run.records, config, self.rng, 0, {}, now, records)
         with run.carrier.lock:
-            actor, options = _Node(stage, node), self.cluster._options
+            actor = _Node(stage, node)
+            options = self.cluster._options
             runner = _Runner(run, options, stage, script(actor), on_end)
             runner.node = actor
             runner.resume()
@@ -197,7 +202,8 @@ class Cell:
 
     def judge(self, spread_s: float) -> dict[str, Verdict]:
         """Check each claim once; the new writes come last, as they may repair."""
-        contract, trace = self.contract, self.cluster.trace
+        contract = self.contract
+        trace = self.cluster.trace
         self._first_record = trace.let_go + len(trace)
         found = {"connected": check.connected(self.cluster)}
         if contract.check is not None:
@@ -218,7 +224,8 @@ class Cell:
 
     def judge_copies(self) -> Verdict:
         """Count the running nodes that store each write."""
-        contract, nodes = self.contract, self.alive()
+        contract = self.contract
+        nodes = self.alive()
         k = min(self._copies, len(nodes))
 
         def holds_each(node: Actor) -> Script:
@@ -254,7 +261,8 @@ class Cell:
 
     def idle_traffic(self) -> float:
         """Return the bytes per node and second, over a period of the longest timer."""
-        cluster, seconds = self.cluster, self.longest_timer_s()
+        cluster = self.cluster
+        seconds = self.longest_timer_s()
         cluster.advance(SETTLE_S)
         before = _sent_bytes(cluster)
         cluster.advance(seconds)
@@ -277,10 +285,12 @@ class Cell:
             cluster.advance(seconds)
             self.finish()
             return self.judge(self.spread_s())
-        deadline_s, spread_s = cluster.now() + seconds, 1.0
+        deadline_s = cluster.now() + seconds
+        spread_s = 1.0
         self.finish()
         while True:
-            is_last, found = cluster.now() >= deadline_s, self.judge(spread_s)
+            is_last = cluster.now() >= deadline_s
+            found = self.judge(spread_s)
             if is_last or all(one or x in excused for x, one in found.items()):
                 return found
             spread_s = min(2 * spread_s, SPREAD_S)
@@ -288,9 +298,11 @@ class Cell:
 
     def _read_all(self, claim: str, writes: list[_Write]) -> Verdict:
         """Read each write at other nodes, which take turns so that all of them read."""
-        nodes, wanted = self.alive(), self.contract.readers
+        nodes = self.alive()
+        wanted = self.contract.readers
         readers = max(wanted or len(nodes), len(nodes) // len(writes) + 1)
-        turns, todo = cycle(nodes), {one: list[_Write]() for one in nodes}
+        turns = cycle(nodes)
+        todo = {one: list[_Write]() for one in nodes}
         for write in writes:
             others = (one for one in turns if one != write.node)
             for one in islice(others, min(readers, len(nodes) - (write.node in todo))):

@@ -21,8 +21,10 @@ from p2pkit.harness.faults.aims import MAX_COPIES, AimInjector
 from p2pkit.harness.faults.nemesis import Nemesis
 from p2pkit.harness.trials.trial import Trial
 
-MIN_NEMESIS_ROUNDS, MAX_NEMESIS_ROUNDS, MIN_FAULTS = 4, 100, 10
-"""A nemesis draws several rounds of faults, as the triggers of one may never occur."""
+# A nemesis draws several rounds of faults, as the triggers of one may never occur.
+MIN_NEMESIS_ROUNDS = 4
+MAX_NEMESIS_ROUNDS = 100
+MIN_FAULTS = 10
 
 
 SLOW_UPLINK_BYTES_PER_S = 7_000
@@ -100,7 +102,8 @@ def _lose_disks(cell: Cell) -> None:
 
 
 def _turn_over(cell: Cell) -> None:
-    cluster, lasts_s = cell.cluster, 900.0
+    cluster = cell.cluster
+    lasts_s = 900.0
     model = Turnover(session=Memoryless(mean_s=900.0))
     first_ids = [one.id for one in cluster]
     if not has_fixed_topology(cluster.protocol_class, cell.contract):
@@ -126,11 +129,13 @@ def _slow_down_uplinks(cell: Cell) -> None:
 
 
 def _nemesis(cell: Cell) -> None:
-    cluster, faults = cell.cluster, 0
+    cluster = cell.cluster
+    faults = 0
     protocol: Any = cluster.protocol_class
     trial = _nemesis_trial(protocol, cell.contract, len(cluster))
     for rounds in range(1, MAX_NEMESIS_ROUNDS + 1):
-        mix, at_once = trial.mix(cell.rng.getrandbits(32)), (len(cluster) - 1) // 2
+        mix = trial.mix(cell.rng.getrandbits(32))
+        at_once = (len(cluster) - 1) // 2
         injector = AimInjector(cluster.run, mix.aims, cell.rng, at_once, MAX_COPIES)
         cell.work(mix.lasts_s)
         faults += sum(not FAULTS[one.do].sets_latency for one in injector.steps)

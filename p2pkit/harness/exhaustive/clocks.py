@@ -23,12 +23,14 @@ def are_timers_punctual(steps: Sequence[Transition]) -> bool:
 
     These are difference constraints, so the Bellman-Ford algorithm decides it.
     """
-    gaps, times_s = list(_minimum_gaps(steps)), [0.0] * (len(steps) + 1)
+    gaps = list(_minimum_gaps(steps))
+    times_s = [0.0] * (len(steps) + 1)
     for _ in times_s:
         is_settled = True
         for first, second, gap_s in gaps:
             if times_s[second] < times_s[first] + gap_s - TOLERANCE_S:
-                times_s[second], is_settled = times_s[first] + gap_s, False
+                times_s[second] = times_s[first] + gap_s
+                is_settled = False
         if is_settled:
             return True
     return False
@@ -53,7 +55,8 @@ def _minimum_gaps(steps: Sequence[Transition]) -> Iterator[tuple[int, int, float
         for since, wait_s in due.values():
             yield number, since, -wait_s
         if step.move.kind == "timer":
-            node, at = step.move.node, step.move.stimulus[1]
+            node = step.move.node
+            at = step.move.stimulus[1]
             since, wait_s = due[_key(node, step.before.nodes[node].timers[at])]
             yield since, number, wait_s
 

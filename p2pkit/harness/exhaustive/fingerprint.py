@@ -50,7 +50,9 @@ CONSTANT_TYPES = (
 )  # fmt: skip
 """Types whose instances do not change, so their identity stands for them."""
 
-_HEAP_TYPE, _IMMUTABLE_TYPE = 1 << 9, 1 << 8  # bits of CPython's ``type.__flags__``
+# Bits of CPython's ``type.__flags__``.
+_HEAP_TYPE = 1 << 9
+_IMMUTABLE_TYPE = 1 << 8
 _CONSTANTS: dict[int, Any] = {}  # keeps them alive, so that no id is reused
 
 Reader = Callable[[Any], Iterable[Any]]
@@ -94,7 +96,8 @@ class Fingerprinter:
         return _reader_of(kind)(value)
 
     def _walk(self, value: Any) -> None:
-        kind, tokens = type(value), self._tokens
+        kind = type(value)
+        tokens = self._tokens
         if kind in ATOMIC_TYPES:
             tokens.append(value)
         elif kind is tuple:
@@ -316,7 +319,8 @@ def global_ids(protocol: type) -> frozenset[int]:
 
 def hidden_state(functions: Iterable[Any]) -> list[bytes]:
     """Return fingerprints of some functions, and of the global containers they name."""
-    roots, found = [], []
+    roots = []
+    found = []
     for one in functions:
         function = getattr(one, "__wrapped__", one)
         names = function.__code__.co_names if isinstance(function, FunctionType) else ()

@@ -20,20 +20,26 @@ class BreadthFirst(Generic[S]):
     """
 
     def __init__(self, first: S, successors: Callable[[S], Iterable[S]]) -> None:
-        self._first, self._successors = first, successors
+        self._first = first
+        self._successors = successors
         self.parents: dict[S, S | None] = {first: None}
         self.depth = self.transitions = 0
 
     def __iter__(self) -> Iterator[S]:
         yield self._first
-        parents, level, depth = self.parents, [self._first], 0
+        parents = self.parents
+        level = [self._first]
+        depth = 0
         while level:
-            current, level, depth = level, [], depth + 1
+            current = level
+            level = []
+            depth = depth + 1
             for state in current:
                 for after in self._successors(state):
                     self.transitions += 1
                     if after not in parents:
-                        parents[after], self.depth = state, depth
+                        parents[after] = state
+                        self.depth = depth
                         level.append(after)
                         yield after
 

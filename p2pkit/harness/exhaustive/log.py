@@ -11,9 +11,10 @@ from p2pkit.harness.exhaustive.node import Output
 from p2pkit.observe.calls import Call
 from p2pkit.observe.values import copied
 
-ENTRY_S, TIMED_ENTRY_S = 1e-3, 1e-6
-"""Time added for each entry, so that times show their order: enough to be printed, or
-too little to disturb a shared clock."""
+# Time added for each entry, so that times show their order: enough to be printed, or
+# too little to disturb a shared clock.
+ENTRY_S = 1e-3
+TIMED_ENTRY_S = 1e-6
 
 
 class Log:
@@ -22,7 +23,8 @@ class Log:
     __slots__ = ("_before", "_entry", "_extensions")
 
     def __init__(self, before: "Log | None" = None, entry: Any = None) -> None:
-        self._before, self._entry = before, entry
+        self._before = before
+        self._entry = entry
         self._extensions: dict[Any, Log] = {}
 
     def plus(self, node: int, at_s: float | None, output: Output) -> "Log":
@@ -34,7 +36,8 @@ class Log:
         return longer
 
     def _entries(self) -> Iterator[tuple[int, int, float, Output]]:
-        entries, log = [], self
+        entries = []
+        log = self
         while log._before is not None:
             entries.append(log._entry)
             log = log._before
@@ -46,7 +49,8 @@ class Log:
 
     def history(self) -> list[Call]:
         """Return the calls, in order of invocation."""
-        calls, pending = list[Call](), dict[tuple[int, int], int]()
+        calls = list[Call]()
+        pending = dict[tuple[int, int], int]()
         for number, node, at_s, (kind, *fields) in self._entries():
             if kind == "begin":
                 slot, verb, args = fields

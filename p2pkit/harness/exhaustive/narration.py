@@ -21,7 +21,8 @@ _VERBS = {"restart": "restarts", "crash": "crashes", "join": "joins"}
 
 def describe(setup: Setup, steps: Sequence[Transition]) -> list[str]:
     """Return one line for each step: what happens, and what properties see of it."""
-    lines, calls = [], dict[tuple[int, int], str]()
+    lines = []
+    calls = dict[tuple[int, int], str]()
     for step, is_copy in zip(steps, _copies(steps), strict=True):
         line = _action(setup, step) + " again" * is_copy
         if step.reaction and step.reaction.choices:
@@ -32,7 +33,8 @@ def describe(setup: Setup, steps: Sequence[Transition]) -> list[str]:
 
 def _copies(steps: Sequence[Transition]) -> Iterator[bool]:
     """Yield for each step whether it delivers a message more often than it was sent."""
-    sent, received = Counter[Message](), Counter[Message]()
+    sent = Counter[Message]()
+    received = Counter[Message]()
     for step in steps:
         message = _delivered(step)
         yield bool(message and received[message] >= max(1, sent[message]))
@@ -49,7 +51,8 @@ def _delivered(step: Transition) -> Message | None:
 
 def _action(setup: Setup, step: Transition) -> str:
     kind, node, stimulus, *_ = step.move
-    name, own = setup.names[node], step.before.nodes[node]
+    name = setup.names[node]
+    own = step.before.nodes[node]
     if stimulus[0] == "receive":
         content = _content(setup, stimulus[2])
         if len(content) > MAX_MESSAGE_LENGTH:
@@ -72,7 +75,9 @@ def _action(setup: Setup, step: Transition) -> str:
 
 def _effects(step: Transition, calls: dict[tuple[int, int], str]) -> Iterator[str]:
     """Yield a step's events and results; `calls` keeps the pending calls' methods."""
-    for kind, *fields in step.reaction.outputs if step.reaction else ():
+    if not step.reaction:
+        return
+    for kind, *fields in step.reaction.outputs:
         value = fields[-1].value
         if kind == "begin":
             calls[step.move.node, fields[0]] = fields[1]
@@ -106,7 +111,9 @@ def _content(setup: Setup, data: bytes) -> str:
 
 def draw(setup: Setup, steps: Sequence[Transition]) -> SpaceTime:
     """Draw the messages that arrive or are delayed, and mark the other steps."""
-    arrows, notes, names = list[Arrow](), list[Note](), setup.names
+    arrows = list[Arrow]()
+    notes = list[Note]()
+    names = setup.names
     sent_at: dict[Message, list[int]] = {}
     held: dict[Message, Arrow] = {}
     for number, step in enumerate(steps, 1):
@@ -129,8 +136,9 @@ def draw(setup: Setup, steps: Sequence[Transition]) -> SpaceTime:
         else:
             what = stimulus[1] if kind == "call" else _VERBS.get(kind, kind)
             notes.append(Note(number, f"{names[node]} {what}", number))
-        for message in step.reaction.sent if step.reaction else ():
-            sent_at.setdefault(message, []).append(number)
+        if step.reaction:
+            for message in step.reaction.sent:
+                sent_at.setdefault(message, []).append(number)
     return SpaceTime(_StepChart([*arrows, *held.values()], names, notes, len(steps)))
 
 
@@ -142,7 +150,8 @@ class _StepChart(Chart):
     ) -> None:
         self._steps = steps
         super().__init__(arrows, lanes, max(1, len(arrows)), notes)
-        self._begin_s, self._span_s = 0.0, steps * 1.08 + 0.5  # room for a last note
+        self._begin_s = 0.0
+        self._span_s = steps * 1.08 + 0.5  # room for a last note
         self._levels = self._note_levels()
 
     def _is_visible(self, note: Note) -> bool:
@@ -157,7 +166,8 @@ class _StepChart(Chart):
         return [mark, text(x, y - 7, label, 10, "middle", "#7a5a1e")]
 
     def _draw_axis(self) -> list[str]:
-        every, y = int(nice_step(max(1.0, self._steps / 20))), self._bottom + 17
+        every = int(nice_step(max(1.0, self._steps / 20)))
+        y = self._bottom + 17
         numbers = range(every, self._steps + 1, every)
         ticks = [text(self.x(x), y, str(x), 10, "middle", "#555555") for x in numbers]
         return [*ticks, text(self._left, y + 16, "step", color="#555555")]

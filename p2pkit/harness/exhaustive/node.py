@@ -36,7 +36,9 @@ Output = tuple[Any, ...]
 """What properties can see of a step: ``("event", event)``, ``("begin", slot, method,
 arguments)`` or ``("end", slot, outcome, result)``. A slot numbers a pending call."""
 
-NEW, ALIVE, DEAD = "new", "alive", "dead"
+NEW = "new"
+ALIVE = "alive"
+DEAD = "dead"
 
 
 class Unsupported(BaseException):  # which neither a protocol nor a property catches
@@ -59,7 +61,8 @@ class ModelContext:
     epoch_s = 1_735_689_600.0  # as in a simulation
 
     def __init__(self, spec: NodeSpec) -> None:
-        self.me, self._spec = spec.me, spec
+        self.me = spec.me
+        self._spec = spec
         self.rng = ModelRandom(f"{spec.seed}/{spec.me.address}")
         self.timers = Timers()
         self.sent: list[Message] = []
@@ -77,7 +80,8 @@ class ModelContext:
 
     def send(self, to: Address, message: Any) -> None:
         """Send a message; one to an unknown address is lost."""
-        data, indices = self._spec.protocol.codec.encode(message), self._spec.indices
+        data = self._spec.protocol.codec.encode(message)
+        indices = self._spec.indices
         self.reached.add(("messages", type(message).__name__))
         if to in indices and len(data) <= MAX_DATAGRAM_BYTES:
             self.sent.append((indices[self.me.address], indices[to], bytes(data)))
@@ -103,16 +107,20 @@ class ModelNode:
     has_exact_fingerprint = True  # whether nodes with equal ones are interchangeable
 
     def __init__(self, spec: NodeSpec) -> None:
-        self.spec, self.ctx = spec, ModelContext(spec)
+        self.spec = spec
+        self.ctx = ModelContext(spec)
         self.protocol: Any = None
-        self.status, self.is_joining = NEW, False
+        self.status = NEW
+        self.is_joining = False
         self.crash: Crashed | None = None
         self._calls: dict[int, str] = {}  # the methods of the pending calls, by slot
 
     def apply(self, stimulus: Input, choices: Sequence[int] = ()) -> None:
         """Handle one input; `ctx` then holds what the node did."""
-        ctx, kind = self.ctx, stimulus[0]
-        ctx.sent, ctx.outputs = [], []
+        ctx = self.ctx
+        kind = stimulus[0]
+        ctx.sent = []
+        ctx.outputs = []
         ctx.rng.begin_step(choices, is_delivery=kind == "receive")
         try:
             getattr(self, f"on_{kind}")(*stimulus[1:])
@@ -134,7 +142,8 @@ class ModelNode:
         rng.ids = rng.rounds = 0
         rng.begin_step(None, is_delivery=False)
         self.protocol = self.spec.protocol(self.ctx, self.spec.config)
-        rng.ids, rng.rounds = max(rng.ids, before[0]), max(rng.rounds, before[1])
+        rng.ids = max(rng.ids, before[0])
+        rng.rounds = max(rng.rounds, before[1])
         self.status = ALIVE
 
     def on_join(self, contacts: Sequence[Address]) -> None:
@@ -161,7 +170,9 @@ class ModelNode:
         for slot in list(self._calls):
             self._end_call(slot, "unknown", "the node was killed")
         self.close()
-        self.protocol, self.status, self.is_joining = None, DEAD, False
+        self.protocol = None
+        self.status = DEAD
+        self.is_joining = False
         self.ctx.timers = Timers(self.ctx.timers.now_s)
 
     def on_receive(self, sender: int, data: bytes) -> None:
@@ -230,7 +241,8 @@ class ModelNode:
 
     def fingerprint(self) -> bytes:
         """Return a hash of all that the node's future depends on, or raise `Opaque`."""
-        ctx, named = self.ctx, global_ids(self.spec.protocol)
+        ctx = self.ctx
+        named = global_ids(self.spec.protocol)
         own = self.status, self.is_joining, self.crash, self._calls
         state = self.protocol, ctx.timers, ctx.rng.ids, ctx.rng.rounds, own
         return Fingerprinter((self, ctx, ctx.rng, self.spec.config), named).digest(

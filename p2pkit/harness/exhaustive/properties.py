@@ -51,12 +51,15 @@ class ClusterView:
     """One state, with the parts of `Cluster` that only read."""
 
     def __init__(self, system: System, state: State) -> None:
-        self._system, self._state = system, state
+        self._system = system
+        self._state = state
         self._answers: dict[Question, Any] = {}  # in the order of reading
         self._own_calls: list[Call] = []
         spec = system.setup.specs[0]
-        self.protocol_class, self.config = spec.protocol, spec.config
-        self.seed, self.addresses = spec.seed, list(spec.indices)
+        self.protocol_class = spec.protocol
+        self.config = spec.config
+        self.seed = spec.seed
+        self.addresses = list(spec.indices)
         self._state_reads = false_passes.StateReads(spec.protocol)
         self._nodes = [NodeView(self, index) for index in range(len(state.nodes))]
 
@@ -97,7 +100,8 @@ class ClusterView:
         return TraceView(self)
 
     def _trace_of(self, kinds: list[type]) -> Trace:
-        tracking, trace = self._system.tracking, Trace()
+        tracking = self._system.tracking
+        trace = Trace()
         if not all(map(tracking.has_event, kinds)):
             tracking.events.update(kinds)
             raise Untracked
@@ -200,10 +204,13 @@ class NodeView:
     is_attacker = False
 
     def __init__(self, cluster: ClusterView, index: int) -> None:
-        self._cluster, self._index = cluster, index
+        self._cluster = cluster
+        self._index = index
         setup = cluster._system.setup
         me = setup.specs[index].me
-        self.name, self.id, self.address = setup.names[index], Id(me.id), me.address
+        self.name = setup.names[index]
+        self.id = Id(me.id)
+        self.address = me.address
 
     @property
     def state(self) -> str:
@@ -260,9 +267,12 @@ class Property:
     def __init__(
         self, claim: judging.Claim, system: System, *, is_invariant: bool
     ) -> None:
-        self._claim, self._system, self.is_invariant = claim, system, is_invariant
+        self._claim = claim
+        self._system = system
+        self.is_invariant = is_invariant
         self._tree: dict[Hashable, Any] = {}
-        self.undecided, self.unsupported = "It was never evaluated.", ""
+        self.undecided = "It was never evaluated."
+        self.unsupported = ""
         self.reads_nodes = False
 
     def verdict(self, state: State) -> Verdict | None:
@@ -287,13 +297,15 @@ class Property:
             raise Unsupported(_REMEMBERS)
         if view._state_reads.is_mistaken:
             raise Unsupported(view._state_reads.caveat)
-        below, key = self._tree, None
+        below = self._tree
+        key = None
         for question, answer in view._answers.items():
             self.reads_nodes |= question[0] == "call"
             branch = below.setdefault(key, _Branch(question, {}))
             if type(branch) is not _Branch or branch.question != question:
                 raise Unsupported(_REMEMBERS)
-            below, key = branch.below, answer
+            below = branch.below
+            key = answer
         below[key] = verdict
         if verdict.total:
             self.undecided = ""

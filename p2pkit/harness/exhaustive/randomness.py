@@ -42,7 +42,9 @@ class ModelRandom(random.Random):
 
         Without `choices`, they are drawn like other values.
         """
-        self._choices, self._is_delivery, self._draws = choices, is_delivery, 0
+        self._choices = choices
+        self._is_delivery = is_delivery
+        self._draws = 0
         self.options: list[int] = []  # of each small choice so far
 
     def random(self) -> float:
@@ -73,7 +75,8 @@ class ModelRandom(random.Random):
             return self.getrandbits(n.bit_length() + 32) % n
         if n > MAX_OPTIONS or not self._can_choose():
             return self._draw(53) % n
-        at, choices = len(self.options), self._choices or ()
+        at = len(self.options)
+        choices = self._choices or ()
         self.options.append(n)
         return choices[at] % n if at < len(choices) else 0
 

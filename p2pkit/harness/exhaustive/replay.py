@@ -57,7 +57,9 @@ def replay(setup: Setup, keys: Sequence[str]) -> Replayed:
 
 
 def _follow(system: System, keys: Sequence[str]) -> Replayed:
-    properties, state, steps = properties_of(system), system.first, list[Transition]()
+    properties = properties_of(system)
+    state = system.first
+    steps = list[Transition]()
     invariants = [one for one in properties if one.is_invariant]
     while True:
         verdicts = crash_verdict(system, state), *(x.verdict(state) for x in invariants)
@@ -115,7 +117,8 @@ def fails_for_good(
     lasts_s = system.setup.trial.lasts_s
     wait_s = max(lasts_s, EVENTUAL_S) if "is_eventual" in verdict.evidence else lasts_s
     until_s = state.nodes[0].now_s + wait_s
-    repaired, steps = set() if repaired is None else repaired, list[Transition]()
+    repaired = set() if repaired is None else repaired
+    steps = list[Transition]()
     for step in islice(system.calm_run(state), MAX_SETTLING_STEPS):
         steps.append(step)
         after = step.after

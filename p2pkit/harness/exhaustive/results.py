@@ -35,7 +35,9 @@ class Counterexample:
 
     def __init__(self, setup: Setup, run: Replayed) -> None:
         assert run.verdict is not None
-        self._setup, self._run, self.verdict = setup, run, run.verdict
+        self._setup = setup
+        self._run = run
+        self.verdict = run.verdict
         self._shown = [*run.steps, *run.settling[:MAX_SETTLING_SHOWN]]
         self._lines = narration.describe(setup, self._shown)
         self.steps = self._lines[: len(run.steps)]

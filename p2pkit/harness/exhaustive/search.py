@@ -36,8 +36,9 @@ from p2pkit.harness.support import validation, watchdog
 WALK_SHARE = 0.2
 """Share of the time, and of the memory, that is left for random walks."""
 
-MIN_WALK_STEPS, WALK_DEPTH_FACTOR = 30, 3
-"""A random walk takes this many steps, or this multiple of the depth reached."""
+# A random walk takes this many steps, or this multiple of the depth reached.
+MIN_WALK_STEPS = 30
+WALK_DEPTH_FACTOR = 3
 
 CHECK_S = 0.1
 """Time between two checks of the memory, and two updates of the progress bar."""
@@ -100,7 +101,9 @@ class _Limits:
     """The time and the memory of a search, and its progress bar."""
 
     def __init__(self, within_s: float, memory_bytes: float, bar: Any) -> None:
-        self._within_s, self._memory_bytes, self._bar = within_s, memory_bytes, bar
+        self._within_s = within_s
+        self._memory_bytes = memory_bytes
+        self._bar = bar
         self._began_s = self._checked_s = monotonic()
         self._first_bytes = _used_bytes()
 
@@ -145,13 +148,17 @@ class _Search:
         *,
         knows_clocks: bool,
     ) -> None:
-        self._setup, self._tables, self._limits = setup, tables, limits
+        self._setup = setup
+        self._tables = tables
+        self._limits = limits
         self._knows_clocks = knows_clocks
         self._tracking = Tracking(history=setup.workload.reads_history)
         self._tracking.arrivals = not setup.bounds.duplicates
         self._class_state = false_passes.class_state(setup.trial.protocol)
         self._globals = self._global_state()
-        self._cut_off, self._walks, self._is_interrupted = "", 0, False
+        self._cut_off = ""
+        self._walks = 0
+        self._is_interrupted = False
         self._begin()
 
     def _global_state(self) -> list[bytes]:
@@ -168,21 +175,25 @@ class _Search:
 
     def run(self) -> Exploration:
         """Search until a violation, the last state or a limit."""
-        found, states, depth = None, 0, 0
+        found = None
+        states = 0
+        depth = 0
         try:
             try:
                 found = self._restarting(self._breadth_first)
             except _CutOff as limit:
                 self._cut_off = f"It reached the limit {limit}."
             finally:
-                states, depth = len(self._graph.parents), self._graph.depth
+                states = len(self._graph.parents)
+                depth = self._graph.depth
             if self._cut_off:
                 with suppress(_CutOff):
                     found = self._restarting(partial(self._walk, depth))
         except KeyboardInterrupt as error:
             if isinstance(error, watchdog.Stuck):
                 raise
-            self._cut_off, self._is_interrupted = "It was interrupted.", True
+            self._cut_off = "It was interrupted."
+            self._is_interrupted = True
         return self._result(found, states, depth)
 
     def _restarting(self, search: Any) -> Replayed | None:
@@ -196,7 +207,8 @@ class _Search:
 
     def _successors(self, state: State) -> list[State]:
         self._limits.check(1 - WALK_SHARE, self._graph)
-        outcomes, moves = self._system.outcomes, self._system.moves(state)
+        outcomes = self._system.outcomes
+        moves = self._system.moves(state)
         return [after for move in moves for _, after in outcomes(state, move)]
 
     def _breadth_first(self) -> Replayed | None:
@@ -207,7 +219,8 @@ class _Search:
 
     def _walk(self, depth: int) -> Replayed | None:
         """Try random runs within the bounds; they reach deeper, but not everywhere."""
-        system, rng = self._system, seeded(self._setup.bounds.seed, "walks")
+        system = self._system
+        rng = seeded(self._setup.bounds.seed, "walks")
         while True:
             self._walks += 1
             path = [system.first]
@@ -272,7 +285,8 @@ class _Search:
         if self._walks:
             reasons.insert(1, f"Random walks after that: {self._walks:,}.")
         if found and self._needs_inaccurate_clocks(found, reached):
-            reasons, found = [self._describe_doubtful(found)], None
+            reasons = [self._describe_doubtful(found)]
+            found = None
         return Exploration(
             bounds=self._setup.bounds,
             states=states,
@@ -329,7 +343,8 @@ class _Search:
                 yield f"Equal states were not merged, as a {name} cannot be compared."
 
     def _not_modeled(self, reached: frozenset[tuple[str, str]]) -> Iterator[str]:
-        trial, bounds = self._setup.trial, self._setup.bounds
+        trial = self._setup.trial
+        bounds = self._setup.bounds
         yield from bounds.not_modeled()
         if ("clock", "read") in reached and bounds.until_s is None:
             yield "clock readings between two timers (see until_s)"

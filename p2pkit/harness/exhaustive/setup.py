@@ -75,7 +75,8 @@ def setup_of(trial: Any, bounds: Bounds) -> Setup:
     options = trial.settings | {"carrier": "virtual", "progress": "none"}
     options = unambiguous(Cluster.__init__, trial.protocol, options)
     with Cluster(trial.protocol, bounds.nodes, seed=bounds.seed, **options) as cluster:
-        run, config = cluster.run, cluster.config
+        run = cluster.run
+        config = cluster.config
     indices = {one.address: one.index for one in run.records}
     specs = [
         NodeSpec(trial.protocol, config, Contact(x.id, x.address), indices, bounds.seed)

@@ -90,7 +90,9 @@ class System:
     def __init__(
         self, setup: Setup, tables: list[NodeTable], tracking: Tracking
     ) -> None:
-        self.setup, self.tables, self.tracking = setup, tables, tracking
+        self.setup = setup
+        self.tables = tables
+        self.tracking = tracking
         self.bounds = bounds = setup.bounds
         self.network = networks.AnyOrder()
         if bounds.late is not None:
@@ -133,7 +135,8 @@ class System:
     def _punctual_timers(self, state: State, end_s: float) -> Iterator[Move]:
         """Yield the timers that are due on the shared clock, or else its next step."""
         _, network, _, budget = state
-        now_s, tick_s = state.nodes[0].now_s, self.bounds.tick_s or inf
+        now_s = state.nodes[0].now_s
+        tick_s = self.bounds.tick_s or inf
         timers = _next_timers(state)
         due = [(node, at) for wait_s, node, at in timers if wait_s <= 0]
         for node, at in due:
@@ -172,7 +175,8 @@ class System:
     def outcomes(self, state: State, move: Move) -> list[tuple[Reaction | None, State]]:
         """Return the states that a step leads to: one for each random choice."""
         kind, node, stimulus, network, budget = move
-        nodes, log = state.nodes, state.log
+        nodes = state.nodes
+        log = state.log
         if kind == "clock":
             nodes = self._with_clocks(nodes, node, stimulus[1])
             return [(None, State(nodes, network, log, budget))]
@@ -222,7 +226,8 @@ class System:
 
     def calm_run(self, state: State, until_s: float = inf) -> Iterator[Transition]:
         """Yield the steps of a run, until nothing is pending or n00 reads `until_s`."""
-        queue, rng = deque(self.network.undelivered(state.network)), seeded("calm")
+        queue = deque(self.network.undelivered(state.network))
+        rng = seeded("calm")
         empty = self.network.empty
         while True:
             if queue:
@@ -252,7 +257,8 @@ class System:
 
     def _warm_up(self) -> State:
         """Return the first state: the nodes have joined, and run for `warm_up_s`."""
-        bounds, workload = self.bounds, self.setup.workload
+        bounds = self.bounds
+        workload = self.setup.workload
         budget = Budget(workload.first, bounds.timers, bounds.restarts, bounds.crashes)
         nodes = tuple(table.first for table in self.tables)
         state = State(nodes, self.network.empty, Log(), budget)

@@ -48,8 +48,11 @@ class NodeState:
         key: bytes | None,
         origin: "tuple[NodeState, Input, Choices] | None",
     ) -> None:
-        self.key, self.origin, self.is_verified = key, origin, False
-        self.status, self.is_joining = node.status, node.is_joining
+        self.key = key
+        self.origin = origin
+        self.is_verified = False
+        self.status = node.status
+        self.is_joining = node.is_joining
         self.crash: Crashed | None = node.crash
         timers = node.ctx.timers
         self.now_s = timers.now_s
@@ -77,7 +80,8 @@ class NodeTable:
     """
 
     def __init__(self, build: Callable[[], ModelNode], *, merges: bool = True) -> None:
-        self._build, self._merges = build, merges
+        self._build = build
+        self._merges = merges
         self._states: dict[bytes, NodeState] = {}
         self._live = OrderedDict[NodeState, ModelNode]()
         self._inspected: set[NodeState] = set()
@@ -112,7 +116,8 @@ class NodeTable:
         node = self._take(state)
         self.steps_run += 1
         node.apply(stimulus, prefix)
-        ctx, options = node.ctx, node.ctx.rng.options
+        ctx = node.ctx
+        options = node.ctx.rng.options
         choices = prefix + (0,) * (len(options) - len(prefix))
         self.reached |= ctx.reached
         if ctx.rng.has_fixed_draws:
@@ -188,7 +193,8 @@ class NodeTable:
         """Return a node in this state, which the caller may change."""
         if (node := self._live.pop(state, None)) is not None:
             return node
-        steps, earlier = [], state
+        steps = []
+        earlier = state
         while earlier.origin is not None:
             earlier, *step = earlier.origin
             steps.append(step)

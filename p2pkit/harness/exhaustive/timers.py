@@ -64,7 +64,9 @@ class Timers:
 
     def take(self, index: int) -> Callable[[], object]:
         """Advance the clock to a timer, and return its callback."""
-        timer, zone, fired = self.pending[index], self._zone, index + 1
+        timer = self.pending[index]
+        zone = self._zone
+        fired = index + 1
         earliest = [min(column) for column in zip(*zone[1:], strict=True)]
         for row in zone:  # it is due no later than any other
             via = row[fired]

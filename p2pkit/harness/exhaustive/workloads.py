@@ -55,7 +55,8 @@ class DrawnCalls:
     ) -> None:
         self.first: Hashable = calls, 0  # calls left, and draws used
         self.verbs: Sequence[str] = sorted(draws) if calls else ()
-        self._nodes, self._next = nodes, dict[Any, list[NextCall]]()
+        self._nodes = nodes
+        self._next = dict[Any, list[NextCall]]()
         self._inputs = [
             _distinct_inputs(verb, draws[verb], calls, seed, bind)
             for verb in self.verbs
@@ -68,9 +69,10 @@ class DrawnCalls:
         """Return the calls that may come next."""
         if state not in self._next:
             left, used = state
+            choices = self._inputs if left else ()
             self._next[state] = [
                 NextCall(node, one, (left - 1, max(used, at + (len(inputs) > 1))))
-                for inputs in (self._inputs if left else ())
+                for inputs in choices
                 for at, one in enumerate(inputs[: used + 1])
                 for node in range(self._nodes)
             ]
@@ -91,7 +93,8 @@ def _distinct_inputs(
 class ListedCalls:
     """The calls that the user lists, each at most once and in any order."""
 
-    reads_history, not_modeled = False, ""
+    reads_history = False
+    not_modeled = ""
 
     def __init__(self, calls: Sequence[Any], nodes: int, bind: Bind) -> None:
         wanted = f'a call is like (0, "write", 5), with a node from 0 to {nodes - 1}'
@@ -127,7 +130,10 @@ class ClientCalls:
         self, client: Client, calls: int, nodes: int, seed: int, bind: Bind
     ) -> None:
         self.first: Hashable = calls
-        self._client, self._nodes, self._seed, self._bind = client, nodes, seed, bind
+        self._client = client
+        self._nodes = nodes
+        self._seed = seed
+        self._bind = bind
         self._next: dict[tuple[int, Log], list[NextCall]] = {}
 
     def next_calls(self, state: Any, log: Log) -> Sequence[NextCall]:

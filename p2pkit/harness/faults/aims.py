@@ -88,7 +88,8 @@ class Aim(msgspec.Struct, frozen=True):
         is_fault = self.do in list(FAULTS)
         require(is_fault, f"an Aim injects one of {', '.join(FAULTS)}", self.do)
         self.signals()
-        node, fault = self.node, FAULTS[self.do]
+        node = self.node
+        fault = FAULTS[self.do]
         is_node = node is None or is_integer(node) or isinstance(node, Mapping)
         is_node |= callable(node) and not isinstance(node, type)
         wanted = 'node must be a state such as {"role": "leader"}, a function, an index'
@@ -136,7 +137,9 @@ class _ActiveFault:
     """A fault that is in effect."""
 
     def __init__(self, place: int, began_s: float, end: EndFault) -> None:
-        self.index, self.began_s, self.end = place, began_s, end
+        self.index = place
+        self.began_s = began_s
+        self.end = end
         self.timer: ScheduleRunner | None = None
 
 
@@ -156,9 +159,13 @@ class AimInjector:
         at_once: int,
         max_copies: float = inf,
     ) -> None:
-        self.run, self.aims, self.rng, self.at_once = run, aims, rng, at_once
+        self.run = run
+        self.aims = aims
+        self.rng = rng
+        self.at_once = at_once
         self._copies_left = max_copies
-        self.steps, self.hits = list[Step](), [0] * len(aims)
+        self.steps = list[Step]()
+        self.hits = [0] * len(aims)
         self._injected = [list[Step]() for _ in aims]
         self._began_s = run.carrier.now()
         self._armed: dict[Signal, list[int]] = {}
@@ -195,7 +202,8 @@ class AimInjector:
                 self._trigger(number, node, peer)
 
     def _trigger(self, number: int, node: int | None, peer: int | None) -> None:
-        aim, rng = self.aims[number], self.rng
+        aim = self.aims[number]
+        rng = self.rng
         # A fault of messages in flight can hit each message of a broadcast.
         link = (node, peer) if FAULTS[aim.do].reschedules_messages else None
         pending = self._pending[number]
@@ -253,7 +261,8 @@ class AimInjector:
         return all(name in state and state[name] == wanted[name] for name in wanted)
 
     def _arguments(self, aim: Aim, victim: int, peer: int | None) -> tuple[Any, ...]:
-        fault, rng = FAULTS[aim.do], self.rng
+        fault = FAULTS[aim.do]
+        rng = self.rng
         rest = [one for one in range(len(self.run.records)) if one != victim]
         nodes = [victim][: fault.nodes]
         if fault.nodes is None:
@@ -269,7 +278,9 @@ class AimInjector:
 
     def _inject(self, number: int, link: Any, step: Step) -> None:
         self._pending[number].discard(link)
-        aim, fault, records = self.aims[number], FAULTS[step.do], self.run.records
+        aim = self.aims[number]
+        fault = FAULTS[step.do]
+        records = self.run.records
         if fault.takes_node_down:
             down = {one.index for one in records if one.state != "alive"}
             active = (self.steps[one.index] for one in self._active.values())

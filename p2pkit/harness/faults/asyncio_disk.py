@@ -61,7 +61,8 @@ class _FolderDisk(Durability):
     """Follows the files and the syncs of one node's program."""
 
     def __init__(self, process: Process) -> None:
-        self._loop, self._folder = process.loop, process.make_folder().resolve()
+        self._loop = process.loop
+        self._folder = process.make_folder().resolve()
         # A hard link keeps a replaced file readable, and its inode from being reused.
         self._links = Path(tempfile.mkdtemp(".links", dir=self._folder.parent))
         self._files: dict[int, File] = {}  # by inode, in order of creation

@@ -27,8 +27,9 @@ from p2pkit.core import ClusterError, Event, Protocol, RemoteProtocolError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.harness.support.node_state import simulation_of
 
-LOST_SHARE, TORN_SHARE = 0.4, 0.45
-"""Probabilities that a file loses all its unsynced bytes, or only the last ones."""
+# Probabilities that a file loses all its unsynced bytes, or only the last ones.
+LOST_SHARE = 0.4
+TORN_SHARE = 0.45
 
 TORN_NODES = WeakKeyDictionary[ClusterRun, set[int]]()
 """The nodes that a ``tear`` has struck, by run; it misses one that does not sync."""
@@ -45,7 +46,8 @@ class File:
     """A file, under whichever name; `read` returns its current bytes."""
 
     def __init__(self, read: Callable[[], bytes]) -> None:
-        self.read, self.synced = read, b""
+        self.read = read
+        self.synced = b""
         self.was_emptied = False  # since the last sync
 
     def after_failure(self, rng: Rng) -> bytes:
@@ -119,11 +121,13 @@ class Durability:
         list_files: Callable[[], Listing],
         abort: Callable[[Callable[[], None]], None],
     ) -> None:
-        self._list_files, self._abort = list_files, abort
+        self._list_files = list_files
+        self._abort = abort
         self._durable: Listing = {}
         self._changes: list[_Change] = []  # since then; the first is not durable
         self._on_sync: Callable[[], None] | None = None
-        self._syncs, self._unsupported = 0, ""  # or why the files cannot be followed
+        self._syncs = 0
+        self._unsupported = ""  # or why the files cannot be followed
 
     def note_names(self) -> Listing:
         """Record and return the current names; call it before each change of them."""
@@ -140,9 +144,11 @@ class Durability:
         listing = self.note_names()
         if targets is None:
             self._changes.clear()
-        for one in listing.values() if targets is None else targets:
+        flushed = listing.values() if targets is None else targets
+        for one in flushed:
             if isinstance(one, File):
-                one.synced, one.was_emptied = one.read(), False
+                one.synced = one.read()
+                one.was_emptied = False
             elif isinstance(one, Directory):
                 for change in self._changes:
                     change.unsynced.discard(one)
@@ -153,7 +159,8 @@ class Durability:
 
     def cut_power(self, run: ClusterRun, node: int, *, at_sync: bool) -> EndFault:
         """Fail the power now or in one of the next syncs; return what restores it."""
-        record, restarts = run.record_of(node), -1  # its count when the power fails
+        record = run.record_of(node)
+        restarts = -1  # their count when the power fails
         self.note_names()
         if self._unsupported:
             reason = f"cannot simulate a power failure, because {self._unsupported}"
@@ -169,7 +176,8 @@ class Durability:
             for one in losses:
                 simulation_of(run).nodes[record.name].emit(one)
             run.kill(record)
-            record.disk, restarts = saved, record.restarts
+            record.disk = saved
+            restarts = record.restarts
 
         def on_sync() -> None:
             if self._syncs == due:

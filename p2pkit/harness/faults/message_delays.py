@@ -48,8 +48,10 @@ class LinkLog:
     __slots__ = ("at_s", "fates", "index", "link_hash")
 
     def __init__(self, mark: int) -> None:
-        self.link_hash, self.fates = mark, list[Fate]()
-        self.at_s, self.index = 0.0, 0  # last send time, and index at that time
+        self.link_hash = mark
+        self.fates = list[Fate]()
+        self.at_s = 0.0  # of the last send
+        self.index = 0  # among the messages sent at that time
 
 
 class DeliveryLog:
@@ -68,7 +70,8 @@ class DeliveryLog:
         usual_s: float | None = None,
         overrides: Iterable[DeliveryOverride] = (),
     ) -> None:
-        self.seed, self.rng = crc32(seed.encode()), FastRandom()
+        self.seed = crc32(seed.encode())
+        self.rng = FastRandom()
         self.default = None if usual_s is None else Fate((usual_s,))
         self.overrides = {one[:3]: Fate(one[3], "lost", one[4]) for one in overrides}
         self.links: dict[tuple[Address, Address], LinkLog] = {}
@@ -99,7 +102,8 @@ class LoggedLink(Link, frozen=True, kw_only=True):
         return None
 
     def judge(self, packet: Packet, rng: Chance) -> Fate:
-        book, pair = self.book, (packet.source, packet.to)
+        book = self.book
+        pair = (packet.source, packet.to)
         way = book.links.get(pair)
         if way is None:
             way = book.links[pair] = LinkLog(crc32(repr(pair).encode()))

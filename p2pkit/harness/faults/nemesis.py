@@ -152,7 +152,8 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         kinds = [one.name for one in faults if one.long_outage_rank]
         if not (lengths and kinds and survey.sets_duration):
             return None
-        rng, mix = seeded(seed, "nemesis", "outage"), survey.mix
+        rng = seeded(seed, "nemesis", "outage")
+        mix = survey.mix
         # Half are partitions, in which the timeouts of both sides expire.
         do = kinds[0] if seed % 400 < 200 else rng.choice(kinds[1:] or kinds)
         outage_s = round(lengths[0] * survey.recovery_s, 1)
@@ -182,11 +183,15 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
             return []
         fault: Fault = _weighted_choice(rng, allowed)
         mix = survey.mix
-        signal, at_s, probability = None, rng.uniform(0, 0.7 * mix.lasts_s), 1.0
+        signal = None
+        at_s = rng.uniform(0, 0.7 * mix.lasts_s)
+        probability = 1.0
         if signals:
             signal = _weighted_choice(rng, signals)
-            at_s, probability = 0.0, min(1, rng.choice(hits) / survey.signals[signal])
-        hop_s, long_s = survey.latency_s, survey.recovery_s
+            at_s = 0.0
+            probability = min(1, rng.choice(hits) / survey.signals[signal])
+        hop_s = survey.latency_s
+        long_s = survey.recovery_s
         soon = tuple(hop_s * n for n in (0, 0, 0, 0, 0, 1, 2, 3, 5, 7, 9, 12))
         short = tuple(hop_s * n for n in (0, 0, 0, 1))
         long = tuple(long_s * n for n in (1, 2, 3, 4))
@@ -300,7 +305,8 @@ def _apply_slowdown(survey: ProtocolProfile, rng: Rng) -> ProtocolProfile:
         return survey
     lasts_s, settles_s, rate_hz, *_ = survey.mix
     rate_hz /= factor if survey.sets_rate else 1
-    lasts_s, settles_s = round(lasts_s * factor, 1), round(settles_s * factor, 1)
+    lasts_s = round(lasts_s * factor, 1)
+    settles_s = round(settles_s * factor, 1)
     mix = survey.mix._replace(lasts_s=lasts_s, settles_s=settles_s, rate_hz=rate_hz)
     return survey._replace(mix=mix, recovery_s=survey.recovery_s * factor)
 

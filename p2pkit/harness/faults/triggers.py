@@ -61,7 +61,8 @@ class Observer(ChainedTap):
     """Base class for chained observers of a virtual run's messages and events."""
 
     def __init__(self, run: ClusterRun) -> None:
-        self.run, self.simulation = run, simulation_of(run)
+        self.run = run
+        self.simulation = simulation_of(run)
         self._next_tap = self.simulation.tap
         self._on_record = self.simulation.on_record
         self._next_hook = self.simulation.scheduler.after_event
@@ -100,7 +101,8 @@ class Signals(Observer):
         self, run: ClusterRun, on: OnSignal, wanted: Iterable[Signal] | None
     ) -> None:
         super().__init__(run)
-        self._on, self._wanted = on, None if wanted is None else set(wanted)
+        self._on = on
+        self._wanted = None if wanted is None else set(wanted)
         self._index = {one.address: one.index for one in run.records}
         self._states: dict[str, tuple[Any, dict[str, Any]]] = {}
         self._cause: tuple[Node | None, float, str] = None, 0.0, ""
@@ -124,7 +126,8 @@ class Signals(Observer):
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Report a sent message, and the received message that caused it."""
         super().sent(node, to, message, data)
-        kind, now_s = kind_of(message), self.simulation.scheduler.now_s
+        kind = kind_of(message)
+        now_s = self.simulation.scheduler.now_s
         receiver, at_s, cause = self._cause
         if receiver is not node or at_s != now_s:
             cause = ""

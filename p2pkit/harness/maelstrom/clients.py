@@ -27,8 +27,9 @@ Outcome = Literal["ok", "failed", "unknown"]
 
 _OnReply = Callable[[Body | None], None]
 
-IS_DOWN, IS_STARTING = "the node is down", "the node is starting"
-"""Results of a request that was not sent, because its node had been killed."""
+# Results of a request that was not sent, because its node had been killed.
+IS_DOWN = "the node is down"
+IS_STARTING = "the node is starting"
 
 MAX_VALUE_CHARS = 160
 """Maximum length of a value in a line of the history."""
@@ -36,7 +37,8 @@ MAX_VALUE_CHARS = 160
 
 def short_json(value: Any) -> str:
     """Return a value as JSON, without the middle if it is long."""
-    text, half = wire.encode(value).decode(), MAX_VALUE_CHARS // 2
+    text = wire.encode(value).decode()
+    half = MAX_VALUE_CHARS // 2
     return text if len(text) <= MAX_VALUE_CHARS else f"{text[:half]} ... {text[-half:]}"
 
 
@@ -81,20 +83,26 @@ class Clients:
     def __init__(
         self, options: Options, workload: Workload, network: Network, rng: Rng
     ) -> None:
-        self._options, self._workload = options, workload
-        self._network, self._rng = network, rng
+        self._options = options
+        self._workload = workload
+        self._network = network
+        self._rng = rng
         self.calls: list[ClientCall] = []
         self.operations = 0
         self.began_s = 0.0  # time 0 of the history, on the network's clock
         self._names = (f"c{number}" for number in count())
-        self._msg_ids, self._seqs = Counter[str](), count(1)
+        self._msg_ids = Counter[str]()
+        self._seqs = count(1)
         # By client: the pending request's msg_id, reply callback and timer
         self._pending: dict[str, tuple[int, _OnReply, Timer]] = {}
         self._ready: dict[str, Process] = {}
         self._idle: list[Client] = []
-        self._busy, self._is_due, self.until_s = 0, False, -inf
+        self._busy = 0
+        self._is_due = False
+        self.until_s = -inf
         self.stray_hint = ""
-        network.on_start, network.on_reply = self._init, self._on_reply
+        network.on_start = self._init
+        network.on_reply = self._on_reply
 
     def now(self) -> float:
         """Return the seconds since the history began."""
@@ -200,8 +208,10 @@ class Clients:
 
     def begin(self) -> None:
         """Start the clock of the history, and make requests until the time limit."""
-        options, size = self._options, len(self._options.nodes)
-        self.began_s, self.until_s = self._network.now(), options.time_limit_s
+        options = self._options
+        size = len(self._options.nodes)
+        self.began_s = self._network.now()
+        self.until_s = options.time_limit_s
         nodes = (number % size for number in range(options.clients))
         self._idle = [Client(next(self._names), node) for node in nodes]
         if options.rate_hz:

@@ -45,7 +45,8 @@ class Outage(Step, frozen=True):
         others = {one.address for one in run.records[: len(self.names)]} - set(chosen)
         rules: list[Rule] = [Partition([chosen, others])]
         if self.is_ring:
-            size, reach = len(chosen), (len(chosen) // 2 + 1) // 2
+            size = len(chosen)
+            reach = (len(chosen) // 2 + 1) // 2
             rules = [
                 OneWayCut([one], (chosen * 2)[at + reach + 1 : at + size - reach])
                 for at, one in enumerate(chosen)
@@ -92,7 +93,8 @@ def draw_outages(
     until_s: float,
 ) -> list[Outage]:
     """Draw the faults of a run, in order of time; all have ended at `until_s`."""
-    size, found = len(names), list[Outage]()
+    size = len(names)
+    found = list[Outage]()
     minority = max(1, (size - 1) // 2)
     for kind in (one for one in NEMESES if one in kinds):
         for at_s, lasts_s in _fault_periods(rng, interval_s, until_s):
@@ -126,4 +128,5 @@ def _fault_periods(
     while at_s < until_s:
         lasts_s = min(rng.uniform(0.0, 2 * interval_s), latest_s - at_s)
         yield at_s, lasts_s
-        at_s, latest_s = at_s + lasts_s + rng.uniform(0.0, 2 * interval_s), until_s
+        at_s = at_s + lasts_s + rng.uniform(0.0, 2 * interval_s)
+        latest_s = until_s

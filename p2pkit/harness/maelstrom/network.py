@@ -50,7 +50,8 @@ MAX_LAG_S = 0.25
 """Maximum clock time charged for a stall of the harness, as by Ctrl-Z. A stall must not
 use up a timeout, a fault or the recovery time while messages wait in a pipe."""
 
-NO_CRASH_CLAIM, PROTOCOL_CLAIM = "no node crashes", "nodes follow the protocol"
+NO_CRASH_CLAIM = "no node crashes"
+PROTOCOL_CLAIM = "nodes follow the protocol"
 
 Printer = Callable[[str], None]
 
@@ -116,11 +117,15 @@ class Network:
     def __init__(
         self, options: Options, command: Sequence[str], logs: Path, say: Printer
     ) -> None:
-        self._options, self._command, self._print = options, command, say
-        self._logs, self._ids = logs, count()
+        self._options = options
+        self._command = command
+        self._print = say
+        self._logs = logs
+        self._ids = count()
         self.on_start: Callable[[str], None] = lambda name: None
         self.on_reply: Callable[[Line], None] = lambda line: None
-        self.messages, self.max_lag_s = Counter[str](), 0.0
+        self.messages = Counter[str]()
+        self.max_lag_s = 0.0
         self.stalls_s: list[float] = []
         self.backlog_s = -inf
         # By node: since when its stdout is full
@@ -186,7 +191,8 @@ class Network:
 
     def run_until(self, condition: Callable[[], bool]) -> None:
         """Exchange messages until `condition` holds; raise `failure` if one occurs."""
-        carrier, events = self._carrier, list[tuple[selectors.SelectorKey, int]]()
+        carrier = self._carrier
+        events = list[tuple[selectors.SelectorKey, int]]()
         simulation = carrier.simulation
         while True:
             with carrier.lock:  # the live view acts from other threads
@@ -195,7 +201,8 @@ class Network:
                 self.max_lag_s = max(self.max_lag_s, now_s - due_s)
                 if (lost_s := now_s - due_s - MAX_LAG_S) > 0:
                     self._check_stall(due_s)
-                    self._began_s, now_s = self._began_s + lost_s, now_s - lost_s
+                    self._began_s = self._began_s + lost_s
+                    now_s = now_s - lost_s
                 simulation.advance(now_s - simulation.now())
                 for key, mask in events:
                     self._on_ready(key.data, mask)
@@ -223,7 +230,8 @@ class Network:
         }
         lag_s = now_s - min(self._full_since_s.values(), default=now_s)
         if lag_s > MAX_LAG_S:
-            self.max_lag_s, self.backlog_s = max(self.max_lag_s, lag_s), now_s
+            self.max_lag_s = max(self.max_lag_s, lag_s)
+            self.backlog_s = now_s
             self._check_stall(now_s)
 
     def _check_stall(self, at_s: float) -> None:
@@ -369,8 +377,9 @@ class Network:
                 self._on_exit(process, status)
 
     def _show_log(self, process: Process) -> None:
-        for line in process.new_log_lines() if self._options.log_stderr else ():
-            self._print(f"{process.name}: {line}")
+        if self._options.log_stderr:
+            for line in process.new_log_lines():
+                self._print(f"{process.name}: {line}")
 
     def _on_exit(self, process: Process, status: int | None) -> None:
         if status is None:

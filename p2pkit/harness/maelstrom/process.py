@@ -21,8 +21,9 @@ FULL_PIPE_BYTES = 2**15
 MAX_LOG_BYTES = 256 * 2**20
 """Maximum size of a node's log; beyond it the log is truncated."""
 
-TAIL_BYTES, TAIL_LINES = 4096, 20
-"""How much of a log an error message quotes."""
+# How much of a log an error message quotes.
+TAIL_BYTES = 4096
+TAIL_LINES = 20
 
 EXIT_TIMEOUT_S = 2.0
 """Time for a process to exit once one of its pipes is closed."""
@@ -72,15 +73,19 @@ class Process:
     def __init__(
         self, name: str, command: Sequence[str], log: Path, selector: BaseSelector
     ) -> None:
-        self.name, self.log, self._selector = name, log, selector
-        self.unread, self.partial = bytearray(), bytearray()  # of stdin and stdout
+        self.name = name
+        self.log = log
+        self._selector = selector
+        self.unread = bytearray()  # of stdin
+        self.partial = bytearray()  # of stdout
         self._log_start = self._log_shown = log.stat().st_size if log.exists() else 0
         self.program = start_program(
             command, os.environ, os.getcwd(), is_piped=True, log=log
         )
         assert self.program.stdin is not None
         assert self.program.stdout is not None
-        self._stdin, self._stdout = self.program.stdin, self.program.stdout
+        self._stdin = self.program.stdin
+        self._stdout = self.program.stdout
         self._is_blocked = False
         self.was_full = False  # its stdout, at the last read
         for pipe in (self._stdin, self._stdout):

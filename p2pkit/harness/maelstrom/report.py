@@ -29,7 +29,8 @@ def quantiles_ms(values_s: Sequence[float]) -> dict[str, float]:
     >>> quantiles_ms([0.001, 0.002, 0.009])["median"], quantiles_ms([])
     (2.0, {})
     """
-    ordered, size = sorted(values_s), len(values_s)
+    ordered = sorted(values_s)
+    size = len(values_s)
     return {
         name: round(1000 * ordered[min(size - 1, int(size * share))], 1)
         for name, share in QUANTILES.items()
@@ -71,7 +72,8 @@ class Result(NamedTuple):
 
     def statistics(self) -> dict[str, Any]:
         """Return the content of ``results.json``."""
-        played, by_verb = self.played, {}
+        played = self.played
+        by_verb = {}
         for verb in sorted({one.verb for one in played.history}):
             calls = [one for one in played.history if one.verb == verb]
             took_s = [x.ended_s - x.began_s for x in calls if x.outcome == "ok"]
@@ -134,7 +136,8 @@ class Result(NamedTuple):
 
     def save(self, codec: Codec, command: str) -> None:
         """Write ``results.json``, ``history.txt`` and ``report.html``."""
-        played, folder = self.played, self.folder
+        played = self.played
+        folder = self.folder
         text = msgspec.json.format(msgspec.json.encode(self.statistics()))
         (folder / "results.json").write_bytes(text + b"\n")
         events = [(one.at_s, str(one)) for one in played.case.steps]

@@ -79,7 +79,9 @@ def run_test(
         options.time_limit_s,
     )
     say(f"Testing {options.workload} with seed {options.seed}. Files go to {folder}")
-    cluster, verdicts, settled_s = network.cluster, list[Verdict](), inf
+    cluster = network.cluster
+    verdicts = list[Verdict]()
+    settled_s = inf
     with network, infrequent_gc():
         with cluster.messages(MAX_MESSAGES) as window, ExitStack() as stack:
             first = cluster.journal.count
@@ -94,7 +96,9 @@ def run_test(
             entries = [x for x in list(cluster.journal.entries) if x.number >= first]
         if not (own := judging.no_crash(cluster)):  # a crash in our proxy for a node
             raise RuntimeError(own.detail)
-        names, counters, ended_s = network.names, cluster.counters, clients.now()
+        names = network.names
+        counters = cluster.counters
+        ended_s = clients.now()
         flights = relative_to(clients.began_s, window.flights)
     calls = tuple(clients.calls)
     by_hand = [ManualChange.of(x, [*names.values()], clients.began_s) for x in entries]
@@ -149,7 +153,8 @@ def _run_phases(
     say(f"The nodes are initialized. Making requests for {options.time_limit_s:g} s.")
     with network.cluster.run.carrier.lock:
         clients.begin()
-        network.max_lag_s, network.stalls_s = 0.0, []
+        network.max_lag_s = 0.0
+        network.stalls_s = []
         follow(network.cluster.run, faults)
         for one in faults:
             network.after(one.at_s, partial(say, str(one)))

@@ -56,7 +56,9 @@ class SequentialStore:
     """
 
     def __init__(self, rng: Rng, states: int) -> None:
-        self._rng, self._states, self._newest = rng, states, 0
+        self._rng = rng
+        self._states = states
+        self._newest = 0
         self._seen: dict[str, int] = {}  # the latest state of each client
         # By key: the states in which it changed, each with its value
         self._versions: dict[Hashable, deque[tuple[int, Any]]] = defaultdict(
@@ -82,7 +84,8 @@ class LastWriteWinsStore:
     """A store that answers from a random replica; they converge as a key is used."""
 
     def __init__(self, rng: Rng) -> None:
-        self._rng, self._clock = rng, count(1)
+        self._rng = rng
+        self._clock = count(1)
         # By key: the timestamp and value at each replica
         self._replicas: dict[Hashable, list[tuple[int, Any]]] = defaultdict(
             lambda: [(0, ABSENT)] * LWW_REPLICAS

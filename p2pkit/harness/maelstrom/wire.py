@@ -20,7 +20,9 @@ MAX_TYPES = 200
 DEFINITE_CODES = frozenset({1, 10, 11, 12, 14, 20, 21, 22, 30})
 """Error codes that promise that the operation had no effect, and never will."""
 
-NOT_SUPPORTED, NO_SUCH_KEY, PRECONDITION_FAILED = 10, 20, 22
+NOT_SUPPORTED = 10
+NO_SUCH_KEY = 20
+PRECONDITION_FAILED = 22
 
 Body = dict[str, Any]
 

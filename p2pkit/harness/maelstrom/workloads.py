@@ -38,9 +38,10 @@ POLL_PAUSE_S = 0.05
 MAX_POLLED_KEYS = 25
 """Maximum number of keys in one final request of kafka."""
 
-MAX_KEY_CALLS, MAX_KEY_UNKNOWN = (500, 40), (12, 6)
-"""Maximum calls, and changes without an outcome, before lin-kv replaces its key with
-unique values, and the one with repeated values. They bound the checker's search."""
+# Maximum calls, and changes without an outcome, before lin-kv replaces its key with
+# unique values, and the one with repeated values. They bound the checker's search.
+MAX_KEY_CALLS = (500, 40)
+MAX_KEY_UNKNOWN = (12, 6)
 
 
 class WorkloadOptions(NamedTuple):
@@ -82,7 +83,9 @@ class Workload:
     """The script that each client runs after the recovery time, if any."""
 
     def __init__(self, options: WorkloadOptions, rng: Rng) -> None:
-        self.options, self.rng, self.numbers = options, rng, count()
+        self.options = options
+        self.rng = rng
+        self.numbers = count()
         self.has_outages = not {"kill", "pause"}.isdisjoint(options.nemesis)
 
     def setup(self) -> Request | None:
@@ -113,7 +116,8 @@ class Echo(Workload):
         claim = "every echo returns its payload"
         due = [one for one in calls if one.outcome == "ok" or not self.has_outages]
         if wrong := [x for x in due if x.outcome != "ok" or x.result != x.args[0]]:
-            what, right = "The first that does not:", len(due) - len(wrong)
+            what = "The first that does not:"
+            right = len(due) - len(wrong)
             return [violation(claim, right, len(due), what, wrong[0])]
         return [Verdict(claim, len(due), len(due))]
 
@@ -137,7 +141,8 @@ def _final_read(read: Request) -> Script:
 class GSet(Workload):
     """The g-set workload: a grow-only set."""
 
-    add, argument = "add", "element"
+    add = "add"
+    argument = "element"
     # Go's empty slice is null.
     read = Request("read", {}, "value", list[int] | None, ())
 
@@ -174,7 +179,8 @@ TOPOLOGIES: dict[str, Callable[[int], Sequence[tuple[int, int]]]] = {
 class Broadcast(GSet):
     """The broadcast workload: a grow-only set, with a suggested topology."""
 
-    add, argument = "broadcast", "message"
+    add = "broadcast"
+    argument = "message"
     read = GSet.read._replace(field="messages")
 
     def setup(self) -> Request:
@@ -210,7 +216,9 @@ class _Register:
     """A key of lin-kv: the values to write to it, and what is known of its use."""
 
     def __init__(self, key: int, values: list[int]) -> None:
-        self.key, self.values, self.unknown = key, values, 0
+        self.key = key
+        self.values = values
+        self.unknown = 0
         self.recent = deque(values[:1], 2)  # its likely values
 
 
@@ -230,7 +238,8 @@ class LinKv(Workload):
         self._timeout_s = max(1.0, 10 * options.latency_s)  # as in Maelstrom
 
     def _new_register(self, slot: int) -> _Register:
-        key, size = next(self.numbers), MAX_KEY_CALLS[slot]
+        key = next(self.numbers)
+        size = MAX_KEY_CALLS[slot]
         if slot:
             return _Register(key, self.rng.choices(range(5), k=size))
         return _Register(key, self.rng.sample(range(size), size))
@@ -247,7 +256,9 @@ class LinKv(Workload):
             one.recent.append(call.args[-1])
 
     def _request(self, one: _Register) -> Request:
-        key, value, draw = {"key": one.key}, one.values.pop(), self.rng.random()
+        key = {"key": one.key}
+        value = one.values.pop()
+        draw = self.rng.random()
         if draw < 1 / 2:
             unset = {wire.NO_SUCH_KEY: None}
             return Request("read", key, "value", int | None, answers=unset)
@@ -265,7 +276,8 @@ class KeyPool:
     """A pool of keys with skewed popularity; a new key replaces an exhausted one."""
 
     def __init__(self, options: WorkloadOptions, rng: Rng) -> None:
-        self._rng, self._max_writes = rng, options.max_writes_per_key
+        self._rng = rng
+        self._max_writes = options.max_writes_per_key
         self.active = list(range(options.key_count))
         self._weights = [2.0**one for one in self.active]
         self._writes = [0] * len(self.active)
@@ -282,7 +294,8 @@ class KeyPool:
         """Draw a key to write, and a value that is new for it."""
         at = self._draw_index()
         if self._writes[at] >= self._max_writes:
-            self.active[at], self._writes[at] = next(self._unused), 0
+            self.active[at] = next(self._unused)
+            self._writes[at] = 0
         self._writes[at] += 1
         return self.active[at], self._writes[at]
 
@@ -292,7 +305,8 @@ class Transactions(Workload):
 
     def __init__(self, options: WorkloadOptions, rng: Rng, write: str) -> None:
         super().__init__(options, rng)
-        self._keys, self._write = KeyPool(options, rng), write
+        self._keys = KeyPool(options, rng)
+        self._write = write
         value = list[int] | int | None if write == "append" else int | None
         self._form = list[tuple[Literal["r", "w", "append"], int, value]]  # type: ignore[valid-type]
 
@@ -346,7 +360,8 @@ class Kafka(Workload):
 
         Gives up if no log has advanced for as long as the recovery time.
         """
-        offsets, size = dict.fromkeys(self._ends, 0), MAX_POLLED_KEYS
+        offsets = dict.fromkeys(self._ends, 0)
+        size = MAX_POLLED_KEYS
         stalled: list[Call] = []  # polls since the last one that returned messages
         while True:
             some = {key: offsets.pop(key) for key in list(offsets)[:size]}

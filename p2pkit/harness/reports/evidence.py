@@ -65,10 +65,13 @@ def draw(trial: Trial, played: Played) -> RunDiagrams:
 
 def save(trial: Trial, played: Played, path: Path, command: str) -> None:
     """Write the report of a watched run; `command` is shown as the way to replay it."""
-    more, overlay, when = [], played.overlay, "at the end"
+    more = []
+    overlay = played.overlay
+    when = "at the end"
     if overlay and not _is_complete(overlay):
         if trial.is_repeatable and (then := overlay_at_violation(trial, played)):
-            overlay, when = then, "at the violation"
+            overlay = then
+            when = "at the violation"
         more += [f"<h2>The overlay {when}</h2>", still(overlay).svg()]
     if trial.is_repeatable:
         title = f"The lines of {trial.protocol.__name__} that ran"
@@ -106,7 +109,8 @@ def overlay_at_violation(trial: Trial, played: Played) -> Snapshot | None:
 
     Returns None if no verdict has such a time.
     """
-    broke_s, seen = played.broke_s, list[Snapshot]()
+    broke_s = played.broke_s
+    seen = list[Snapshot]()
     if broke_s is None:
         return None
 
@@ -142,7 +146,8 @@ def read(path: Path) -> Case:
 
 def _executed_source(trial: Trial, case: Case) -> str:
     """Return the source of the protocol functions that ran; > marks executed lines."""
-    files, ran = _source_files(trial.protocol), dict[CodeType, set[int]]()
+    files = _source_files(trial.protocol)
+    ran = dict[CodeType, set[int]]()
 
     def on_line(frame: FrameType, event: str, _: Any) -> Any:
         ran[frame.f_code].add(frame.f_lineno)
@@ -191,7 +196,9 @@ def check_determinism(trial: Trial, seed: int) -> Verdict:
         who = trial.protocol.__name__
         reason = f"runs of {who} are in real time, and never the same"
         raise LabError(reason)
-    name, own, remark = "the same seed gives the same run", hash_seed(), ""
+    name = "the same seed gives the same run"
+    own = hash_seed()
+    remark = ""
     # Another hash seed gives a different set order.
     there = _log_in_subprocess(trial, seed, 2 if own == 1 else 1)
     here = _event_log(unpack(pack(trial)), seed)  # a fresh copy, with its initial state
@@ -239,14 +246,16 @@ def _likely_cause(trial: Trial, seed: int) -> str:
     if is_asyncio(trial.protocol):
         # Its clocks and generators are simulated.
         return "the order of a set, a module's globals, or randomness in a C library"
-    files, found = _source_files(trial.protocol), dict[str, None]()
+    files = _source_files(trial.protocol)
+    found = dict[str, None]()
     shared = getattr(sys.modules.get("random"), "_inst", None)
 
     def on_call(frame: FrameType, event: str, called: Any) -> None:
         caller = frame.f_back if event == "call" else frame
         if caller is None or caller.f_code.co_filename not in files:
             return
-        code, module = frame.f_code, frame.f_globals.get("__name__")
+        code = frame.f_code
+        module = frame.f_globals.get("__name__")
         if event == "c_call":
             owner = getattr(called, "__self__", None)
             what = getattr(owner, "__name__", type(owner).__name__)

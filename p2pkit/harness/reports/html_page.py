@@ -58,12 +58,14 @@ def section(title: str, text: str, *, is_open: bool = True) -> str:
 
 def render_page(timeline: Timeline, more: Iterable[str]) -> str:
     """Return the HTML page of a run, with the fragments in `more` appended."""
-    played, overview = timeline.played, Overview(timeline)
+    played = timeline.played
+    overview = Overview(timeline)
     svg = overview.svg(live=True)
     texts = [SpaceTime(overview).text(i + 1) for i in range(len(overview.arrows))]
     verdicts = played.wrong or played.undecided
     claims = "; ".join(one.claim for one in verdicts)
-    title, steps = TITLES[played.outcome] + claims, played.told()
+    title = TITLES[played.outcome] + claims
+    steps = played.told()
     above = [
         STYLE,
         f"<h1>{escape(title)}</h1>",
@@ -109,7 +111,8 @@ def _timeline_html(timeline: Timeline) -> Iterator[str]:
     yield f'<div class="row head">{heads}</div>'
     turns = timeline.turns
     folds = len(turns) > (MAX_UNFOLDED if timeline.has_state else MAX_OPEN)
-    parts, shown = list[str](), list[int]()
+    parts = list[str]()
+    shown = list[int]()
     for is_routine, group in groupby(turns, lambda one: folds and one.is_routine):
         rows = [_row(one, nodes) for one in group]
         if is_routine:

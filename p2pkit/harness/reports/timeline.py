@@ -82,7 +82,8 @@ class Timeline:
     """The part of a run that leads to its violation."""
 
     def __init__(self, played: Played, codec: Codec | None) -> None:
-        self.played, self.codec = played, codec
+        self.played = played
+        self.codec = codec
         self.nodes = list(played.names.values())
         evidence = [one.evidence for one in played.wrong]
         self.calls = [call for one in evidence for call in one.get("calls", ())]
@@ -97,7 +98,8 @@ class Timeline:
 
     def _window(self) -> tuple[float, float]:
         """Return a window that ends at the violation and is short enough to show."""
-        played, last_s = self.played, self.broke_s
+        played = self.played
+        last_s = self.broke_s
         calls_s = sorted(one.began_s for one in played.history)
         if last_s == inf and self.calls:
             last_s = max(one.began_s for one in self.calls)
@@ -134,11 +136,13 @@ class Timeline:
         late_s = self.latency_s + 1e-6
         if self.played.case.usual_s is None:
             late_s = LATE_FACTOR * max(self.latency_s, 1e-3)
-        originals, found = dict[Any, MessageTransit](), []
+        originals = dict[Any, MessageTransit]()
+        found = []
         for flight in self.played.flights:
             key = flight.source, flight.target, flight.data
             same_object = flight.source, flight.target, id(flight.data)
-            mark, took = "", _latency_s(flight)
+            mark = ""
+            took = _latency_s(flight)
             if flight.sent_s is not None:
                 originals[key] = originals[same_object] = flight
             elif first := originals.get(same_object, originals.get(key)):
@@ -204,7 +208,8 @@ class Timeline:
                     yield step.ends_s, "", "heal", what, True
         ends = list[_Entry]()
         for call in played.history:
-            node, label = self.nodes[call.node], call.said().partition(".")[2]
+            node = self.nodes[call.node]
+            label = call.said().partition(".")[2]
             style = "blamed" if self.is_in_witness(call) else "call"
             is_ok = call.outcome == "ok"
             if call.ended_s > call.began_s:
@@ -239,7 +244,8 @@ class Timeline:
             if flight.heard_s is not None:
                 when = f" ({mark}: sent at {flight.at_s:.3f} s)" if mark else ""
                 label = f"from {flight.source}{when}: {truncate(text)}"
-                key, style = (flight.heard_s, flight.target), "odd" if mark else "in"
+                key = (flight.heard_s, flight.target)
+                style = "odd" if mark else "in"
                 waiting[*key, flight.data].append((*key, style, label, bool(mark)))
         for state, remarks, matters in self._changes:
             if causes := waiting.get((state.at_s, state.node, state.cause)):

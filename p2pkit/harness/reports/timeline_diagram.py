@@ -28,7 +28,9 @@ from p2pkit.view.lamport import (
 
 CALL_COLORS = {"ok": "#9ccbb0", "unknown": "#e8d59a", "failed": "#d9d9d9"}
 ROLE_COLORS = "#dfe3e8", "#a8d4f0", "#f4b6c8", "#b9e2b0", "#d5c3ee", "#f3e58f"
-RED, ORANGE, GRAY = "#c1121f", "#e67700", "#555555"
+RED = "#c1121f"
+ORANGE = "#e67700"
+GRAY = "#555555"
 
 ROW_HEIGHT = 20
 """Height of a row of calls, in pixels."""
@@ -41,7 +43,8 @@ class Overview(Chart):
     """A space-time diagram whose axis skips the time in which nothing changes."""
 
     def __init__(self, timeline: Timeline) -> None:
-        self.timeline, turns = timeline, timeline.turns
+        self.timeline = timeline
+        turns = timeline.turns
         notable = [x for x in turns if not (x.is_routine and timeline.has_state)]
         times_s = {one.at_s for one in notable} or {timeline.first_s}
         last_s = max(times_s)
@@ -58,7 +61,8 @@ class Overview(Chart):
         nodes = timeline.nodes if len(timeline.nodes) <= MAX_LANES else None
         hidden = len(timeline.played.flights) - len(arrows)
         super().__init__(list(arrows), nodes, 1000, let_go=hidden)
-        self._marks, self._has_few_losses = arrows, False
+        self._marks = arrows
+        self._has_few_losses = False
         self._lane = 64 if len(self.lanes) <= 7 else 26
         self._median_s = max(timeline.latency_s, 1e-3)
         self._times_s.append(last_s + self._median_s)
@@ -68,10 +72,12 @@ class Overview(Chart):
 
     def x(self, at_s: float) -> float:
         """Return the x coordinate of a time, in pixels."""
-        times_s, shown_s = self._times_s, self._shown_s
+        times_s = self._times_s
+        shown_s = self._shown_s
         at = min(max(1, bisect(times_s, at_s)), len(times_s) - 1)
         share = (at_s - times_s[at - 1]) / ((times_s[at] - times_s[at - 1]) or 1.0)
-        share, width = min(max(share, 0), 1), WIDTH - self._left - RIGHT_MARGIN
+        share = min(max(share, 0), 1)
+        width = WIDTH - self._left - RIGHT_MARGIN
         here_s = shown_s[at - 1] + (shown_s[at] - shown_s[at - 1]) * share
         return self._left + here_s / (shown_s[-1] or 1.0) * width
 
@@ -87,9 +93,12 @@ class Overview(Chart):
         return [*below, *diagram, *self._draw_events(), *self._draw_violation()]
 
     def _draw_axis(self) -> list[str]:
-        floor, shapes, free = self._bottom, list[str](), 0.0
+        floor = self._bottom
+        shapes = list[str]()
+        free = 0.0
         for at_s, next_s in pairwise(self._times_s):
-            x, far = self.x(at_s), self.x(next_s)
+            x = self.x(at_s)
+            far = self.x(next_s)
             dashes = "2 2" if next_s - at_s > self._idle_s else ""
             shapes.append(stroke(((x, floor), (far, floor)), GRAY, 2, dashes))
             if x >= free:
@@ -100,14 +109,16 @@ class Overview(Chart):
         return [*shapes, text(self._left, floor + 33, label, color=GRAY)]
 
     def _faults(self) -> Iterator[str]:
-        nodes, half = self.timeline.nodes, self._lane / 2
+        nodes = self.timeline.nodes
+        half = self._lane / 2
         for number, step in enumerate(self.timeline.played.case.steps, 1):
             is_instant = properties_of(step.do).reschedules_messages
             until_s = step.at_s if is_instant else step.ends_s
             is_seen = step.at_s <= self._times_s[-1] and until_s >= self._times_s[0]
             if step.do == "call" or not (is_seen and nodes):
                 continue
-            x, far = self.x(step.at_s), self.x(min(until_s, self._times_s[-1]))
+            x = self.x(step.at_s)
+            far = self.x(min(until_s, self._times_s[-1]))
             victims = [nodes[one] for one in step.nodes if nodes[one] in self.lanes]
             tops = [self._y(one) - half + 2 for one in victims] or [self._top - 14.0]
             high = self._lane - 4.0 if victims else 13.0
@@ -136,7 +147,8 @@ class Overview(Chart):
             own = [x for x in states if x.node == node and name in x.values]
             ends_s = [*(x.at_s for x in own[1:]), inf]
             for state, until_s in zip(own, ends_s, strict=False):
-                x, far = self.x(state.at_s), self.x(min(until_s, self._times_s[-1]))
+                x = self.x(state.at_s)
+                far = self.x(min(until_s, self._times_s[-1]))
                 role = str(state.values[name]).strip("'")
                 if far > x and not state.is_down:
                     yield box(x, self._y(node) - 5, far - x, 10, colors[role], 1, role)
@@ -160,7 +172,8 @@ class Overview(Chart):
 
     def _draw_events(self) -> Iterator[str]:
         """Mark every event, and label as many as fit, the rare ones first."""
-        timeline, played = self.timeline, self.timeline.played
+        timeline = self.timeline
+        played = self.timeline.played
         records = [
             one
             for one in kept(played.trace)
@@ -180,7 +193,8 @@ class Overview(Chart):
             label = truncate(stable_text(record.event, played.names), 40)
             wide = 5.4 * len(label)
             left = min(max(x - wide / 2, self._left), WIDTH - wide)
-            for below in (17, -9, 28) if self._lane > 30 else (12,):
+            offsets = (17, -9, 28) if self._lane > 30 else (12,)
+            for below in offsets:
                 row = taken[record.node, below]
                 if all(b < left or left + wide < a for a, b in row):
                     row.append((left, left + wide))
@@ -195,19 +209,23 @@ class Overview(Chart):
 
     def calls(self) -> str:
         """Return the calls as SVG, on the same axis; they share rows where they fit."""
-        timeline, shapes, ends = self.timeline, list[str](), list[float]()
+        timeline = self.timeline
+        shapes = list[str]()
+        ends = list[float]()
         for call in sorted(timeline.played.history, key=lambda one: one.began_s):
             is_blamed = timeline.is_in_witness(call)
             if not (timeline.in_window(call.began_s) or is_blamed):
                 continue
-            x, far = self.x(call.began_s), self.x(min(call.ended_s, self._times_s[-1]))
+            x = self.x(call.began_s)
+            far = self.x(min(call.ended_s, self._times_s[-1]))
             label = truncate(call.said(), 60)
             wide = CHAR_WIDTH * len(label) + 6
             left = x + 4 if x + wide < WIDTH else x - wide + 2
             free = (row for row, end in enumerate(ends) if end < min(x, left))
             row = next(free, len(ends))
             ends[row : row + 1] = [max(far, left + wide)]
-            y, color = ROW_HEIGHT * row + 4.0, CALL_COLORS[call.outcome]
+            y = ROW_HEIGHT * row + 4.0
+            color = CALL_COLORS[call.outcome]
             at, anchor = (left, "start") if left > x else (x - 4, "end")
             shapes += [
                 box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, 1, str(call)),

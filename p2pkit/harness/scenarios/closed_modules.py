@@ -39,7 +39,8 @@ def homes(found: Any, own: str) -> Iterator[str]:
     >>> sorted(set(homes(read, __name__)))
     ['json']
     """
-    todo, seen = [found], dict[int, Any]()
+    todo = [found]
+    seen = dict[int, Any]()
     while todo:
         one = todo.pop()
         if id(one) in seen:

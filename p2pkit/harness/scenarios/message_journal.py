@@ -60,12 +60,15 @@ class Journal:
         The number of sent messages at which the run is stopped.
     """
 
-    sends, hears = True, True
+    sends = True
+    hears = True
 
     def __init__(
         self, names: dict[Address, str], now: Callable[[], float], most: int
     ) -> None:
-        self.names, self.now, self.most = names, now, most
+        self.names = names
+        self.now = now
+        self.most = most
         self.entries: list[Entry] = []
         self.messages_sent = 0
         self.is_endless = False  # stuck in a timer loop; set by the runner

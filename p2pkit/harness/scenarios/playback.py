@@ -74,7 +74,8 @@ class Playback:
         notes: Iterable[Note] = (),
         labels: Iterable[Label] = (),
     ) -> None:
-        self._nodes, self._marks = list(nodes), marks
+        self._nodes = list(nodes)
+        self._marks = marks
         self.start_s = max(0.0, marks[0].at_s - 0.001) if marks else 0.0
         self._recorded = list(self._frames(list(links), sorted(changes), notes))
         if labels := sorted(labels, key=lambda one: one[0]):
@@ -82,7 +83,8 @@ class Playback:
 
     def _add_looks(self, labels: list[Label]) -> None:
         """Show each label from the first frame at or after its time."""
-        frames, ids = self._recorded, {one.name: one.id for one in self._nodes}
+        frames = self._recorded
+        ids = {one.name: one.id for one in self._nodes}
         id_space = 1 << max(ids.values()).bit_length()
         colors = {state: color for _, _, state, color, _ in labels}
         if labels[-1][0] > self.now():  # such as the effect of the last message
@@ -111,10 +113,12 @@ class Playback:
         step_s = max(span_s / MAX_FRAMES, 0.0005)
         groups = groupby(self._marks, lambda one: one.at_s // step_s)
         for number, (_, group) in enumerate(groups, 2):
-            marks, changed = tuple(group), dict[str, None]()
+            marks = tuple(group)
+            changed = dict[str, None]()
             while changes and changes[0][0] <= marks[-1].at_s:
                 _, name, state = changes.pop(0)
-                nodes[name], changed[name] = replace(nodes[name], state=state), None
+                nodes[name] = replace(nodes[name], state=state)
+                changed[name] = None
             used = ((one.source, one.target, "talked") for one in marks if not links)
             new = {edge: None for edge in used if edge not in edges}
             edges |= new
@@ -152,7 +156,8 @@ class Playback:
     def traffic(self, a: int, b: int) -> dict[str, Tally]:
         """Return the recorded messages between two nodes, by type."""
         ends = {self._nodes[a].name, self._nodes[b].name}
-        counts, sizes = Counter[str](), Counter[str]()
+        counts = Counter[str]()
+        sizes = Counter[str]()
         for one in self._marks:
             if {one.source, one.target} == ends:
                 counts[one.label] += 1
@@ -176,7 +181,8 @@ class _Feed:
     """Recorded frames, with the interface of a cluster's frame feed."""
 
     def __init__(self, frames: list[Frame]) -> None:
-        self._frames, self._closed = frames, threading.Event()
+        self._frames = frames
+        self._closed = threading.Event()
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
         frames, self._frames = self._frames, []

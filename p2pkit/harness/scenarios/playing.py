@@ -90,7 +90,8 @@ class Run:
     """
 
     def __init__(self, scenario: Scenario, journal: Journal) -> None:
-        self.scenario, self.journal = scenario, journal
+        self.scenario = scenario
+        self.journal = journal
         self.records: list[Record] = []
         self.nodes: list[Any] = []
         self.results: dict[int, Any] = {}
@@ -102,7 +103,8 @@ class Run:
 
     def __repr__(self) -> str:
         counts = _format_counts(self.journal.counts()) or "no messages"
-        nodes, now_s = self.scenario.nodes, self.journal.now()
+        nodes = self.scenario.nodes
+        now_s = self.journal.now()
         noun = "node" if nodes == 1 else "nodes"
         return f"<Run of {nodes} {noun}, {now_s:g} s: {counts}>"
 
@@ -281,7 +283,8 @@ def require_whole(run: Run) -> None:
         )
         raise LabError(reason)
     if run.was_cut_short:
-        limit, counts = run.scenario.most_messages, _format_counts(run.journal.counts())
+        limit = run.scenario.most_messages
+        counts = _format_counts(run.journal.counts())
         reason = (
             f"the run was cut short after {limit:,} messages ({counts}), which is far "
             "more than this needs: does a message that comes back start everything "
@@ -328,7 +331,8 @@ def play(
     """
     sim = Simulation(seed=scenario.seed, faults=Plan(link=scenario.link))
     run = Run(scenario, Journal({}, sim.now, scenario.most_messages))
-    sim.on_record, sim.tap = run.records.append, run.journal
+    sim.on_record = run.records.append
+    sim.tap = run.journal
     sim.between_batches = partial(_abort_if_runaway, run, count(1))
     with one_run(protocol), suppress(_RunAborted):
         for at_s, call in Stage(sim, run, protocol, scenario.address).calendar():
@@ -385,7 +389,8 @@ def play_on_sockets(
     async def main() -> Run:
         network = Network(seed=scenario.seed, faults=Plan(link=scenario.link))
         run = Run(scenario, Journal({}, network.now, scenario.most_messages))
-        network.on_record, network.tap = run.records.append, run.journal
+        network.on_record = run.records.append
+        network.tap = run.journal
         network.wheel.clock = clock = StallFreeClock()
 
         def is_over() -> bool:
@@ -425,8 +430,11 @@ class Stage:
         protocol: type[Any],
         listen: Callable[[int], Address],
     ) -> None:
-        self.driver, self.run, self.protocol = driver, run, protocol
-        self.scenario, self._listen = run.scenario, listen
+        self.driver = driver
+        self.run = run
+        self.protocol = protocol
+        self.scenario = run.scenario
+        self._listen = listen
         self._validate()
         for number in range(self.scenario.nodes):
             run.nodes.append(self._add(number))
@@ -448,7 +456,8 @@ class Stage:
         return sorted(entries, key=lambda one: one[0])  # stable: ties keep their order
 
     def _validate(self) -> None:
-        scenario, nodes = self.scenario, self.scenario.nodes
+        scenario = self.scenario
+        nodes = self.scenario.nodes
         named: list[tuple[int, object]] = [(x.node, x) for x in scenario.acts]
         named += [(x.node, x) for x in scenario.fates]
         named += [(n, x) for x in scenario.cuts for group in x.groups for n in group]
@@ -469,9 +478,12 @@ class Stage:
                 raise LabError(reason)
 
     def _add(self, number: int) -> Any:
-        scenario, address = self.scenario, self._listen(number)
-        name, node_id = scenario.name(number), scenario.node_id(number)
-        protocol, config = scenario.others.get(number, self.protocol), scenario.config
+        scenario = self.scenario
+        address = self._listen(number)
+        name = scenario.name(number)
+        node_id = scenario.node_id(number)
+        protocol = scenario.others.get(number, self.protocol)
+        config = scenario.config
         node = self.driver.add(name, protocol, address, config=config, node_id=node_id)
         self.run.journal.names[node.me.address] = name
         if protocol is not self.protocol:
@@ -503,7 +515,8 @@ class Stage:
             self.driver.faults.remove(handle)
 
     def _inject_fault(self, fate: Fate) -> None:
-        number, what = fate.node, fate.what
+        number = fate.node
+        what = fate.what
         if what == "start":
             self.run.note_failures()
             self.run.nodes[number] = self._add(number)

@@ -44,7 +44,9 @@ class Turns:
 
     def __init__(self) -> None:
         self.ended: tuple[str, ...] = ()
-        self.patience, self.thread, self.is_watched = MAX_STUCK_CHECKS, 0, False
+        self.patience = MAX_STUCK_CHECKS
+        self.thread = 0
+        self.is_watched = False
         self._begun = self._current = self._seen = self._checks = 0
 
     def __enter__(self) -> None:
@@ -91,15 +93,18 @@ def watched(patience: int = MAX_STUCK_CHECKS) -> Iterator[None]:
     if CALL_MONITOR.is_watched:
         yield
         return
-    CALL_MONITOR.patience, is_over = patience, threading.Event()
+    CALL_MONITOR.patience = patience
+    is_over = threading.Event()
 
     def poll() -> None:
-        cpu_s, real_s = process_time(), monotonic()
+        cpu_s = process_time()
+        real_s = monotonic()
         while not is_over.wait(WATCHDOG_POLL_S):
             has_computed = process_time() - cpu_s >= WATCHDOG_INTERVAL_S
             if not has_computed and monotonic() - real_s < MAX_WATCHDOG_WAIT_S:
                 continue
-            cpu_s, real_s = process_time(), monotonic()
+            cpu_s = process_time()
+            real_s = monotonic()
             if CALL_MONITOR.is_stuck():
                 thread = ctypes.c_ulong(CALL_MONITOR.thread)
                 error = ctypes.py_object(Endless)
@@ -140,7 +145,8 @@ def student_error(error: BaseException, where: str) -> StudentError:
     if isinstance(error, NotImplementedError):
         if "." in where and (frames := traceback.extract_tb(error.__traceback__)):
             where = f"{where.partition('.')[0]}.{frames[-1].name}"  # the innermost
-        message, detail = f"{where} is not written yet", cut(str(error))
+        message = f"{where} is not written yet"
+        detail = cut(str(error))
         return NotWritten(f"{message}: {detail}" if detail else message, lines)
     instead = (
         MODULE_HINTS.get(error.name or "") if isinstance(error, NameError) else None

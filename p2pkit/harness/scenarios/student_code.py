@@ -73,7 +73,8 @@ class LocalSubject:
     def __init__(
         self, namespace: Mapping[str, Any], closed: Sequence[str] = ()
     ) -> None:
-        self._namespace, self._forbidden = namespace, with_moved_modules(closed)
+        self._namespace = namespace
+        self._forbidden = with_moved_modules(closed)
         # Objects verified as the student's, by name
         self._verified: dict[str, Any] = {}
 

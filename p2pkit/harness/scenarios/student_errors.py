@@ -44,7 +44,8 @@ def named(error: BaseException) -> str:
     >>> named(KeyError("n07"))
     "KeyError: 'n07'"
     """
-    name, text = type(error).__name__, cut(str(error))
+    name = type(error).__name__
+    text = cut(str(error))
     return f"{name}: {text}" if text else name
 
 

@@ -46,8 +46,11 @@ class ExaminedContext:
     def __init__(
         self, inner: Any, spec: ProtocolSpec, guard: Callable[..., Any]
     ) -> None:
-        self._inner, self._spec, self._guard = inner, spec, guard
-        self.me, self.rng = inner.me, inner.rng
+        self._inner = inner
+        self._spec = spec
+        self._guard = guard
+        self.me = inner.me
+        self.rng = inner.rng
         self.sends = self.timers = 0
 
     def now(self) -> float:
@@ -105,7 +108,8 @@ class ExaminedContext:
 
     def _validate(self, message: Any) -> Any:
         """Validate a message's type and fields, and return it."""
-        codec, kinds = self._spec.codec, self._spec.messages
+        codec = self._spec.codec
+        kinds = self._spec.messages
         if type(message) not in kinds:
             reason = f"ctx.send takes {_format_types(kinds)}, not {message!r}"
             raise StudentError(reason)

@@ -62,7 +62,7 @@ class Adapter(typing.Protocol):
     env: Mapping[str, object]
     host: str
     folder: Path
-    contacts: tuple[Address, ...]
+    contacts: Sequence[Address]
 
     def command(self) -> Sequence[Any]:
         """Return the program and its arguments."""
@@ -86,14 +86,16 @@ class Machine:
         self.program: programs.SpawnedProgram | None = None
         self.status: dict[str, Any] = {}
         self._log: deque[str] = deque(maxlen=programs.TAIL_LINES)
-        self._server, self._ctx = server, server.ctx
+        self._server = server
+        self._ctx = server.ctx
         self._loop = asyncio.get_running_loop()
         self._threads = 0
         self._stopping: Operation[None] | None = None
 
     def start(self) -> Operation[None]:
         """Start the program; the operation ends when the program is ready."""
-        server, started = self._server, Operation[None]("bootstrap")
+        server = self._server
+        started = Operation[None]("bootstrap")
         if self.program is not None:
             reason = "the program is running already: restart the node instead"
             raise LocalProtocolError(reason)
@@ -184,11 +186,13 @@ class Machine:
             raise ServerFailed(reason).with_traceback(error.__traceback__)
 
     def _forward(self) -> None:
-        server, port = self._server, self._ctx.me.address[1]
+        server = self._server
+        port = self._ctx.me.address[1]
         for packet in self.interface.outgoing():
             message = server.codec.decode(packet)
             to = destination(message, port)
-            for peer in server.contacts if to is None else (to,):
+            recipients = server.contacts if to is None else (to,)
+            for peer in recipients:
                 self._ctx.send(peer, message)
 
     def _probe(
@@ -230,7 +234,8 @@ class Machine:
 
     def _poll(self, program: programs.SpawnedProgram) -> None:
         # A program that exits with 0 may have left a daemon running.
-        status, is_gone = program.poll(), program.is_gone
+        status = program.poll()
+        is_gone = program.is_gone
         self._take_output(program)
         if self._stopping is not None:
             if is_gone:

@@ -72,7 +72,8 @@ class Server(Protocol):
             reason = f"run {type(self).__name__} in a Cluster or a Trial"
             raise LocalProtocolError(reason)
         super().__init__(ctx, config)
-        self.index, self.host = index_of(ctx.me.address), host_of(ctx.me.address)
+        self.index = index_of(ctx.me.address)
+        self.host = host_of(ctx.me.address)
         self.hosts = [self.host]
         self.folder = Path(os.environ[CLUSTER_FOLDER], f"n{self.index:02}")
         self._machine = Machine(self)

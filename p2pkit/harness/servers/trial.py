@@ -62,14 +62,17 @@ class ServerTrial(Trial):
             return super().mix(seed)
         random_s = self._random_faults_s()
         calm = FaultMix(random_s, self.lasts_s, self.rate_hz)
-        recovery_s, sets_rate = self.lasts_s / RECOVERY_PERIODS, "rate_hz" in self.unset
+        recovery_s = self.lasts_s / RECOVERY_PERIODS
+        sets_rate = "rate_hz" in self.unset
         survey = ProtocolProfile(calm, recovery_s, LATENCY_S, {}, sets_rate)
         mix = self.chaos.mix(seed, survey, self.nodes)
         aims = list(map(_adapt_to_sockets, mix.aims))
         # So few seeds would otherwise spare a node, and never read its disk.
         turn_s = (self.lasts_s - random_s) / self.nodes
-        for turn in range(self.nodes if self.chaos.kill else 0):
-            node, at_s = (seed + turn) % self.nodes, random_s + (turn + 0.2) * turn_s
+        turns = self.nodes if self.chaos.kill else 0
+        for turn in range(turns):
+            node = (seed + turn) % self.nodes
+            at_s = random_s + (turn + 0.2) * turn_s
             aims.append(Aim("kill", node=node, at_s=at_s, lasts_s=0.0))
         return mix._replace(lasts_s=self.lasts_s, aims=tuple(aims))
 

@@ -48,7 +48,8 @@ def wilson(
         message = f"{successes} of {trials} at {confidence} is no rate of success"
         raise ValueError(message)
     z = NormalDist().inv_cdf((1 + confidence) / 2)
-    rate, spread = successes / trials, z * z / trials
+    rate = successes / trials
+    spread = z * z / trials
     middle = rate + spread / 2
     half = z * sqrt(rate * (1 - rate) / trials + spread / (4 * trials))
     low, high = (middle - half) / (1 + spread), (middle + half) / (1 + spread)

@@ -40,23 +40,31 @@ class Watchdog(threading.Thread):
 
     def __init__(self) -> None:
         super().__init__(name="p2pkit watchdog", daemon=True)
-        self.owner, self.is_over = threading.get_ident(), threading.Event()
+        self.owner = threading.get_ident()
+        self.is_over = threading.Event()
         self.current: tuple[int, Any, float] | None = None  # seed, cluster, limit
         self.stall = self.timed_out = ""  # where the clock stands still, and stood
         self.has_signal = self.is_terminated = self.is_interrupted = False
 
     def run(self) -> None:
         """Sample the current run, and interrupt a node that keeps its clock still."""
-        before, stuck_node, stuck_s = None, "", 0.0
+        before = None
+        stuck_node = ""
+        stuck_s = 0.0
         while not self.is_over.wait(TICK_S):
-            current, now, node, place = self.current, None, "", ""
+            current = self.current
+            now = None
+            node = ""
+            place = ""
             with suppress(AttributeError):  # the cluster is starting
                 now = current and _run_of(current[1]).carrier.now()
             if current and (current, now) == before:
                 frame = sys._current_frames()[self.owner]
                 node, place = _locate(reversed(list(walk_stack(frame))), current[1])
             stuck_s = stuck_s + TICK_S if node and node == stuck_node else 0.0
-            before, stuck_node, self.stall = (current, now), node, ""
+            before = (current, now)
+            stuck_node = node
+            self.stall = ""
             if current and node:
                 self.stall = f"seed {current[0]}: {node} is at {place}"
                 if stuck_s >= current[2]:
@@ -73,7 +81,8 @@ class Watchdog(threading.Thread):
         if self.has_signal:  # unlike an exception, a signal ends a blocking call
             signal.pthread_kill(self.owner, signal.SIGTERM)
         else:
-            owner, error = ctypes.c_ulong(self.owner), ctypes.py_object(Stuck)
+            owner = ctypes.c_ulong(self.owner)
+            error = ctypes.py_object(Stuck)
             ctypes.pythonapi.PyThreadState_SetAsyncExc(owner, error)
 
     def on_signal(self, number: int, _: object) -> None:
@@ -85,7 +94,9 @@ class Watchdog(threading.Thread):
     @contextmanager
     def watch(self, seed: int, cluster: Any, limit_s: float) -> Iterator[None]:
         """Watch one run, and say where it was if the user interrupts it."""
-        outer, self.current, self.timed_out = self.current, (seed, cluster, limit_s), ""
+        outer = self.current
+        self.current = (seed, cluster, limit_s)
+        self.timed_out = ""
         try:
             yield
         except KeyboardInterrupt as error:
@@ -104,7 +115,8 @@ class Watchdog(threading.Thread):
             error.add_note(f"Raised in a run of seed {seed}.")
             raise
         finally:
-            self.current, self.timed_out = outer, ""
+            self.current = outer
+            self.timed_out = ""
         if self.is_interrupted:  # a bare `except` has hidden it, and altered the run
             _warn(f"Interrupted in seed {seed}")
             raise KeyboardInterrupt
@@ -160,14 +172,16 @@ def _run_of(cluster: Any) -> Any:
 
 def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, str]:
     """Return the node that runs in a stack ("" if none), and the user's last line."""
-    node, frames = "", list[tuple[FrameType, int]]()
+    node = ""
+    frames = list[tuple[FrameType, int]]()
     for frame, line in stack:
         if frame.f_globals.get("__name__", "").lstrip("_").startswith(DEBUGGERS):
             return "", "a breakpoint"
         if not node and frame.f_code.co_argcount:
             owner: Any = frame.f_locals.get(frame.f_code.co_varnames[0])
             if issubclass(type(owner), Protocol | Node):
-                node, frames = "a node", []
+                node = "a node"
+                frames = []
                 with suppress(AttributeError, KeyError):  # it is starting
                     names = {one.address: one.name for one in _run_of(cluster).records}
                     node = names[getattr(owner, "ctx", owner).me.address]
@@ -175,7 +189,8 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
             frames.append((frame, line))
     own = [x for x in frames if not x[0].f_code.co_filename.startswith(LIBRARY_DIRS)]
     frame, line = (own or frames)[-1]
-    file, line = frame.f_code.co_filename, line or frame.f_code.co_firstlineno
+    file = frame.f_code.co_filename
+    line = line or frame.f_code.co_firstlineno
     place = f"{os.path.basename(file)}, line {line}, in {frame.f_code.co_name}"
     return node, f"{place}: {linecache.getline(file, line).strip()}"
 

@@ -49,7 +49,8 @@ def map_parallel(
     others = max(1, min(most or processor_count(), len(cases)) - here_too)
     with _safe_path():  # this starts the resource tracker
         pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
-    left, running = deque(enumerate(cases)), dict[Future[bytes], int]()
+    left = deque(enumerate(cases))
+    running = dict[Future[bytes], int]()
     try:
         while left or running:
             while left and len(running) < min(3 * others, others + len(left) // 2):

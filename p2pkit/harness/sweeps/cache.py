@@ -59,9 +59,11 @@ class Cache:
         is_path = isinstance(folder, str | os.PathLike | None)
         require(is_path, "cache must be the path of a folder", folder)
         self._reported: set[str] = set()
-        self._base, self._digest = None, cache(_file_digest)
+        self._base = None
+        self._digest = cache(_file_digest)
         if folder is not None:
-            self._folder, self._package = Path(folder), package_digest.__wrapped__()
+            self._folder = Path(folder)
+            self._package = package_digest.__wrapped__()
             self._folder.mkdir(parents=True, exist_ok=True)
             # A notebook's arguments name its connection file, which is new each time.
             argv = [] if "kernel_launcher" in sys.argv[0] else sys.argv[1:]
@@ -124,11 +126,14 @@ class InputLog:
     def __init__(self) -> None:
         self._inputs: dict[str, str] = {}
         self._written: set[str] = set()
-        self._untracked, self._modules = "", set(sys.modules)
-        self._is_open, self._home = True, os.getcwd()
+        self._untracked = ""
+        self._modules = set(sys.modules)
+        self._is_open = True
+        self._home = os.getcwd()
         sys.addaudithook(self._on_event)
         # There is no audit event for the environment, but all reads use this method.
-        self._variables, read = set[str](), type(os.environ).__getitem__
+        self._variables = set[str]()
+        read = type(os.environ).__getitem__
 
         def record(environ: Any, name: Any) -> Any:
             self._variables.add(os.fsdecode(name))

@@ -27,7 +27,8 @@ _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")
 
 def make_cells(grid: Grid, seeds: int | Iterable[int]) -> list[Cell]:
     """Return the keyword arguments of each call."""
-    numbers, cells = seed_list(seeds), list[Cell]()
+    numbers = seed_list(seeds)
+    cells = list[Cell]()
     parts: Any = grid if isinstance(grid, list | tuple) else [grid]
     for part in parts:
         require(isinstance(part, Mapping), 'a grid is a dict, as {"k": [4, 8]}', part)
@@ -129,7 +130,8 @@ def as_rows(result: Any, cell: Cell) -> Rows:
         is_labeled = any(result.index.names) or result.index.dtype.kind != "i"
         result = (result.reset_index() if is_labeled else result).to_dict("records")
     rows = []
-    for one in result if isinstance(result, list) else [result]:
+    measurements = result if isinstance(result, list) else [result]
+    for one in measurements:
         if isinstance(_native(one), Number):
             one = {"result": one}
         elif isinstance(one, msgspec.Struct):

@@ -69,7 +69,8 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             if _is_library(name):
                 return [name, self._patches(name)]
             return [name, _attributes(value)]
-        home, name = value.__module__ or "__main__", getattr(value, "__qualname__", "")
+        home = value.__module__ or "__main__"
+        name = getattr(value, "__qualname__", "")
         if _is_library(home) and (home == "builtins" or pickling.is_global(value)):
             return [home, name, self._patches(home)]
         if isinstance(value, type):
@@ -83,7 +84,8 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [dict(value.registry)]
         if not isinstance(value, FunctionType):
             return [value.__wrapped__]
-        names, scope = pickling.names_in(value), value.__globals__
+        names = pickling.names_in(value)
+        scope = value.__globals__
         used = sorted(names & scope.keys())
         return [
             name,

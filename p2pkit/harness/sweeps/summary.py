@@ -44,7 +44,8 @@ def intervals(table: pd.DataFrame, confidence: float = 0.95) -> pd.DataFrame:
 
 def _as_numbers(table: pd.DataFrame) -> tuple[pd.DataFrame, set[str]]:
     """Return the table with float measurements, and the names of the binary ones."""
-    rates, is_bool = set(), load("pandas", "view").api.types.is_bool
+    rates = set()
+    is_bool = load("pandas", "view").api.types.is_bool
     for name in table.columns[len(_parameters(table)) + 1 :]:
         values = table[name].dropna()  # booleans with gaps have dtype object
         if all(isinstance(x, Real | Decimal) or is_bool(x) for x in values):
@@ -55,7 +56,8 @@ def _as_numbers(table: pd.DataFrame) -> tuple[pd.DataFrame, set[str]]:
 
 
 def _summarize(table: pd.DataFrame, rates: set[str], confidence: float) -> pd.DataFrame:
-    names, student = _parameters(table), load("scipy.stats", "view").t
+    names = _parameters(table)
+    student = load("scipy.stats", "view").t
     runs = table.groupby([*names, "seed"], dropna=False, sort=False)
     means = runs.mean(numeric_only=True).reset_index()
     points = means.groupby(names or (lambda _: 0), dropna=False, sort=False)
@@ -63,7 +65,8 @@ def _summarize(table: pd.DataFrame, rates: set[str], confidence: float) -> pd.Da
     for name in means.columns[len(names) + 1 :]:
         taken = {f"{name}_{end}" for end in ("low", "high", "seeds")} & set(means)
         require(not taken, f"columns need names unlike {name}'s interval", taken)
-        mean, count = points[name].mean(), points[name].count()
+        mean = points[name].mean()
+        count = points[name].count()
         half = points[name].sem() * student.ppf((1 + confidence) / 2, count - 1)
         low, high = mean - half, mean + half
         if name in rates:
@@ -98,14 +101,16 @@ def plot_intervals(
     - Another measurement, with error bars too. Each combination of parameters is a
       point, and each value of the parameter `by` a line.
     """
-    names, (table, rates) = _parameters(table), _as_numbers(table)
+    names = _parameters(table)
+    (table, rates) = _as_numbers(table)
     summary = _summarize(table, rates, CONFIDENCE)
     measured = [name for name in table if f"{name}_low" in summary]
     require(y in measured, f"y must be one of {measured}", y)
     require(x in names + measured, f"x must be one of {names + measured}", x)
     require(by in [*names, None], f"by must be one of {names}", by)
     lines = [n for n in names if n != x and table[n].nunique(dropna=False) > 1]
-    ax, draw = ax or axes(), _draw_points
+    ax = ax or axes()
+    draw = _draw_points
     if x in names:
         summary[x] = _positions(ax, summary[x])
     elif x != y and is_curve(table, names, x):
@@ -135,7 +140,8 @@ def _positions(ax: Axes, values: pd.Series[Any]) -> Any:
     texts = [escape_mathtext(str(one)) for one in ticks]
     axis: Any = ax.xaxis  # matplotlib has no types for these methods
     axis.update_units(texts)  # in the order of the grid
-    label, width = axis.get_major_formatter(), AXIS_CHARACTERS // len(set(texts)) + 1
+    label = axis.get_major_formatter()
+    width = AXIS_CHARACTERS // len(set(texts)) + 1
     axis.set_major_formatter(
         lambda at, _: fill(label(at), width, break_long_words=False)
     )

@@ -39,7 +39,9 @@ def run_cells(
     client: Any,
 ) -> Generator[tuple[int, Outcome], None, None]:
     """Yield the key and the outcome of each cell, in order of completion."""
-    packer, keys, left = Packer(by_value=True), list(cells), set(cells)
+    packer = Packer(by_value=True)
+    keys = list(cells)
+    left = set(cells)
     work = packer.pack((function, sys.argv), first=True)
     packed = [packer.pack(cell, first=True) for cell in cells.values()]
     if packer.has_copied_generator:
@@ -74,7 +76,8 @@ def _run(work: bytes, packed: bytes) -> bytes:
     warned = WarningLog().texts
     try:
         log = InputLog()
-        (function, sys.argv[:]), cell = unpack(work), unpack(packed)
+        function, sys.argv[:] = unpack(work)
+        cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
         rows = as_rows(function(**cell), cell)

@@ -34,8 +34,9 @@ PROBE_CALLS = 50
 MIN_RECOVERY_S = 0.1
 """Minimum recovery time, assumed for a protocol that recovers instantly."""
 
-FAULT_RECOVERIES, SETTLE_RECOVERIES = 16, 8
-"""Default duration of a run's fault phase and settling phase, in recovery times."""
+# Default duration of a run's fault phase and settling phase, in recovery times.
+FAULT_RECOVERIES = 16
+SETTLE_RECOVERIES = 8
 
 CALLS_PER_RECOVERY = 2
 """Default number of calls per node and recovery time."""
@@ -62,12 +63,14 @@ MAX_VALUES = 6
 def profile_protocol(trial: Definition) -> ProtocolProfile:
     """Measure the protocol of a trial."""
     recovery_s, latency_s = _measure_recovery(trial)
-    sets_duration, sets_rate = "lasts_s" in trial.unset, "rate_hz" in trial.unset
+    sets_duration = "lasts_s" in trial.unset
+    sets_rate = "rate_hz" in trial.unset
     slowdown = _slowdown_for_contention(trial, recovery_s) if sets_rate else 1
     recovery_s *= slowdown
     lasts_s, settles_s, rate_hz, *_ = _calm_mix(trial, recovery_s)
 
-    seen, timers_s = Counter[Signal](), [0.0]
+    seen = Counter[Signal]()
+    timers_s = [0.0]
 
     def note(signal: Any, *_: Any) -> None:
         seen[signal] += 1
@@ -91,7 +94,8 @@ def profile_protocol(trial: Definition) -> ProtocolProfile:
             break
     del seen[Signal("emits", "Joined")]  # the faults cause it themselves
     mix = FaultMix(lasts_s, settles_s, rate_hz, is_contended=slowdown > 1)
-    signals, methods = _useful_signals(seen), tuple(sorted(trial.calls))
+    signals = _useful_signals(seen)
+    methods = tuple(sorted(trial.calls))
     timer_s = max(x for x in timers_s if x <= MAX_TIMER_RATIO * recovery_s)
     return ProtocolProfile(
         mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods, sets_duration
@@ -100,7 +104,9 @@ def profile_protocol(trial: Definition) -> ProtocolProfile:
 
 def _calm_mix(trial: Definition, recovery_s: float) -> FaultMix:
     """Return the durations and the rate: the trial's own, or those for `recovery_s`."""
-    lasts_s, settles_s, rate_hz = trial.lasts_s, trial.lasts_s, trial.rate_hz
+    lasts_s = trial.lasts_s
+    settles_s = trial.lasts_s
+    rate_hz = trial.rate_hz
     if "lasts_s" in trial.unset:
         lasts_s = max(lasts_s, round(FAULT_RECOVERIES * recovery_s, 1))
         settles_s = max(settles_s, round(SETTLE_RECOVERIES * recovery_s, 1))

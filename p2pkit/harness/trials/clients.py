@@ -41,7 +41,9 @@ def schedule_bursts(
 ) -> None:
     """Make a few calls within some round trips after each signal of `mix.burst`."""
     assert mix.burst
-    (signal, probability), began_s, left = mix.burst, run.carrier.now(), MAX_BURSTS
+    (signal, probability) = mix.burst
+    began_s = run.carrier.now()
+    left = MAX_BURSTS
 
     def on_signal(_: Any, node: int, __: int | None) -> None:
         nonlocal left
@@ -74,17 +76,24 @@ class ClosedLoopClient:
         script: Any = client(rng)
         wanted = 'a client must be a generator function, with calls like yield "read"'
         require(isinstance(script, Generator), wanted, client)
-        self.pace, self.run, self.node = pace, cluster.run, node
-        self.script, self.rng, self.steps = script, rng, list[Step]()
+        self.pace = pace
+        self.run = cluster.run
+        self.node = node
+        self.script = script
+        self.rng = rng
+        self.steps = list[Step]()
         self.error: BaseException | None = None
         self.has_ended = False
-        self._began_s, self._turn = cluster.now(), 0  # a call's end begins a new turn
+        self._began_s = cluster.now()
+        self._turn = 0  # a call's end begins a new turn
         self._stopped_at: Callable[[], Any] | None = None
         self._schedule(partial(next, script))
 
     def resume(self, pace: ClientPacing) -> None:
         """Go on at a new pace, from where the old one stopped the generator."""
-        self.pace, ask, self._stopped_at = pace, self._stopped_at, None
+        self.pace = pace
+        ask = self._stopped_at
+        self._stopped_at = None
         if ask is not None:
             self._schedule(ask)
 

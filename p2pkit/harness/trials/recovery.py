@@ -147,7 +147,8 @@ def learn(probes: Probes, verbs: Collection[str]) -> dict[str, Service]:
     """Probe a run without faults, and return who serves what."""
     cluster = probes.cluster
     todo = sorted(verbs or {one.verb for one in cluster.history})
-    skip, began_s = len(cluster.history), cluster.now()
+    skip = len(cluster.history)
+    began_s = cluster.now()
     nodes = range(len(cluster.run.records))
 
     def is_known(calls: list[Call]) -> bool:
@@ -192,7 +193,8 @@ class Inference(NamedTuple):
 
         began_s = cluster.now()
         probes.repeat(to_call)
-        now_s, found = cluster.now(), []
+        now_s = cluster.now()
+        found = []
         for need, calls in unmet.items():
             is_due = self._is_due(need, cluster.run.is_virtual)
             is_probed = _is_probed(calls, began_s, now_s)
@@ -223,7 +225,8 @@ class Inference(NamedTuple):
         since_s.update((node, last_s) for node in called)
         has_leader = len(servers) == 1 and refusers
         unmet: _Unmet = {}
-        for node in [None] if has_leader else since_s:
+        needed = [None] if has_leader else since_s
+        for node in needed:
             later = [one for one in calls if one.began_s >= since_s[node]]
             done = _servers(later)
             # If a node serves that did not before, the roles have moved.
@@ -300,7 +303,8 @@ def find_silent(probes: Probes, since_s: float) -> list[Unserved]:
 
 def _silent_since(calls: Sequence[Call]) -> dict[Need, float]:
     """Return since when each node has left a method unanswered that it had served."""
-    served, silent_s = set[Need](), dict[Need, float]()
+    served = set[Need]()
+    silent_s = dict[Need, float]()
     for call in calls:
         need = call.verb, call.node
         if call.outcome == "ok":

@@ -14,11 +14,13 @@ from p2pkit.core import Rng
 from p2pkit.harness.support.workload_types import Arguments, Client, draw_args
 from p2pkit.harness.trials.clients import ClientPacing, ClosedLoopClient
 
-WAIT_S, REAL_WAIT_S = 300.0, 30.0
-"""Minimum time that a system is given to recover, in virtual and in real time."""
+# Minimum time that a system is given to recover, in virtual and in real time.
+WAIT_S = 300.0
+REAL_WAIT_S = 30.0
 
-FIRST_ROUND_S, BACKOFF = 0.1, 1.05
-"""The length of the first round of calls, and its growth: 100 rounds in `WAIT_S`."""
+# The length of the first round of calls, and its growth: 100 rounds in `WAIT_S`.
+FIRST_ROUND_S = 0.1
+BACKOFF = 1.05
 
 PLAIN_ROUNDS = 3
 """Rounds that call only the methods which have not succeeded yet."""
@@ -43,8 +45,10 @@ class Probes:
         rng: Rng,
         calls: Mapping[str, Arguments],
     ) -> None:
-        self.cluster, self.advance = cluster, advance
-        self._rng, self._calls = rng, calls
+        self.cluster = cluster
+        self.advance = advance
+        self._rng = rng
+        self._calls = calls
         self._nodes = range(len(cluster.run.records))
         self._rounds = 0
         self._client: Client | None = None
@@ -69,11 +73,13 @@ class Probes:
         """Make calls until `unmet` returns no need, or none was met for a long time."""
         now = self.cluster.now
         wait_s = max(WAIT_S, 8 * now()) if self.cluster.run.is_virtual else REAL_WAIT_S
-        fewest, until_s = inf, inf
+        fewest = inf
+        until_s = inf
         self._round_s = FIRST_ROUND_S
         while needs := list(unmet()):
             if len(needs) < fewest:
-                fewest, until_s = len(needs), now() + wait_s
+                fewest = len(needs)
+                until_s = now() + wait_s
             if now() >= until_s:
                 return
             if self._client is None:
@@ -108,16 +114,16 @@ class Probes:
 
     def _shuffled(self, needs: list[Need]) -> list[tuple[str, int]]:
         """Return one call for each node that a need refers to, in random order."""
-        wanted = {
-            (verb, one)
-            for verb, node in needs
-            for one in (self._nodes if node is None else [node])
-        }
+        wanted = set[tuple[str, int]]()
+        for verb, node in needs:
+            nodes = self._nodes if node is None else [node]
+            wanted.update((verb, one) for one in nodes)
         return self._rng.sample(sorted(wanted), len(wanted))
 
     def _schedule(self, calls: list[tuple[str, int]]) -> None:
         """Spread calls over the first half of a round; the rest lets them finish."""
-        run, gap_s = self.cluster.run, self._round_s / 2 / len(calls)
+        run = self.cluster.run
+        gap_s = self._round_s / 2 / len(calls)
         schedule = []
         for place, (verb, node) in enumerate(calls):
             args = draw_args(self._calls[verb], self._rng)

@@ -316,7 +316,8 @@ class Seeds(NamedTuple):
         return "\n".join(["Seeds that reached", *lines]) if lines else ""
 
     def __repr__(self) -> str:
-        failed, unknown = len(self.failed), len(self.unknown)
+        failed = len(self.failed)
+        unknown = len(self.unknown)
         tried = f"{len(self.tried):,} seeds"
         if self.is_cut_short:
             tried += f", of {self.planned:,} planned,"

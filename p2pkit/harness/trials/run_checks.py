@@ -150,7 +150,8 @@ def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
 
     Fix it, or name the error's own class in ``expected_errors``.
     """
-    cluster, errors = record.cluster, _task_errors(record)
+    cluster = record.cluster
+    errors = _task_errors(record)
     calm_until_s = record.began_s + (record.faults[0].at_s if record.faults else inf)
     nodes = len(cluster.run.records)
     dead = list(false_passes.dead_tasks(record.protocol, errors, nodes, calm_until_s))

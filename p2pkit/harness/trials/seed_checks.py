@@ -102,7 +102,8 @@ def enough_successes(record: SeedsRecord) -> str:
 
     Read the errors, or lower ``rate_hz``.
     """
-    calls, min_share = record.operations, MIN_SUCCESS_SHARE / record.trial.nodes
+    calls = record.operations
+    min_share = MIN_SUCCESS_SHARE / record.trial.nodes
     # A correct lock or transaction may refuse every call while a fault lasts.
     later_ok = sum(run.after_faults.ok for run in record.runs)
     later = sum(sum(run.after_faults) for run in record.runs)
@@ -142,7 +143,8 @@ def readable_keys(record: SeedsRecord) -> str:
     """
     runs = (ChainMap(*run.keys_read) for run in record.runs)
     seen = Counter(item for run in runs for item in run.items())
-    total, misses = seen.total(), sum(n for (_, ok), n in seen.items() if not ok)
+    total = seen.total()
+    misses = sum(n for (_, ok), n in seen.items() if not ok)
     for (key, _), n in seen.items():
         share = (misses - n + 1) / (total - n + 2)  # of other keys, by Laplace's rule
         if not seen[key, True] and len(seen) * share**n < MAX_CHANCE:
@@ -202,7 +204,8 @@ def combine(trial: Definition, planned: int, summaries: Iterable[RunSummary]) ->
 
 def _describe_limits(record: SeedsRecord) -> str:
     """Say what the runs did not exercise."""
-    trial, exposures = record.trial, [run.exposure for run in record.runs]
+    trial = record.trial
+    exposures = [run.exposure for run in record.runs]
     limits = ""
     if exposures:
         limits = coverage.describe_limits(exposures, trial.nodes, record.operations)

@@ -72,7 +72,8 @@ class Shrinker:
         self.failure_keys = self._failure_keys(played)
         is_virtual = trial.settings.get("carrier", "virtual") == "virtual"
         self._clock = process_time if is_virtual else monotonic  # real runs mostly wait
-        self._budget, self._until_s = inf, self._clock() + within_s
+        self._budget = inf
+        self._until_s = self._clock() + within_s
         self._play: Callable[[Case], Played] = reruns.play
 
     def _may_go_on(self, _: object = None) -> bool:
@@ -82,11 +83,13 @@ class Shrinker:
         """Run every shrinking pass, and return the smallest failing case."""
         is_aimed = isinstance(self.trial.chaos, Nemesis) and self.played.case.ends_s
         if is_aimed and not self.played.is_storm:
-            first, self._play = self.played, self._reruns.replay
+            first = self.played
+            self._play = self._reruns.replay
             if self._failing_run(self._reruns.play, case := self._minimize_aimed()):
                 return case
             # The shrunk case merely settles slowly: restart, letting each run settle.
-            self.played, self._play = first, self._reruns.play
+            self.played = first
+            self._play = self._reruns.play
             return self._minimize_aimed()
         # Remove steps, first with few network seeds and then with many.
         self._fewer_steps(self.network_seeds()[: NETWORK_SEED_LIMITS[0] + 1])
@@ -104,7 +107,8 @@ class Shrinker:
         found = [self.played, *self._simpler_mixes(mix)]
         # Prefer runs with uniform latency: they need no list of individual delays.
         found.sort(key=lambda one: (one.case.usual_s is None, _size(one)))
-        self._budget, shrunk = 2 * NEMESIS_BUDGET, []
+        self._budget = 2 * NEMESIS_BUDGET
+        shrunk = []
         for self.played in found[:MAX_CANDIDATES]:
             self._shrink_in_short_runs(mix.settles_s)
             self._fewer_steps([self.played.case.luck])  # for a failure that occurs late
@@ -123,7 +127,8 @@ class Shrinker:
         luck = [self.played.case.luck]
 
         def enough(steps: tuple[Step, ...]) -> bool:
-            last_s, before = max(map(end_s, steps), default=0.0), self.played
+            last_s = max(map(end_s, steps), default=0.0)
+            before = self.played
             broke_s = inf if before.broke_s is None else before.broke_s - before.began_s
             short_s = min(broke_s, last_s) + settles_s / 4
             if not self.fails(luck, steps=steps, ends_s=short_s):
@@ -227,13 +232,15 @@ class Shrinker:
         """
         orders = permutations(range(self.played.case.nodes))
         for order in islice(orders, 1, MAX_PERMUTATIONS + 1):
-            case, places = self.played.case, dict(enumerate(order))
+            case = self.played.case
+            places = dict(enumerate(order))
             steps = tuple(one.among(places) for one in case.steps)
             _shrink(steps, lambda some: self.fails([self.played.case.luck], steps=some))
 
     def shrink_delays(self) -> None:
         """Give all messages one delay, except those that the failure needs."""
-        first, found = self.played, list[Played]()
+        first = self.played
+        found = list[Played]()
         for luck in self.network_seeds():
             self.played = first
             if len(found) < MAX_CANDIDATES and self.fails([luck]):
@@ -242,7 +249,8 @@ class Shrinker:
         self.played = min(found, key=_size, default=first)
 
     def _equalize_delays(self) -> None:
-        case, fates = self.played.case, self.played.book.fates()
+        case = self.played.case
+        fates = self.played.book.fates()
         took_s = [fate.deliveries[0] for fate in fates.values() if fate.deliveries]
         if not took_s:
             return

@@ -84,8 +84,12 @@ class Execution:
         watched: bool = False,
         on_start: Callable[[ClusterRun], object] | None = None,
     ) -> None:
-        self.trial, self.case, self.mix = trial, case, mix
-        self._carrier, self._is_watched, self._on_start = carrier, watched, on_start
+        self.trial = trial
+        self.case = case
+        self.mix = mix
+        self._carrier = carrier
+        self._is_watched = watched
+        self._on_start = on_start
         self.aims = (*trial.aims, *mix.aims) if mix else ()
         self.cluster, self.book = _make_cluster(trial, case, carrier)
         self._clients: list[ClosedLoopClient] = []
@@ -114,7 +118,8 @@ class Execution:
 
     def _guarded(self, probe: Callable[[RunRecord], None]) -> Played:
         """Start the cluster and play; nodes that fail to start are a verdict too."""
-        cluster, has_started = self.cluster, False
+        cluster = self.cluster
+        has_started = False
         with self._limits() as guard:
             class_state = false_passes.class_state(self.trial.protocol)
             try:
@@ -138,7 +143,8 @@ class Execution:
     @contextmanager
     def _limits(self) -> Iterator[Any]:
         """Limit the events and the time of a handler; yield the watchdog."""
-        trial, limit_s = self.trial, inf
+        trial = self.trial
+        limit_s = inf
         if self._carrier == "virtual":
             # The report of a stuck handler takes several replays: they need not wait.
             limit_s = trial.max_handler_s / (10 if trial.stuck_places else 1)
@@ -173,9 +179,11 @@ class Execution:
         cluster = self.cluster
         self._prepare()
         try:
-            properties, runaway = self._run(), None
+            properties = self._run()
+            runaway = None
         except (Storm, watchdog.Stuck) as error:
-            properties, runaway = [], self._runaway_verdict(error)
+            properties = []
+            runaway = self._runaway_verdict(error)
 
         record = self._record(properties, runaway, class_state)
         played = self._result(record)  # of the workload, without the probes' traffic
@@ -204,10 +212,13 @@ class Execution:
 
     def _prepare(self) -> None:
         """Begin to monitor the nodes, and schedule the steps of the case."""
-        cluster, run, case = self.cluster, self.cluster.run, self.case
+        cluster = self.cluster
+        run = self.cluster.run
+        case = self.case
         if self._on_start is not None:
             self._on_start(run)
-        self._began_s, self._calm_rules = cluster.now(), run.rules
+        self._began_s = cluster.now()
+        self._calm_rules = run.rules
         self._state_reads = false_passes.StateReads(self.trial.protocol)
         run.read_state = self._state_reads
         self._invariants = judging.Invariants(self.trial.always, cluster)
@@ -220,7 +231,8 @@ class Execution:
 
     def _run(self) -> list[Verdict]:
         """Run the workload and the faults; return the verdicts of the properties."""
-        trial, cluster = self.trial, self.cluster
+        trial = self.trial
+        cluster = self.cluster
         with cluster.messages() if self._is_watched else nullcontext() as self._window:
             if self._is_watched and cluster.run.is_virtual:
                 self._recording = Recording(cluster.run)
@@ -241,8 +253,10 @@ class Execution:
 
     def _start_clients(self, mix: FaultMix) -> None:
         """Start the generator clients, and the calls that depend on the run."""
-        trial, case = self.trial, self.case
-        goes_on, final_hz = partial(gt, mix.lasts_s), mix.rate_hz
+        trial = self.trial
+        case = self.case
+        goes_on = partial(gt, mix.lasts_s)
+        final_hz = mix.rate_hz
         if isinstance(trial.chaos, Nemesis):
             calls = MAX_FINAL_CALLS * min(case.nodes, 10) * (len(trial.calls) or 2)
             if not mix.is_contended:
@@ -265,7 +279,9 @@ class Execution:
         self, mix: FaultMix, final_hz: float, goes_on: Callable[[float], bool]
     ) -> None:
         """Schedule the bursts of a `Nemesis`, and its calls after the faults."""
-        trial, case, run = self.trial, self.case, self.cluster.run
+        trial = self.trial
+        case = self.case
+        run = self.cluster.run
 
         def call(step: Step) -> None:
             self._added_calls.append(step)
@@ -294,7 +310,8 @@ class Execution:
     def _start_injector(self) -> None:
         if not self.aims:
             return
-        chaos, nodes = self.trial.chaos, self.case.nodes
+        chaos = self.trial.chaos
+        nodes = self.case.nodes
         start = partial(
             AimInjector, self.cluster.run, self.aims, rng_for(self.case, "aims")
         )
@@ -313,11 +330,14 @@ class Execution:
         runaway: Verdict | None,
         class_state: dict[str, str],
     ) -> RunRecord:
-        trial, cluster, began_s = self.trial, self.cluster, self._began_s
+        trial = self.trial
+        cluster = self.cluster
+        began_s = self._began_s
         history = relative_to(began_s, cluster.history)
         if began_s:
             properties = [_retime(x, cluster.history, history) for x in properties]
-        steps, ends_s = self._all_steps(), cluster.now() - began_s
+        steps = self._all_steps()
+        ends_s = cluster.now() - began_s
         faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
         has_waiting_calls = trial.client is not None or not trial.is_repeatable
         return RunRecord(
@@ -363,7 +383,9 @@ class Execution:
 
     def _result(self, record: RunRecord) -> Played:
         """Return the result of the run, as yet without verdicts."""
-        cluster, aims, injector = self.cluster, self.trial.aims, self._injector
+        cluster = self.cluster
+        aims = self.trial.aims
+        injector = self._injector
         hits = injector.hits_among(record.struck) if injector and aims else ()
         hit_aims = compress(coverage.aim_names(aims), hits)
         flights = () if self._window is None else self._window.flights
@@ -389,7 +411,8 @@ class Execution:
         return any(one.outcome == "fails" for one in record.properties)
 
     def _make_probes(self) -> Probes:
-        trial, case = self.trial, self.case
+        trial = self.trial
+        case = self.case
         rng: Any = LazyRng(case.seed, "probes", case.luck)  # most runs need no probe
         probes = Probes(self.cluster, self._invariants.advance, rng, trial.calls)
         if trial.client is not None:
@@ -398,7 +421,8 @@ class Execution:
 
     def _probe_recovery(self, record: RunRecord) -> None:
         """Record the nodes that do not serve, or do not answer, after the faults."""
-        run, results = self.cluster.run, record.probes
+        run = self.cluster.run
+        results = record.probes
         is_whole = all(one.state == "alive" for one in run.records)
         if not self.trial.recovers:
             results.skipped = "it is off" if record.faults else ""
@@ -453,10 +477,12 @@ def _make_cluster(
     trial: Definition, case: Case, carrier: str
 ) -> tuple[Cluster, DeliveryLog]:
     """Return a cluster for a case, and the log of its messages' delays."""
-    link, usual_s = trial.link, case.usual_s
+    link = trial.link
+    usual_s = case.usual_s
     if case.ends_s and usual_s is not None and not case.odd:
         # Unlike fixed per-message delays, a link lets faults such as `slow` act.
-        link, usual_s = Link(latency=Constant(usual_s)), None
+        link = Link(latency=Constant(usual_s))
+        usual_s = None
     book = DeliveryLog(f"{case.seed}/{case.luck}", usual_s, case.odd)
     if carrier == "virtual":
         link = LoggedLink(**structs.asdict(link), book=book)

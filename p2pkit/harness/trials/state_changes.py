@@ -58,7 +58,8 @@ class Recording(Observer):
         self._names = {one.address: one.name for one in run.records}
         self._latest: dict[str, tuple[Any, dict[str, Value]]] = {}
         self._cause: bytes | None = None
-        self._began_s, self._budget = run.carrier.now(), MAX_CHARACTERS
+        self._began_s = run.carrier.now()
+        self._budget = MAX_CHARACTERS
         self.attach(messages=True, records=True, states=True)
         self._watch_timers()
 
@@ -77,7 +78,8 @@ class Recording(Observer):
             self._watch(timer, None)
 
     def _watch(self, timer: NodeTimer, set_s: float | None) -> None:
-        call, node = timer.call, timer.node
+        call = timer.call
+        node = timer.node
         # The timers of an asyncio program only wake its event loop.
         if call is None or node is None or is_asyncio(type(node.protocol)):
             return

@@ -185,7 +185,8 @@ class Trial:
         validation.require_positive(rate_hz=rate_hz, lasts_s=lasts_s)
         validation.require_positive(patience_s=patience_s, max_handler_s=max_handler_s)
         arguments.require_recovers(recovers, calls, nodes)
-        self.recovers, self.max_handler_s = recovers, max_handler_s
+        self.recovers = recovers
+        self.max_handler_s = max_handler_s
         if max_events_hz is None:
             max_events_hz = 50_000 + nodes * min(100 * nodes, 2_000)
         validation.require_counts(max_events_hz=max_events_hz)
@@ -197,8 +198,11 @@ class Trial:
         self.calls = dict(calls) if isinstance(calls, Mapping) else {}
         self.claims = arguments.properties("claims", claims)
         self.always = arguments.properties("always", always)
-        self.nodes, self.max_events_hz = int(nodes), max_events_hz
-        self.rate_hz, self.lasts_s, self.patience_s = rate_hz, lasts_s, patience_s
+        self.nodes = int(nodes)
+        self.max_events_hz = max_events_hz
+        self.rate_hz = rate_hz
+        self.lasts_s = lasts_s
+        self.patience_s = patience_s
         self.chaos = chaos or Chaos()
         plan = tuple(plan) if isinstance(plan, Iterator) else plan
         is_open = isinstance(chaos, Nemesis) and "lasts_s" in self.unset
@@ -225,7 +229,8 @@ class Trial:
             if name in settings:
                 reason = f"{name}={settings[name]!r} is not a setting: pass it to {to}"
                 raise LabError(reason)
-        self.protocol, self.settings = protocol, settings
+        self.protocol = protocol
+        self.settings = settings
         claims = self.claims if isinstance(self.chaos, Nemesis) else ()
         self._writes = {x.verbs[1] for x in claims if hasattr(x, "verbs")}
         self._survey: ProtocolProfile | None = None
@@ -267,7 +272,8 @@ class Trial:
 
     def of(self, protocol: type[Any], **settings: Any) -> Self:
         """Return the same trial for another protocol, or with other settings."""
-        other, settings = copy(self), resolve(Cluster.__init__, protocol, settings)
+        other = copy(self)
+        settings = resolve(Cluster.__init__, protocol, settings)
         if isinstance(settings.get("link"), Link):  # as a setting, it is not logged
             other.link = settings.pop("link")
         if isinstance(settings.get("chaos"), Chaos | Nemesis):
@@ -332,7 +338,9 @@ class Trial:
     def _calm(self) -> Self:
         """Return this trial without its faults."""
         calm = copy(self)
-        calm.chaos, calm.aims, calm._writes = Chaos(), (), set()
+        calm.chaos = Chaos()
+        calm.aims = ()
+        calm._writes = set()
         calm.plan = tuple(one for one in self.plan if one.do == "call")
         return calm
 
@@ -353,7 +361,8 @@ class Trial:
 
     def _with_overtime(self, played: Played, watched: bool) -> Played:
         """Return a longer rerun in which the properties hold, or else `played`."""
-        case, claims = played.case, {one.claim for one in played.wrong}
+        case = played.case
+        claims = {one.claim for one in played.wrong}
         settles_s = self.mix(case.seed).settles_s
         for factor in OVERTIME_FACTORS:
             ends_s = (case.ends_s or 2 * self.lasts_s) + (factor - 1) * settles_s
@@ -451,7 +460,8 @@ class Trial:
             workers = 1  # a failure that a worker finds might not replay here
         require(validation.is_number(within_s), "within_s must be seconds", within_s)
         by_seed = dict[int, RunSummary]()  # a seed may run again in this process
-        done, until_s = by_seed.values(), monotonic() + within_s
+        done = by_seed.values()
+        until_s = monotonic() + within_s
         try:
             with infrequent_gc():
                 for part in self._run_batches(todo, workers, stops):
@@ -471,7 +481,9 @@ class Trial:
         self, seeds: list[int], workers: int, stops: bool
     ) -> Iterator[list[RunSummary]]:
         """Run seeds in this process until they prove slow, then in worker processes."""
-        began_s, done, last = monotonic(), 0, list[RunSummary]()
+        began_s = monotonic()
+        done = 0
+        last = list[RunSummary]()
         while done < len(seeds):
             took_s = monotonic() - began_s
             # A search that stops at a failure may need only a few seeds.
@@ -485,13 +497,15 @@ class Trial:
                     workers = 1
             yield (last := self._run_seeds([seeds[done]]))
             done += 1
+        if done == len(seeds):
+            return
         size = max(1, int(done * BATCH_S / max(monotonic() - began_s, BATCH_S)))
         parts = [seeds[at : at + size] for at in range(done, len(seeds), size)]
         # A worker lacks patches to installed libraries, so it first repeats a seed.
         control = last if self.settings.get("carrier", "virtual") == "virtual" else []
         cases = [[one.seed] for one in control] + parts
         shared = map_parallel(self._run_seeds, cases, workers, here_too=True)
-        for index, found in shared if parts else ():
+        for index, found in shared:
             if index >= len(control):
                 yield found
             elif found != control:
@@ -673,7 +687,8 @@ class Broken(AssertionError):
         again = f"trial.play(Case.read({played.case.text()!r}))"
         again += replay_advice(trial.protocol)
         super().__init__(f"{played!r}\n\n{found!r}\nTo replay this run: {again}")
-        self.trial, self.played = trial, played
+        self.trial = trial
+        self.played = played
 
 
 class Inconclusive(AssertionError):
