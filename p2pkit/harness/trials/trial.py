@@ -730,7 +730,9 @@ def zipf(keys: int, exponent: float = 1.0) -> Callable[[Rng], int]:
 
     Examples
     --------
-    >>> draw, rng = zipf(100), seeded(7)
+    >>> from random import Random
+    >>> draw = zipf(100)
+    >>> rng = Random(7)
     >>> drawn = [draw(rng) for _ in range(1000)]
     >>> drawn.count(0) > 5 * drawn.count(9)
     True
