@@ -163,7 +163,8 @@ def pytest_runtest_makereport(
     if hook := getattr(type(error), "_pytest_report_hook", None):
         resolve_name(hook)(error, item, report)
     if report.when == "call" and report.passed and (feedback := _lab_feedback(item)):
-        report.outcome, report.longrepr = "failed", feedback
+        report.outcome = "failed"
+        report.longrepr = feedback
 
 
 def pytest_itemcollected(item: Any) -> None:
@@ -171,7 +172,9 @@ def pytest_itemcollected(item: Any) -> None:
     notebook = item.parent
     if getattr(notebook, "compare_outputs", False) and _is_lab(notebook):  # not if lax
         _failed_checks[notebook] = set()
-        item.cell.outputs, item.cell.execution_count = [], None  # in memory only
+        # in memory only
+        item.cell.outputs = []
+        item.cell.execution_count = None
 
 
 def pytest_runtest_call(item: Any) -> None:

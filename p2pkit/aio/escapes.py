@@ -66,7 +66,8 @@ def calling_line() -> str:
     """Return the innermost line on the stack that is neither Python's nor p2pkit's."""
     frame: FrameType | None = sys._getframe(1)
     while frame and frame.f_code.co_qualname != "NodeLoop.enter":
-        path, number = frame.f_code.co_filename, frame.f_lineno
+        path = frame.f_code.co_filename
+        number = frame.f_lineno
         is_standard = path.startswith(_STDLIB_DIRS) and not path.startswith(_SITE_DIRS)
         if not is_standard and not path.startswith(_PACKAGE_DIR):
             text = linecache.getline(path, number).strip()

@@ -70,8 +70,10 @@ class Executors:
                 loop.expect_retrieval(future)
             self._start_next(executor)
 
-        loop, self._sleeps = self._loop, 0
-        before, loop.scheduled_at = loop.scheduled_at, line
+        loop = self._loop
+        self._sleeps = 0
+        before = loop.scheduled_at
+        loop.scheduled_at = line
         asyncio._set_running_loop(None)  # a thread has no loop, and its own context
         try:
             outcome = future.set_result, Context().run(call)
@@ -80,7 +82,8 @@ class Executors:
         finally:
             asyncio._set_running_loop(loop)
             slept_s, self.slept_s = self.slept_s, 0.0
-            self._sleeps, loop.scheduled_at = None, before
+            self._sleeps = None
+            loop.scheduled_at = before
         loop.call_later(slept_s, finish, *outcome)
 
     def sleep(self, seconds: float) -> None:

@@ -35,8 +35,9 @@ MAX_PEERS = 4096
 FIRST_FD = 1 << 24
 """First simulated descriptor; above any real one, so system calls on it fail."""
 
-SHARED_NET, SHARED_PORT = "127.254.", 6881
-"""If nodes share 127.0.0.1, the program sees each at its own address in this /16."""
+# If nodes share 127.0.0.1, the program sees each at its own address in this /16.
+SHARED_NET = "127.254."
+SHARED_PORT = 6881
 
 
 class Host:
@@ -45,7 +46,9 @@ class Host:
     def __init__(
         self, ctx: Any, loop: NodeLoop, codec: WireCodec, segment_bytes: int
     ) -> None:
-        self._ctx, self.loop, self.codec = ctx, loop, codec
+        self._ctx = ctx
+        self.loop = loop
+        self.codec = codec
         self.segment_bytes = segment_bytes
         self._is_shared = ctx.me.address[0] == LOCALHOST
         self.ip, self.port = self.visible_address(ctx.me.address)

@@ -41,17 +41,20 @@ from p2pkit.core import Crashed, Event, P2PError, Timer
 UPTIME_S = 100_000.0
 """The monotonic clock when a run begins. Programs take 0 to mean "long ago"."""
 
-MAX_ROUNDS, BUSY_S = 100, 0.001
-"""After MAX_ROUNDS iterations of a busy loop, time advances by BUSY_S. A task that
-polls with ``sleep(0)`` thus sees timers and messages, as on a real loop."""
+# After MAX_ROUNDS iterations of a busy loop, time advances by BUSY_S. A task that polls
+# with ``sleep(0)`` thus sees timers and messages, as on a real loop.
+MAX_ROUNDS = 100
+BUSY_S = 0.001
 
-MAX_BUSY_TURNS, POLLING_ROUNDS = 200, 4
-"""A loop that is busy for this many turns in a row gets fewer iterations in each, or an
-hour of polling would take as long to simulate."""
+# A loop that is busy for this many turns in a row gets fewer iterations in each, or an
+# hour of polling would take as long to simulate.
+MAX_BUSY_TURNS = 200
+POLLING_ROUNDS = 4
 
-FREE_CLOCK_READS, CLOCK_READ_S = 1000, 20e-6
-"""After this many reads in one turn, each read advances the node's clock. A loop that
-works until some time has passed thus ends, as on a real machine."""
+# After this many reads in one turn, each read advances the node's clock. A loop that
+# works until some time has passed thus ends, as on a real machine.
+FREE_CLOCK_READS = 1000
+CLOCK_READ_S = 20e-6
 
 MAX_CLOCK_READS = 1_000_000
 """Maximum clock reads in one turn; more are treated as a busy wait."""
@@ -105,14 +108,17 @@ class NodeHandle(events.TimerHandle):
     """A scheduled callback, without the debugging support that asyncio's has."""
 
     __slots__ = ()
-    __hash__, __eq__ = object.__hash__, object.__eq__
+    __hash__ = object.__hash__
+    __eq__ = object.__eq__
     _source_traceback = _repr = None
 
     def __repr__(self) -> str:
         return f"<Handle {self._callback!r}>"
 
     def __init__(self, when: float, callback: Any, args: Any, context: Any) -> None:
-        self._when, self._callback, self._args = when, callback, args
+        self._when = when
+        self._callback = callback
+        self._args = args
         self._context = copy_context() if context is None else context
         self._cancelled = False
 
@@ -141,9 +147,11 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self, ctx: Any, expected: tuple[type[BaseException], ...], unretrieved_s: float
     ) -> None:
         super().__init__(_NO_SELECTOR)
-        self._ctx, self._unretrieved_s = ctx, unretrieved_s
+        self._ctx = ctx
+        self._unretrieved_s = unretrieved_s
         self.expected = *expected, asyncio.CancelledError
-        self._debug, self._transports = False, dict[int, Any]()
+        self._debug = False
+        self._transports = dict[int, Any]()
         self.rng: Random = ctx.rng
         self.now_s: float = UPTIME_S + ctx.now()
         self.driver_s = self.now_s  # which `now_s` may be slightly ahead of
@@ -152,12 +160,16 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self.woken: dict[SimSocket, None] = {}  # may be readable or writable
         self.after_turn: deque[Callable[[], object]] = deque()  # run when the turn ends
         self.scheduled_at = "an unknown line"
-        self.is_dead, self._thread = False, threading.get_ident()
+        self.is_dead = False
+        self._thread = threading.get_ident()
         # Failed tasks that may still be awaited, and the latest time for that
         self._held_tasks: dict[Any, float] = {}
         self._timers: list[tuple[float, int, Any]] = []
-        self._timer_seq, self._task_numbers = count(), count(1)
-        self._clock_reads, self._busy_turns, self._sweep_at = 0, 0, MIN_SWEEP
+        self._timer_seq = count()
+        self._task_numbers = count(1)
+        self._clock_reads = 0
+        self._busy_turns = 0
+        self._sweep_at = MIN_SWEEP
         self._alarm: Timer | None = None
         self._alarm_s = inf
         self._failure: BaseException | None = None
@@ -186,7 +198,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 
     def enter(self, call: Callable[..., Any], *args: Any) -> Any:
         """Call a function with the node's loop, clocks and randomness installed."""
-        outer, outer_node = events._get_running_loop(), running.loop
+        outer = events._get_running_loop()
+        outer_node = running.loop
         first_use, finalizer = sys.get_asyncgen_hooks()
         outer_task = outer and asyncio.current_task(outer)  # a cell in Jupyter
         if outer_task:
@@ -196,7 +209,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             gc.disable()  # finalizers run at unseeded times and may draw random numbers
             events._set_running_loop(self)
             sys.set_asyncgen_hooks(None, self._finalize_generator)
-            running.loop, self._clock_reads = self, 0
+            running.loop = self
+            self._clock_reads = 0
             return call(*args)
         finally:
             running.loop = outer_node
@@ -225,7 +239,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             self.after_turn.popleft()()
 
     def _run(self) -> None:
-        ready, timers = self._ready, self._timers
+        ready = self._ready
+        timers = self._timers
         is_polling = self._busy_turns > MAX_BUSY_TURNS and not self.is_dead
         self._busy_turns += 1
         for _ in range(POLLING_ROUNDS if is_polling else MAX_ROUNDS):
@@ -267,7 +282,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         return self._failure is None or self.is_dead
 
     def _fire_timers(self) -> None:
-        timers, limit_s = self._timers, self.now_s + TOLERANCE_S
+        timers = self._timers
+        limit_s = self.now_s + TOLERANCE_S
         while timers and timers[0][0] <= limit_s:
             due_s, _, handle = heappop(timers)
             if not handle._cancelled:
@@ -292,7 +308,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             self._alarm = self._ctx.after(due_s - self.driver_s, self._on_alarm)
 
     def _on_alarm(self) -> None:
-        self._alarm, self._alarm_s = None, inf
+        self._alarm = None
+        self._alarm_s = inf
         self.update_clock()
         self._fire_timers()
         self.turn()
@@ -341,7 +358,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         if self.is_dead or running.loop is not self:  # from the garbage collector
             return
-        error, future = context.get("exception"), context.get("future")
+        error = context.get("exception")
+        future = context.get("future")
         if (handler := self.get_exception_handler()) is not None:
             handler(self, context)
         # Libraries fail plain futures that nothing awaits, such as a close waiter.
@@ -408,7 +426,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
             self.call_at(due_s, check)
             return
         message = "Task exception was never retrieved"
-        error, handler = task.exception(), self.get_exception_handler()
+        error = task.exception()
+        handler = self.get_exception_handler()
         error.add_note(
             "No code awaited this result. If the error is harmless, add it to the "
             "adapter's expected_errors; if it is awaited late, raise unretrieved_s."
@@ -508,8 +527,10 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         sock.handles[direction] = None
         return True
 
-    _add_reader, _remove_reader = partialmethod(_watch, 0), partialmethod(_unwatch, 0)
-    _add_writer, _remove_writer = partialmethod(_watch, 1), partialmethod(_unwatch, 1)
+    _add_reader = partialmethod(_watch, 0)
+    _remove_reader = partialmethod(_unwatch, 0)
+    _add_writer = partialmethod(_watch, 1)
+    _remove_writer = partialmethod(_unwatch, 1)
 
     def release_transport(self, fd: int) -> None:
         """Release the transport of a socket that was closed."""

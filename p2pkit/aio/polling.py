@@ -44,7 +44,8 @@ class Poll:
     """A replacement for the object that `select.poll` returns."""
 
     def __init__(self, loop: NodeLoop) -> None:
-        self._loop, self._masks = loop, dict[int, int]()
+        self._loop = loop
+        self._masks = dict[int, int]()
 
     def register(self, fd: Any, mask: int = -1, /) -> None:
         """Watch a socket for these events; by default, for all."""

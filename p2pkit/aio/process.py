@@ -44,7 +44,8 @@ class Process:
     """The loop, the network stack and the folder behind one `AsyncioNode`."""
 
     def __init__(self, adapter: Any, ctx: Any) -> None:
-        self._adapter, self.ctx = adapter, ctx
+        self._adapter = adapter
+        self.ctx = ctx
         self.loop = NodeLoop(ctx, adapter.expected_errors, adapter.unretrieved_s)
         self.host = Host(ctx, self.loop, adapter.codec, adapter.segment_bytes)
         self.loop.host = self.host
@@ -78,7 +79,8 @@ class Process:
         """Run the adapter's `start`, once."""
         if self._starting is not None:
             return self._starting
-        loop, peers = self.loop, [self.host.visible_address(one) for one in contacts]
+        loop = self.loop
+        peers = [self.host.visible_address(one) for one in contacts]
         if other := next((one for one in peers if one[1] != self.host.port), None):
             reason = (
                 f"asyncio nodes need one IP address each and the same port, but "
@@ -128,7 +130,8 @@ class Process:
 
     def call(self, name: str, method: Any, args: Any, kwargs: Any) -> Any:
         """Call a public method of the adapter, or its ``__init__``."""
-        loop, call = self.loop, partial(method, self._adapter, *args, **kwargs)
+        loop = self.loop
+        call = partial(method, self._adapter, *args, **kwargs)
         if running.loop is loop:  # from the program, or from another method
             return call()
         loop.update_clock()
@@ -187,7 +190,8 @@ class Process:
         if not isinstance(ip, str):
             reason = f"neighbors must return hosts or (host, port), not {brief(peer)}"
             raise TypeError(reason)
-        address, adapter = self.host.node_at(self.host.resolve(ip)), self._adapter
+        address = self.host.node_at(self.host.resolve(ip))
+        adapter = self._adapter
         number = adapter.choose_id(LazyRng(address), address, adapter.config)
         return Edge("contact", Contact(number, address))
 
@@ -210,7 +214,9 @@ class OutsideContext:
     """The adapter's ``self.ctx``: calls the driver with the real clock and sockets."""
 
     def __init__(self, ctx: Any) -> None:
-        self._ctx, self.me, self.rng = ctx, ctx.me, ctx.rng
+        self._ctx = ctx
+        self.me = ctx.me
+        self.rng = ctx.rng
 
     def now(self) -> Any:
         return call_outside(self._ctx.now)

@@ -21,7 +21,8 @@ from p2pkit.aio.wire import Datagram
 from p2pkit.core import Address
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES
 
-LOCALHOST, ANY_HOST = "127.0.0.1", "0.0.0.0"
+LOCALHOST = "127.0.0.1"
+ANY_HOST = "0.0.0.0"
 
 MAX_UNREAD_DATAGRAMS = 1024
 """Maximum datagrams in the receive buffer of a socket; further ones are dropped."""
@@ -101,7 +102,8 @@ class SimSocket(socket.socket):
 
     def poll(self, ready: deque[Any]) -> bool:
         """Queue the loop's callbacks whose condition holds; return whether any does."""
-        (reader, writer), before = self.handles, len(ready)
+        (reader, writer) = self.handles
+        before = len(ready)
         if reader is not None and (self.error or self.is_readable()):
             ready.append(reader)
         if writer is not None and (self.error or self.is_writable()):
@@ -154,7 +156,8 @@ class SimSocket(socket.socket):
     def bind(self, address: Any, /) -> None:
         self._require_ipv4()
         name, port = require_address(address)
-        host, ip = self.host, self.host.resolve(name)
+        host = self.host
+        ip = self.host.resolve(name)
         if self.local[1]:
             raise os_error(errno.EINVAL, "the socket is already bound")
         if ip not in (ANY_HOST, LOCALHOST, host.ip):
@@ -248,7 +251,8 @@ class SimSocket(socket.socket):
 class UdpSocket(SimSocket):
     """A datagram socket."""
 
-    type, proto = socket.SOCK_DGRAM, socket.IPPROTO_UDP
+    type = socket.SOCK_DGRAM
+    proto = socket.IPPROTO_UDP
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -268,13 +272,15 @@ class UdpSocket(SimSocket):
 
     def sendto(self, data: Any, *rest: Any) -> int:
         self.check()
-        host, (ip, port) = self.host, self.address_of(rest[-1])
+        host = self.host
+        (ip, port) = self.address_of(rest[-1])
         data = data if type(data) is bytes else bytes(memoryview(data))
         if len(data) > MAX_DATAGRAM_BYTES:
             raise os_error(errno.EMSGSIZE)
         if not port:
             raise os_error(errno.EINVAL)
-        own, source = host.port, self.local[1]
+        own = host.port
+        source = self.local[1]
         ports = 0 if source == own else source, 0 if port == own else port
         host.send(ip, host.codec.kind(Datagram, data)(*ports, data))
         return len(data)

@@ -63,7 +63,8 @@ class StandIn:
     __slots__ = ("__dict__", "__wrapped__", "_fake")
 
     def __init__(self, real: Callable[..., Any], fake: Fake) -> None:
-        self.__wrapped__, self._fake = real, fake
+        self.__wrapped__ = real
+        self._fake = fake
         self.__name__ = self.__qualname__ = getattr(real, "__name__", "mock")
         self.__module__ = real.__module__ or "random"  # random's methods have none
         self.__doc__ = real.__doc__
@@ -108,7 +109,8 @@ class _Installation:
     """
 
     def __init__(self) -> None:
-        self._lock, self._users = threading.RLock(), WeakSet[Any]()
+        self._lock = threading.RLock()
+        self._users = WeakSet[Any]()
         self._patches: list[patches.Patch] = []
         self._watched: list[Any] = []  # a new holder raises one's reference count
         self._references: list[int] = []
@@ -127,7 +129,8 @@ class _Installation:
             if self._is_outdated():
                 self._search()
             self._references = list(map(sys.getrefcount, self._watched))
-            self._is_installed, self._modules = True, len(sys.modules)
+            self._is_installed = True
+            self._modules = len(sys.modules)
             for one in self._patches:
                 one.put(one.new)
             if logging.lastResort is not None:
@@ -139,7 +142,8 @@ class _Installation:
             self._users.discard(user)
             if self._users or not self._is_installed:
                 return
-            self._is_installed, self._execs = False, audited["exec"]
+            self._is_installed = False
+            self._execs = audited["exec"]
             for one in self._patches:
                 if one.get() is one.new:
                     one.put(one.old)
@@ -166,7 +170,8 @@ class _Installation:
         new: dict[int, Any] = {id(one.__wrapped__): one for one in stand_ins}
         closures = (getattr(one._fake, "__closure__", None) or () for one in stand_ins)
         kept = {id(cell) for one in closures for cell in one}
-        kind, methods = datetime.datetime, {"now": now, "utcnow": utcnow}
+        kind = datetime.datetime
+        methods = {"now": now, "utcnow": utcnow}
         was_frozen = gc.get_freeze_count()  # frozen objects are hidden from the search
         gc.unfreeze()
         bound = [  # each `datetime.now` that a program has stored is a separate object
@@ -292,7 +297,8 @@ def _as_completed(real: Fake, loop: NodeLoop, fs: Any, **options: Any) -> Any:
 
 def _submit_coroutine(real: Fake, own: NodeLoop, coro: Any, loop: Any) -> Any:
     """Watch for an unretrieved error, which a concurrent future does not track."""
-    future, watched = real(coro, loop), own.create_future()
+    future = real(coro, loop)
+    watched = own.create_future()
     watched._aio_owner = asyncio.current_task(own)
 
     def on_done(done: Any) -> None:
@@ -370,7 +376,8 @@ def stable_hash(self: Any) -> int:
 
 def _limit_reads(reader: Any) -> None:
     """Refuse a loop that reads an ended stream forever; such a read never waits."""
-    reads, since_s = 0, 0.0
+    reads = 0
+    since_s = 0.0
 
     def read(real: Fake, *args: Any, **kwargs: Any) -> Any:
         nonlocal reads, since_s
@@ -388,10 +395,12 @@ def _limit_reads(reader: Any) -> None:
 
 
 def _class_patches() -> list[patches.Patch]:
-    real_new, real_seed = socket.socket.__new__, random.Random.seed
+    real_new = socket.socket.__new__
+    real_seed = random.Random.seed
     real_check = vars(asyncio.BaseEventLoop)["_check_closed"]
     gathering = vars(asyncio.tasks)["_GatheringFuture"]
-    real_gather, real_wait = gathering.__init__, vars(asyncio.tasks)["_wait"]
+    real_gather = gathering.__init__
+    real_wait = vars(asyncio.tasks)["_wait"]
     real_del = getattr(asyncio.StreamWriter, "__del__", None)
 
     def new_socket(

@@ -23,8 +23,11 @@ MAX_BACKLOG = 4096
 """Maximum connections of a listener that are not accepted yet, as Linux's default."""
 
 # The defaults of Linux, see tcp(7).
-FIRST_TIMEOUT_S, MIN_TIMEOUT_S, MAX_TIMEOUT_S = 1.0, 0.2, 120.0
-MAX_SYN_RETRIES, MAX_RETRIES = 6, 15
+FIRST_TIMEOUT_S = 1.0
+MIN_TIMEOUT_S = 0.2
+MAX_TIMEOUT_S = 120.0
+MAX_SYN_RETRIES = 6
+MAX_RETRIES = 15
 ACK_DELAY_S = 0.04
 FIN_TIMEOUT_S = 60.0
 
@@ -34,7 +37,8 @@ NEW, LISTENING, SYN_SENT, SYN_RECEIVED, ESTABLISHED, ENDED = range(6)
 class TcpSocket(SimSocket):
     """A stream socket: a listener, or one end of a connection."""
 
-    type, proto = socket.SOCK_STREAM, socket.IPPROTO_TCP
+    type = socket.SOCK_STREAM
+    proto = socket.IPPROTO_TCP
     peer: Any
 
     _state = NEW
@@ -60,7 +64,8 @@ class TcpSocket(SimSocket):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._unacked, self._inbox = bytearray(), bytearray()
+        self._unacked = bytearray()
+        self._inbox = bytearray()
         self._out_of_order: dict[int, bytes] = {}  # by sequence number
 
     # Opening
@@ -91,7 +96,9 @@ class TcpSocket(SimSocket):
             known._send(SynAck)
         elif len(self._half_open) + len(self._accepted) < MAX_BACKLOG:
             sock = self._half_open[ip, syn.source_id] = self.host.loop.enter(TcpSocket)
-            sock.local, sock._listener, sock._peer_id = self.local, self, syn.source_id
+            sock.local = self.local
+            sock._listener = self
+            sock._peer_id = syn.source_id
             sock._open((ip, syn.source_port), SYN_RECEIVED)
 
     def accept(self) -> tuple[TcpSocket, Address]:
@@ -103,7 +110,8 @@ class TcpSocket(SimSocket):
 
     def _open(self, peer: Address, state: int) -> None:
         self.set_peer(peer)
-        self._state, self._id = state, next(self.host.loop.serials)
+        self._state = state
+        self._id = next(self.host.loop.serials)
         self.host.connections[self._id] = self
         self._rtt_sample = 0, self.host.loop.now_s
         self._send(Syn if state == SYN_SENT else SynAck)
@@ -127,7 +135,8 @@ class TcpSocket(SimSocket):
 
     def receive(self, segment: Segment) -> None:
         """Process a segment of this connection."""
-        kind, host = type(segment), self.host
+        kind = type(segment)
+        host = self.host
         host.unflushed[self] = None
         if kind is Reset:
             if self._state == SYN_SENT:
@@ -145,7 +154,8 @@ class TcpSocket(SimSocket):
             self._must_ack = True
         if self._acked < segment.ack <= self._max_sent:
             del self._unacked[: segment.ack - self._acked]
-            self._acked, self._next = segment.ack, max(self._next, segment.ack)
+            self._acked = segment.ack
+            self._next = max(self._next, segment.ack)
             self._update_rtt()
             self._restart_timer()
         if segment.data or segment.fin:
@@ -155,7 +165,9 @@ class TcpSocket(SimSocket):
             host.loop.woken[self] = None
 
     def _receive_data(self, segment: Segment) -> None:
-        seq, data, early = segment.seq, segment.data, self._out_of_order
+        seq = segment.seq
+        data = segment.data
+        early = self._out_of_order
         if self._is_closed and seq + len(data) > self._received:
             self._abort()
             return
@@ -226,13 +238,15 @@ class TcpSocket(SimSocket):
         """Send newly written data, and acknowledge the data that the program read."""
         if self._state != ESTABLISHED:
             return
-        loop, size = self.host.loop, self.host.segment_bytes
+        loop = self.host.loop
+        size = self.host.segment_bytes
         window = size if self._is_recovering else WINDOW_BYTES
         limit = min(self._written, self._acked + window)
         while self._next < limit or (
             self._is_finishing and self._next == self._written
         ):
-            seq, end = self._next, max(self._next, min(self._next + size, limit))
+            seq = self._next
+            end = max(self._next, min(self._next + size, limit))
             data = bytes(self._unacked[seq - self._acked : end - self._acked])
             fin = self._is_finishing and end == self._written
             kind = self.host.codec.kind(Data, data) if data else Fin
@@ -259,14 +273,17 @@ class TcpSocket(SimSocket):
     def _send(
         self, kind: Any, seq: int = 0, fin: bool = False, data: bytes = b""
     ) -> None:
-        self._last_ack, self._must_ack, self._ack_due_s = self._ack(), False, inf
+        self._last_ack = self._ack()
+        self._must_ack = False
+        self._ack_due_s = inf
         ip, port = self.peer
         ends = self.local[1], port, self._id, self._peer_id
         self.host.send(ip, kind(*ends, seq, self._last_ack, fin, data))
 
     def _update_rtt(self) -> None:
         """Reset the retry count and update the round-trip time (RFC 6298)."""
-        self._retries, self._is_recovering = 0, False
+        self._retries = 0
+        self._is_recovering = False
         if self._rtt_sample is not None and self._acked >= self._rtt_sample[0]:
             sample_s = self.host.loop.now_s - self._rtt_sample[1]
             old_s = self._round_trip_s
@@ -297,7 +314,9 @@ class TcpSocket(SimSocket):
             self._timer = self.host.loop.call_at(due_s, self._on_timer)
 
     def _on_timer(self) -> None:
-        due_s, self._timer, self._timer_s = self._timer_s, None, inf
+        due_s = self._timer_s
+        self._timer = None
+        self._timer_s = inf
         if self._ack_due_s <= due_s:
             self._send(Ack)
         if self._deadline_s <= due_s:
@@ -309,13 +328,15 @@ class TcpSocket(SimSocket):
         if self._acked > self._written:  # closed, and the peer never closes its end
             self._end(0)
             return
-        self._retries, self._rtt_sample = self._retries + 1, None
+        self._retries = self._retries + 1
+        self._rtt_sample = None
         is_open = self._state == ESTABLISHED
         if self._retries > (MAX_RETRIES if is_open else MAX_SYN_RETRIES):
             self._end(errno.ETIMEDOUT)
             return
         if is_open:
-            self._next, self._is_recovering = self._acked, True
+            self._next = self._acked
+            self._is_recovering = True
             self.host.unflushed[self] = None
         else:
             self._send(Syn if self._state == SYN_SENT else SynAck)
@@ -363,7 +384,8 @@ class TcpSocket(SimSocket):
             self._end(0)
 
     def _end(self, error: int) -> None:
-        was_opening, self._state = self._state == SYN_RECEIVED, ENDED
+        was_opening = self._state == SYN_RECEIVED
+        self._state = ENDED
         del self.host.connections[self._id]
         if self._timer is not None:
             self._timer.cancel()

@@ -115,7 +115,8 @@ class WireCodec:
 
     def encode(self, message: Any) -> bytes:
         """Return the bytes of a `Datagram` or a `Segment`."""
-        m, number = message, self._numbers[type(message)]
+        m = message
+        number = self._numbers[type(message)]
         data: bytes = m.data
         if number:
             head = _TCP.pack(
@@ -141,10 +142,12 @@ class WireCodec:
         if len(data) >= _UDP.size and not data[len(MAGIC)]:
             payload = data[_UDP.size :]
             return self.kind(Datagram, payload)(*_UDP.unpack_from(data)[2:], payload)
-        body, checksum = data[:-_CRC_BYTES], int.from_bytes(data[-_CRC_BYTES:])
+        body = data[:-_CRC_BYTES]
+        checksum = int.from_bytes(data[-_CRC_BYTES:])
         is_whole = len(body) >= _TCP.size and crc32(body) == checksum
         if not is_whole or body[len(MAGIC)] >= len(_KINDS):
             raise RemoteProtocolError("invalid TCP segment")  # noqa: EM101, TRY003
-        fields, payload = _TCP.unpack_from(body), body[_TCP.size :]
+        fields = _TCP.unpack_from(body)
+        payload = body[_TCP.size :]
         kind: Any = self.kind(Data, payload) if payload else _KINDS[fields[1]]
         return kind(*fields[2:], payload)

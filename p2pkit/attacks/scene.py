@@ -46,7 +46,8 @@ FAST_REFRESH = {"look_around_s": 5, "refresh_s": 5, "questionable_s": 5}
 READS = 3
 """Reads in each round of the workload."""
 
-HOLDER, HONEST = "honest, stores the value", "honest"
+HOLDER = "honest, stores the value"
+HONEST = "honest"
 CLOSEST = "closest to the key"
 
 GOLDEN_ANGLE = pi * (3 - sqrt(5))
@@ -160,9 +161,11 @@ def _combine(overview: Overview) -> dict[str, Look]:
     """Place the nodes around the key in the order of their distance, the dead last."""
     routes = draw_lookup(overview, lambda one, key: (one ^ key) / 2**160, keys=1)
     names = sorted(overview.ids, key=lambda name: overview.ids[name] ^ KEY)
-    known, looks = {**overview.looks, **overview.dead}, {}
+    known = {**overview.looks, **overview.dead}
+    looks = {}
     for rank, name in enumerate([*names, *overview.dead]):
-        color, is_close = known[name].color, rank < min(CONFIG.k, len(names))
+        color = known[name].color
+        is_close = rank < min(CONFIG.k, len(names))
         radius = sqrt(0.5 + (rank - CONFIG.k) / len(known)) if not is_close else 0.33
         at = rect(radius, rank * (2 * pi / CONFIG.k if is_close else GOLDEN_ANGLE))
         trails = routes[name].trails if name in routes else ()

@@ -51,10 +51,13 @@ class Budgeted:
     """
 
     def __init__(self, ctx: Context, messages_hz: float) -> None:
-        self._ctx, self.messages_hz = ctx, messages_hz
-        self.me, self.rng = ctx.me, ctx.rng
+        self._ctx = ctx
+        self.messages_hz = messages_hz
+        self.me = ctx.me
+        self.rng = ctx.rng
         self.spent = self.refused = 0
-        self._tokens, self._refilled_s = messages_hz * BURST_S, ctx.now()
+        self._tokens = messages_hz * BURST_S
+        self._refilled_s = ctx.now()
 
     def now(self) -> float:
         """Return the seconds since the run began."""

@@ -38,8 +38,10 @@ class Listing:
     """
 
     def __init__(self, title: str, path: Path, first_line: int, source: str) -> None:
-        self.title, self.path = title, path
-        self.first_line, self.source = first_line, source
+        self.title = title
+        self.path = path
+        self.first_line = first_line
+        self.source = source
 
     def __repr__(self) -> str:
         return self.source
@@ -88,7 +90,8 @@ def listing(name: str, part: str | None = None) -> Listing:
 
     if part and (home := NAMES.get(f"{resolve(name)}.{part.partition('.')[0]}")):
         return listing(home, part)
-    path, whole = _path_of(name), ""
+    path = _path_of(name)
+    whole = ""
     if path is None:
         path, whole = _class_of(name)
         part = part or whole
@@ -139,13 +142,17 @@ def _name_variants(path: Path, *parts: str) -> Iterator[str]:
 def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:
     """Yield the module and name of a class or function that moved or is inherited."""
     here = _module_of(path)
-    for one in spellings if here and path.stem != "__main__" else ():  # it would run
-        with suppress(AttributeError, ImportError, ValueError):  # no such part
-            found = resolve_name(one if one.startswith("p2pkit.") else f"{here}:{one}")
-            found = getattr(found, "fget", found)
-            module, name = found.__module__, found.__qualname__
-            if module.startswith("p2pkit.") and (module, name) != (here, one):
-                yield module, name
+    if here and path.stem != "__main__":  # it would run
+        for one in spellings:
+            with suppress(AttributeError, ImportError, ValueError):  # no such part
+                found = resolve_name(
+                    one if one.startswith("p2pkit.") else f"{here}:{one}"
+                )
+                found = getattr(found, "fget", found)
+                module = found.__module__
+                name = found.__qualname__
+                if module.startswith("p2pkit.") and (module, name) != (here, one):
+                    yield module, name
 
 
 def _path_of(name: str) -> Path | None:

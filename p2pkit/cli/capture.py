@@ -101,7 +101,8 @@ def _wait(seconds: float | None) -> None:
 
 
 def _print_summary(packets: Packets) -> None:
-    path, note = packets.path, metadata_path(packets.path)
+    path = packets.path
+    note = metadata_path(packets.path)
     say(f"{len(packets):,} packets in {path}, their balance in {note}")
     quoted = f'"{path}"' if " " in str(path) else path  # for any system's shell
     say(f"wireshark {quoted} opens it; and in Python:")

@@ -84,7 +84,8 @@ class SceneSwitcher:
         self._first = find_scene(protocol)[0]
         self._cli_names = {name: name for name in (*PROTOCOLS, *SCENES)}
         self._cli_names[self._first] = protocol
-        self._size, self._seed = (nodes, processes), seed
+        self._size = (nodes, processes)
+        self._seed = seed
         self._view: LiveView | None = None
         self._lock = threading.Lock()  # the menu calls from another thread
         self.counts = Counter[str]()
@@ -99,7 +100,8 @@ class SceneSwitcher:
 
     def open_guide(self) -> LiveView:
         """Run the first scene's guide, and serve the page."""
-        name, seed = self._cli_names[self._first], self._seed
+        name = self._cli_names[self._first]
+        seed = self._seed
         self._view = watch(name, where="browser", show=False, guided=True, seed=seed)
         return self._offer_scenes(self._view)
 
@@ -162,7 +164,8 @@ def _show(view: LiveView, cluster: Cluster) -> None:
 
 
 def _announce(cluster: Cluster, name: str, typed: str, url: str | None) -> None:
-    run, size = cluster.run, len(cluster)
+    run = cluster.run
+    size = len(cluster)
     where = "virtual time"
     if not run.is_virtual:
         where = f"{run.honest_hosts} process{'es' * (run.honest_hosts != 1)}"

@@ -14,7 +14,8 @@ from typing import Any
 
 from p2pkit.view.autosave import FOLDER_ENV_VAR, log_work
 
-WIDGET, STILL = "application/vnd.jupyter.widget-view+json", "text/html"
+WIDGET = "application/vnd.jupyter.widget-view+json"
+STILL = "text/html"
 
 STILL_PATTERN = re.compile(
     r'<div class="p2pkit-still" data-view="([\w-]+)" data-process="(\d+)">'
@@ -59,10 +60,14 @@ def _load_jupyter_server_extension(server: Any) -> None:
             with Path(folder.name, f"{pid}.moves").open("a", encoding="utf-8") as moves:
                 moves.write(f"{old}\t{new}\n")
 
-    files, root = server.contents_manager, Path(server.root_dir)
-    rename, files.update = files.update, rename_with_hook
+    files = server.contents_manager
+    root = Path(server.root_dir)
+    rename = files.update
+    files.update = rename_with_hook
     files.register_pre_save_hook(before_save)
-    get, files.get = files.get, get_with_hook  # Jupyter has no hook for opening files
+    # Jupyter has no hook for opening files
+    get = files.get
+    files.get = get_with_hook
 
 
 def fill_kernel_metadata(metadata: dict[str, Any]) -> None:

@@ -364,7 +364,8 @@ async def _call(
     config = plan.config
     if hasattr(config, "read_only"):  # so that peers do not route to this brief node
         config = msgspec.structs.replace(config, read_only=True)
-    seed, on_record = secrets.randbits(64), DropWarnings().on_record
+    seed = secrets.randbits(64)
+    on_record = DropWarnings().on_record
     async with Network(seed=seed, on_record=on_record, outside=plan.outside) as network:
         node = network.add(NAME, plan.protocol_class, plan.listen, config=config)
         if plan.bootstrap:

@@ -47,7 +47,8 @@ class Parameter:
 
     def read(self, value: Any, stage: Stage) -> Any:
         """Convert user input to the parameter's type, or raise `ValueError`."""
-        kind, text = self.annotation, str(value)
+        kind = self.annotation
+        text = str(value)
         if kind is str:
             return text
         if kind is bytes:
@@ -59,7 +60,8 @@ class Parameter:
             raise ValueError("an integer" if kind is int else "a number")
         options: dict[str, Any] = {str(one): one for one in self.choices}
         if kind is bool:
-            options, text = {"true": True, "false": False}, text.lower()
+            options = {"true": True, "false": False}
+            text = text.lower()
         if kind is Actor:
             options = {one.name: stage[one.index] for one in stage.seats}
         if text not in options:
@@ -130,7 +132,8 @@ def _action(
     if not inspect.isfunction(function):
         reason = f"{kind.__name__} declares the action {name!r} but has no such method"
         raise LocalProtocolError(reason)
-    parameters, signature = [], list(_inspect.signature(function).parameters.values())
+    parameters = []
+    signature = list(_inspect.signature(function).parameters.values())
     for one in signature[1:]:
         annotation = _annotation(function, one) or untyped
         parameter = Parameter(one.name, annotation, one.default)

@@ -208,7 +208,8 @@ class _Converter(NamedTuple):
         """Return `value` as the type `hint`, or raise `_WrongValue`."""
         if hint is Any:
             return value
-        found, choices = [], alternatives(hint)
+        found = []
+        choices = alternatives(hint)
         for one in choices:
             try:
                 found.append(self._convert_to(one, value))

@@ -162,7 +162,10 @@ def replay(
     if not nodes:
         reason = "no node is alive to take the backup: restart some first"
         raise BackupError(reason)
-    todo, turns, lost, restored = iter(rewrites), cycle(nodes), list[str](), 0
+    todo = iter(rewrites)
+    turns = cycle(nodes)
+    lost = list[str]()
+    restored = 0
     reads: list[tuple[int, str, tuple[Any, ...]]] = []
     while batch := list(islice(todo, BATCH_SIZE)):
         calls: list[tuple[int, RestoreCall]] = []

@@ -27,7 +27,8 @@ class UnknownVerb(ClusterError, AttributeError):
 def require_method(protocol_class: type[Any], verb: str) -> None:
     """Raise `UnknownVerb` unless the protocol has this public method."""
     if not is_public_method(protocol_class, verb):
-        name, verbs = protocol_class.__name__, ", ".join(public_methods(protocol_class))
+        name = protocol_class.__name__
+        verbs = ", ".join(public_methods(protocol_class))
         reason = f"{name} has no method {brief(verb)}; it has {verbs}"
         raise UnknownVerb(reason)
 
@@ -68,7 +69,8 @@ class CallBatch:
     def __init__(
         self, start: Callable[..., Future[Any]], calls: Iterable[Call]
     ) -> None:
-        self._start, self._pending = start, deque(enumerate(calls))
+        self._start = start
+        self._pending = deque(enumerate(calls))
         self._remaining = len(self._pending)
         self._futures: list[Future[Any]] = [Future()] * self._remaining
         self._all_done: Future[None] = Future()

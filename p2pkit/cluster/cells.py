@@ -67,7 +67,8 @@ class ClusterTracker:
         self._cells.pop(cluster, None)
 
     def _find_unreachable(self, clusters: Iterable[Closable]) -> list[Closable]:
-        left, shell = {id(one): one for one in clusters}, self._shell
+        left = {id(one): one for one in clusters}
+        shell = self._shell
         if not left:
             return []
         # Stop the search at these: the shell reaches every object, its output streams

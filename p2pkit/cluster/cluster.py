@@ -258,7 +258,8 @@ class Cluster:
                 "rename the method"
             )
             warnings.warn(reason, stacklevel=3)
-        self._task, self._options = task, options
+        self._task = task
+        self._options = options
         if routers is not None and not getattr(protocol_class, "supports_nat", True):
             reason = f"{protocol_class.__name__} cannot run behind NATs: omit routers="
             raise ClusterError(reason)
@@ -290,7 +291,8 @@ class Cluster:
             assert self.run is not None  # raises if closed
             return self
         run, folder = make_run(self._task, self._options)
-        self._run, self._state = run, "running"
+        self._run = run
+        self._state = "running"
         # Not a bound method, which would keep an unreferenced cluster alive.
         self._finalizer = weakref.finalize(self, shut_down, run, folder, os.getpid())
         with close_on_error(self):
@@ -424,7 +426,8 @@ class Cluster:
         return self._task.config
 
     def __repr__(self) -> str:
-        name, options = self._task.protocol_class.__name__, self._options
+        name = self._task.protocol_class.__name__
+        options = self._options
         if self._state != "running" or self._run is None:
             return f"<Cluster of {len(self)} {name} nodes, {self._state}>"
         alive = sum(one.state == "alive" for one in self._run.records)
@@ -494,7 +497,8 @@ class Cluster:
         return_errors : bool
             Return errors among the results instead of raising the first.
         """
-        limit_s, run = self._timeout_s(timeout_s), self.run
+        limit_s = self._timeout_s(timeout_s)
+        run = self.run
         done = CallBatch(run.call, calls).run(run.carrier, in_flight, limit_s)
         if return_errors:
             return [one.exception() or one.result() for one in done]
@@ -536,7 +540,8 @@ class Cluster:
             On real sockets, or if the run cannot be repeated; it is unchanged then.
         """
         with self.journal.lock:
-            old, at_s = self.run, duration("at_s", at_s)
+            old = self.run
+            at_s = duration("at_s", at_s)
             why = journal.why_not_repeatable(self, at_s)
             if at_s > self.now():
                 why = f"the run is only at {self.now():g} s; use advance()"
@@ -548,16 +553,19 @@ class Cluster:
                 raise ClusterError(reason)
             # Read these now: the replay gives every object that a call returned the
             # replica's attributes, and `wait_ready` returns this cluster.
-            options, finalizer = self._options, self._finalizer
+            options = self._options
+            finalizer = self._finalizer
             replica: Any = copy.copy(self)
             replica.journal = Journal(self.journal.arguments)
-            replica._run, replica._state = None, "not started"
+            replica._run = None
+            replica._state = "not started"
             replica._is_topology_checked = True
             replica._options = replace(options, folder=None, progress="none")
             journal.replay(self, replica.start(), at_s, keep)
             cast("Any", finalizer).detach()
             replica._finalizer.detach()
-            replica._options, replica._run.results = options, old.results
+            replica._options = options
+            replica._run.results = old.results
             replica._finalizer = weakref.finalize(
                 self, shut_down, replica._run, None, os.getpid()
             )
@@ -865,7 +873,8 @@ class Cluster:
         from p2pkit.protocols.recovery import recovery_of
 
         disks = read_backup(Path(folder), self.protocol_class)
-        recovery, run = recovery_of(self.protocol_class), self.run
+        recovery = recovery_of(self.protocol_class)
+        run = self.run
         if recovery is not None and not in_place:
             alive = [s.index for s in run.records if s.state == "alive"]
             try:
@@ -968,7 +977,8 @@ class Cluster:
             If no feed or message window is open; counting starts with one.
         """
         run = self.run
-        one, two = run.record_of(a), run.record_of(b)
+        one = run.record_of(a)
+        two = run.record_of(b)
         if not run.watching.is_active:
             reason = (
                 "traffic between nodes is not being counted: open a feed with "
@@ -1323,7 +1333,8 @@ class Cluster:
             reason = f'spawn takes a list such as ["serf", "agent"], not {brief(argv)}'
             raise ClusterError(reason)
         folder = os.fspath(cwd) if cwd is not None else os.getcwd()
-        run, command = self.run, [os.fspath(one) for one in argv]
+        run = self.run
+        command = [os.fspath(one) for one in argv]
         with run.carrier.lock:
             program = run.carrier.spawn(command, env, folder)
             if not exempt:
@@ -1367,7 +1378,8 @@ class Cluster:
     def _apply(
         self, which: NodeSelector, do: Callable[..., None], unless: str = ""
     ) -> list[NodeRecord]:
-        run, records = self.run, self._select(which)
+        run = self.run
+        records = self._select(which)
         for record in records:
             with run.carrier.lock:
                 if record.state != unless:

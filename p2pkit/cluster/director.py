@@ -79,7 +79,9 @@ class Director:
     """
 
     def __init__(self, run: ClusterRun, options: Options) -> None:
-        self._run, self._options, kind = run, options, run.task.protocol_class
+        self._run = run
+        self._options = options
+        kind = run.task.protocol_class
         self.description = describe(kind)
         self._actions = actions_of(kind, self.description)
         self._node_count = len(run.records)
@@ -107,13 +109,15 @@ class Director:
 
     def _scene_settings(self) -> str:
         """Return a sentence with the settings in which the scene is not the default."""
-        config, scene = self._run.task.config, self.description.scene
+        config = self._run.task.config
+        scene = self.description.scene
         if not isinstance(config, Struct):
             return ""
         options = self._guide_options or scene.options_for(self._node_count)
         changes = []
         for field in fields(config):
-            value, default = getattr(config, field.name), field.default
+            value = getattr(config, field.name)
+            default = field.default
             wanted = getattr(options.get("config"), field.name, default)
             if value != default and value == options.get(field.name, wanted):
                 changes.append(_setting_text(field.name, value, default))
@@ -159,7 +163,8 @@ class Director:
             title = self.description.title
             reason = f"{title} has no action {brief(action)}; it has {known}"
             raise LocalProtocolError(reason)
-        index, bind = self._run.record_of(node).index, self._actions[action].bind
+        index = self._run.record_of(node).index
+        bind = self._actions[action].bind
         with self._run.carrier.lock:
             stage = self._stage("action")
             script = bind(stage[index], values or {})
@@ -174,7 +179,8 @@ class Director:
     @record_calls
     def start(self) -> None:
         """Set up the demo scenario, which may take time, then start its workload."""
-        scene, carrier = self.description.scene, self._run.carrier
+        scene = self.description.scene
+        carrier = self._run.carrier
         if self._started["setup"] or self.has_workload:
             return
         self._run.frame_builder.meters.is_on |= scene.meters
@@ -191,7 +197,8 @@ class Director:
     @record_calls
     def run_guide(self) -> list[DrawnSlide]:
         """Run the description's guide in place of the scene; return its slides."""
-        guide, stage = self.description.guide, self._stage("setup")
+        guide = self.description.guide
+        stage = self._stage("setup")
         if not isinstance(guide, Guide) or not self._run.is_virtual:
             reason = "this cluster cannot run a guide: use watch(cluster, guided=True)"
             raise LocalProtocolError(reason)
@@ -215,7 +222,8 @@ class Director:
         self.is_paused = False
 
     def _tick(self, workload: Callable[[Stage], Script]) -> None:
-        scene, carrier = self.description.scene, self._run.carrier
+        scene = self.description.scene
+        carrier = self._run.carrier
 
         def ended(_: object) -> None:
             self._in_progress -= 1
@@ -241,13 +249,17 @@ class Director:
         return outcome.text
 
     def _stage(self, purpose: str) -> Stage:
-        run, number = self._run, self._started[purpose]
-        trace, first = run.trace, run.trace.let_go + len(run.trace)
+        run = self._run
+        number = self._started[purpose]
+        trace = run.trace
+        first = run.trace.let_go + len(run.trace)
 
         rng = seeded(run.task.seed, purpose, number)
         records = partial(trace.since, first)
-        config, now = run.task.config, run.carrier.now
-        memory, separated = self._memory, self._is_separated
+        config = run.task.config
+        now = run.carrier.now
+        memory = self._memory
+        separated = self._is_separated
         return Stage(run.records, config, rng, number, memory, now, records, separated)
 
     def _is_separated(self, a: Address, b: Address) -> bool:
@@ -267,16 +279,19 @@ class Director:
         follower = None
         if purpose == "action" and self._run.watching.is_active:
             # Receipts have positive numbers, and the lowest bit is `VIA_TIMER`.
-            title, cause = name.replace("_", " "), -2 * self._started[purpose]
+            title = name.replace("_", " ")
+            cause = -2 * self._started[purpose]
             follower = self.follower = Follower(self._run, title, cause)
-        future, began_s = Future[Outcome](), stage.now()
+        future = Future[Outcome]()
+        began_s = stage.now()
 
         def on_end(text: Any, error: Exception | None) -> None:
             if error is not None:
                 is_ours = isinstance(error, P2PError)
                 text = error if is_ours else f"{type(error).__name__}: {error}"
             path = _last_path(stage, node)
-            ok, text = error is None, str(text or "")
+            ok = error is None
+            text = str(text or "")
             outcome = Outcome(name, ok, text, began_s, stage.now(), path)
             if follower is not None:
                 follower.ended_s = outcome.ended_s

@@ -24,7 +24,9 @@ class Hosts:
     def __init__(
         self, carrier: HostRunner, records: list[NodeRecord], on_error: OnError
     ) -> None:
-        self.carrier, self.records, self._on_error = carrier, records, on_error
+        self.carrier = carrier
+        self.records = records
+        self._on_error = on_error
 
     def paused(self) -> set[int]:
         """Return the hosts whose processes are paused and so cannot reply."""
@@ -33,7 +35,8 @@ class Hosts:
 
     def responsive(self) -> list[int]:
         """Return the hosts that are neither paused nor exited."""
-        paused, hosts = self.paused(), range(self.carrier.hosts)
+        paused = self.paused()
+        hosts = range(self.carrier.hosts)
         return [one for one in hosts if one not in paused and self.carrier.is_up(one)]
 
     def request(

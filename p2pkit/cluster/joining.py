@@ -50,11 +50,14 @@ def join(
         run.set_joined(one, False)
     inside = run.members.indices()
     inside.extend(() if inside else run.running_except(newcomers))
-    todo, failed = list(newcomers), dict[str, str]()
-    deadline_s, is_first = run.carrier.now() + timeout_s, not inside
+    todo = list(newcomers)
+    failed = dict[str, str]()
+    deadline_s = run.carrier.now() + timeout_s
+    is_first = not inside
     while todo:
         wave_size = len(todo) if run.adjacency else max(1, len(inside))
-        wave, todo = todo[:wave_size], todo[wave_size:]
+        wave = todo[:wave_size]
+        todo = todo[wave_size:]
         known = {x: run.bootstrap_peers(x, inside, run.rng) or [*outside] for x in wave}
         failed |= _join_at_once(run, known, deadline_s)
         inside.extend(one.index for one in wave)
@@ -194,7 +197,8 @@ def topology_mismatch(run: ClusterRun) -> str:
     }
     living = set(alive.values())
     expected = {(a, b) for a, b in given if a in living and b in living}
-    missing, added = sorted(expected - actual), sorted(actual - given)
+    missing = sorted(expected - actual)
+    added = sorted(actual - given)
     differences = [
         f"{len(some)} {what}, {_format_links(run, some)}"
         for what, some in (("are missing", missing), ("were added", added))
@@ -247,7 +251,8 @@ def _contacts_advice(kind: type[Any]) -> str:
 
 
 def _convergence_error(missing: list[str], total: int, timeout_s: float, k: int) -> str:
-    shown, hidden = "; ".join(missing[:MAX_LISTED]), len(missing) - MAX_LISTED
+    shown = "; ".join(missing[:MAX_LISTED])
+    hidden = len(missing) - MAX_LISTED
     more = f"; and {hidden} more" if hidden > 0 else ""
     advice = "Allow more time, or look at faults that hold now"
     if k == 1:

@@ -38,7 +38,9 @@ def resolves_keywords(init: F) -> F:
 
 def resolve(init: Any, protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the keywords for a constructor, with bare names for its options."""
-    owner, options, fields = _owner(init), _parameters(init), _fields(protocol)
+    owner = _owner(init)
+    options = _parameters(init)
+    fields = _fields(protocol)
     given = dict(given)
     for name in YIELDING:
         is_both = name in options and name in fields

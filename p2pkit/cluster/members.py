@@ -20,7 +20,10 @@ class NodeRecord:
     def __init__(
         self, index: int, name: str, host: int, kind: int, on_state: Callable[..., None]
     ) -> None:
-        self.index, self.name, self.host, self.kind = index, name, host, kind
+        self.index = index
+        self.name = name
+        self.host = host
+        self.kind = kind
         self.id = self.restarts = self.pauses = 0
         self.clock_rates: dict[object, float] = {}  # by active fault, oldest first
         self.generation = 0  # how often churn has replaced it with a new node
@@ -32,7 +35,8 @@ class NodeRecord:
         self.uncounted_exits = 0
         self.is_exit_expected = self.has_exited_unexpectedly = False  # of its process
         self.address: Address = ("", 0)
-        self._state, self._on_state = "dead", on_state
+        self._state = "dead"
+        self._on_state = on_state
         self.disk: bytes | None = None  # the latest result of `save`
         # Whether its bootstrap succeeded; see `ClusterRun.set_joined`
         self.joined = False
@@ -73,7 +77,9 @@ class NodeRecord:
             self.exited_wire = self.exited_wire + final if self.exited_wire else final
         if self.state != "dead" and not self.is_exit_expected:
             self.has_exited_unexpectedly = True
-        self.state, self.paused_snapshot, self.is_exit_expected = "dead", None, False
+        self.state = "dead"
+        self.paused_snapshot = None
+        self.is_exit_expected = False
 
     def update_counters(self, counters: Counters) -> None:
         """Store counters, unless another thread has stored later ones."""

@@ -42,7 +42,8 @@ class Node:
     """
 
     def __init__(self, cluster: _Owner, index: int) -> None:
-        self._cluster, self._index = cluster, index
+        self._cluster = cluster
+        self._index = index
         self._last_record = cluster.run.records[index]
 
     @property
@@ -70,7 +71,8 @@ class Node:
     @property
     def state(self) -> str:
         """One of ``alive``, ``paused`` and ``dead``."""
-        state, run = self._record.state, self._cluster._run
+        state = self._record.state
+        run = self._cluster._run
         return run.read_state(state) if run else state
 
     @property

@@ -210,7 +210,8 @@ def make_task(
 
 def peer_sampling_config(given: dict[str, Any]) -> CyclonConfig | None:
     """Validate ``peer_sampling`` among a cluster's arguments; return its settings."""
-    value, kind = given["peer_sampling"], given["protocol_class"]
+    value = given["peer_sampling"]
+    kind = given["protocol_class"]
     wanted = "peer_sampling is True, False or a CyclonConfig"
     validate(isinstance(value, bool | CyclonConfig), wanted, value, ClusterError)
     if value is False:
@@ -617,7 +618,9 @@ class RunFolder:
 
     def __init__(self, path: Path, task: HostConfig, facts: dict[str, Any]) -> None:
         kind = task.protocol_class
-        self._path, self._token, self.is_claimed = path, secrets.token_hex(8), False
+        self._path = path
+        self._token = secrets.token_hex(8)
+        self.is_claimed = False
         self._note = {
             "format": FORMAT_VERSION,
             "protocol": f"{kind.__module__}.{kind.__qualname__}",

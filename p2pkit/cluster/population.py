@@ -81,7 +81,9 @@ class Population:
         copy: Callable[[Any], Any] = lambda value: value,
     ) -> None:
         self._copy = copy
-        self.driver, self.plan, self.max_concurrent = driver, plan, at_once
+        self.driver = driver
+        self.plan = plan
+        self.max_concurrent = at_once
         self.sampler_class = sampler_class
         self.kinds = {HONEST_KIND: NodeKind(protocol_class, config)}
         self.nodes: dict[str, Node] = {}
@@ -143,8 +145,10 @@ class Population:
             calls = self._held_calls.setdefault(name, deque())
             calls.append(lambda: self.do(*command).then(partial(_forward, held)))
             return self._track(name, held)
-        call, copy = getattr(self._protocol(name, cause), verb), self._copy
-        args, kwargs = args and copy(args), kwargs and copy(kwargs)
+        call = getattr(self._protocol(name, cause), verb)
+        copy = self._copy
+        args = args and copy(args)
+        kwargs = kwargs and copy(kwargs)
         values = (*args, *kwargs.values()) if kwargs else args
         has_callback = values and any(map(callable, values))
         if has_callback and call.__module__.startswith("p2pkit.protocols."):
@@ -244,8 +248,11 @@ class Population:
         A node whose `inspect` or `neighbors` raises is crashed, and appears as dead.
         The final snapshot must not change the run, so it omits the details, or fails.
         """
-        maker, failure = PackedHostBuilder(), ""
-        for name in list(self.nodes) if names is None else names:
+        maker = PackedHostBuilder()
+        failure = ""
+        if names is None:
+            names = list(self.nodes)
+        for name in names:
             node = self.nodes[name]
             edges = None
             if node.state != "dead":
@@ -275,7 +282,8 @@ class Population:
 
     def count(self, name: str) -> Counters:
         """Return a copy of a node's counters, summed over its restarts."""
-        earlier, counters = self._earlier.get(name), self.nodes[name].counters
+        earlier = self._earlier.get(name)
+        counters = self.nodes[name].counters
         return total([counters] if earlier is None else [earlier, counters])
 
     def do_events_since_restart(self) -> dict[str, int]:
@@ -438,7 +446,8 @@ class Population:
 
     def do_follow(self, cause: int) -> None:
         """Log the cause of every message, in place of any earlier log."""
-        sampler, now = self._active_telemetry.sampler, self.driver.now
+        sampler = self._active_telemetry.sampler
+        now = self.driver.now
         self._logs = {cause: CauseLog(self.nodes, now, self._receipt_numbers, sampler)}
         self.driver.tap = self._logs[cause]
 
@@ -564,8 +573,10 @@ class Batch:
     def __init__(
         self, population: Population, calls: Iterable[tuple[str, Any]]
     ) -> None:
-        self.population, self.calls = population, deque(calls)
-        self.in_flight, self.starting = 0, False
+        self.population = population
+        self.calls = deque(calls)
+        self.in_flight = 0
+        self.starting = False
         self.failures: Failures = []
         self.all_done: Operation[Failures] = Operation("batch")
         self._start_next()
@@ -602,7 +613,8 @@ class Batch:
 def crash_error(name: str, event: Crashed) -> ClusterError:
     """Return the error for callers that wait on a crashed node."""
     crashed = NodeCrashed(event.sentence(name))
-    crashed.node, crashed.event = name, event
+    crashed.node = name
+    crashed.event = event
     crashed.add_note(event.traceback)
     return crashed
 

@@ -60,10 +60,12 @@ class RealCarrier:
         folder: Path,
         on_gone: Callable[[int], None],
     ) -> None:
-        self.hosts, self.has_process_per_node = hosts, one_each
+        self.hosts = hosts
+        self.has_process_per_node = one_each
         self.default_link = Link()
         self.lock = threading.RLock()
-        self._task, self._on_exit = task, on_gone
+        self._task = task
+        self._on_exit = on_gone
         # Other processes share the wall time; locally, use a monotonic clock.
         self._began_s = time.monotonic()
         self.epoch_s = self._began_s + wall_offset_s()
@@ -86,7 +88,8 @@ class RealCarrier:
         Raises `SpawnFailed` if one did not start, and `NetworkRefused` if the system
         denies a requested private network.
         """
-        self._on_record, self._on_update = on_record, on_news
+        self._on_record = on_record
+        self._on_update = on_news
         module = self._task.protocol_class.__module__
         ours = [module] if module.startswith("p2pkit.") else []
         prepared = self._controller.open(list(sys.path), PRELOAD + ours)

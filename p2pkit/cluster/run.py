@@ -90,7 +90,8 @@ class ClusterRun:
         addresses: Addresses,
         make_carrier: Callable[[Callable[[int], None]], HostRunner],
     ) -> None:
-        self.task, self.addresses = task, addresses
+        self.task = task
+        self.addresses = addresses
         self.trace = Trace()
         self.crashed: set[str] = set()  # the nodes that ever have
         self.uptime = Uptime()
@@ -99,7 +100,8 @@ class ClusterRun:
         self.by_name: dict[str, NodeRecord] = {}
         self.members = JoinedNodes()
         self._honest_count = 0  # number of nodes that are not attackers
-        self.rules, self.link = task.rules, task.link
+        self.rules = task.rules
+        self.link = task.link
         self.scene_latency_s = 0.0  # what a demo scene gives every link is no fault
         # The addresses of departed nodes, and the records that their successors have
         self.departed: dict[Address, NodeRecord] = {}
@@ -168,7 +170,8 @@ class ClusterRun:
         if not homes:
             reason = "no host process is left for new nodes: restart a node first"
             raise ClusterError(reason)
-        records, listen = [], []
+        records = []
+        listen = []
         for number in range(first, first + nodes):
             default = f"n{number:0{self._name_width}d}"
             name = self.names[number] if self.names else default
@@ -261,7 +264,8 @@ class ClusterRun:
 
     def _current_rules(self) -> tuple[Rule, ...]:
         """Return the rules, with each departed node replaced by its successor."""
-        rules, departed = self.rules, self.departed
+        rules = self.rules
+        departed = self.departed
         return members.readdress(rules, departed) if departed else rules
 
     def warn_of_missed_programs(self) -> None:
@@ -292,10 +296,11 @@ class ClusterRun:
             found.update(unpack_host(reply, contacts))
         self._store_counters({name: one.counters for name, one in found.items()})
         nodes = [found.get(one.name) or one.snapshot() for one in self.records]
-        for node in self.records if self.has_attackers else ():
-            if node.is_attacker:
-                seen = nodes[node.index]
-                nodes[node.index] = msgspec.structs.replace(seen, is_attacker=True)
+        if self.has_attackers:
+            for node in self.records:
+                if node.is_attacker:
+                    seen = nodes[node.index]
+                    nodes[node.index] = msgspec.structs.replace(seen, is_attacker=True)
         return Snapshot(at_s, tuple(nodes))
 
     def counters(self) -> Counters:
@@ -353,7 +358,8 @@ class ClusterRun:
         if is_alone:
             node.is_exit_expected = True
             self._signal(node, "kill")
-        node.state, node.paused_snapshot = "dead", None
+        node.state = "dead"
+        node.paused_snapshot = None
         self.update_targets()
 
     def stop(self, node: NodeRecord) -> None:
@@ -377,7 +383,8 @@ class ClusterRun:
             )
         else:
             self.hosts.request(node.host, "pause", node.name)
-        node.state, node.pauses = "paused", node.pauses + 1
+        node.state = "paused"
+        node.pauses = node.pauses + 1
         self.frame_builder.begin_note(node.name, f"{node.name} paused")
 
     def resume(self, node: NodeRecord) -> None:
@@ -432,8 +439,12 @@ class ClusterRun:
         """Give a record to a new node, which inherits its place in the network."""
         self.departed[node.address] = node
         self.departed.pop(at, None)  # the system reuses ports eventually
-        node.id, node.address, node.generation = node_id, at, node.generation + 1
-        node.disk, node.crash, node.joined = None, None, False
+        node.id = node_id
+        node.address = at
+        node.generation = node.generation + 1
+        node.disk = None
+        node.crash = None
+        node.joined = False
         self.frame_builder.add_node(node.name, node_id, at, node.is_attacker)
         self.place_nodes([node])
         if self.rules:
@@ -582,7 +593,8 @@ class ClusterRun:
 
     def register_kinds(self, pairs: list[tuple[int, int]]) -> None:
         """Send protocol classes to hosts, given as (host, index in `kinds`) pairs."""
-        begin, kinds = self.carrier.begin, self.kinds
+        begin = self.carrier.begin
+        kinds = self.kinds
         futures = [begin(host, "register", kind, kinds[kind]) for host, kind in pairs]
         for one in futures:
             self.hosts.result(one, "register", COMMAND_TIMEOUT_S)
@@ -624,7 +636,8 @@ class ClusterRun:
             self.frame_builder.begin_note(node.name, f"{node.name} crashed")
             # First, since another thread may report as soon as it sees the state.
             self.unreported_crashes.append((node.name, record.event))
-            node.state, node.crash = "dead", record.event
+            node.state = "dead"
+            node.crash = record.event
             self._retarget_nowait()
 
     def _on_update(self, news: HostUpdate | None) -> None:
@@ -648,7 +661,8 @@ class ClusterRun:
         """
         print(self.carrier.take_output(), end="")  # noqa: T201 (stdout may be None)
         if self.socket_shortage is not None:
-            why, self.socket_shortage = self.socket_shortage.why, None
+            why = self.socket_shortage.why
+            self.socket_shortage = None
             warnings.warn(f"nodes lack sockets for streams: {why}", stacklevel=3)
         crashes, self.unreported_crashes = self.unreported_crashes, []
         groups: dict[tuple[str, str], list[tuple[str, Crashed]]] = {}

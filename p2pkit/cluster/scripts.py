@@ -45,8 +45,12 @@ class ScriptRunner:
         on_end: Callable[[Any, Exception | None], None],
         cause: int = 0,
     ) -> None:
-        self._run, self._stage, self._script, self._on_end = run, stage, script, on_end
-        self._options, self._cause = options, cause
+        self._run = run
+        self._stage = stage
+        self._script = script
+        self._on_end = on_end
+        self._options = options
+        self._cause = cause
         self._timer = NO_TIMER
         self._step = 0  # callbacks from an earlier step must not resume the script
 
@@ -84,7 +88,8 @@ class ScriptRunner:
             values = [one.result() for one in futures]
             return values if isinstance(request, list) else values[0]
 
-        step, waiting = self._step, list(futures)
+        step = self._step
+        waiting = list(futures)
 
         def on_done(_: object = None) -> None:
             while waiting and waiting[-1].done():
@@ -101,7 +106,8 @@ class ScriptRunner:
     def _resume_later(
         self, delay_s: float, result: Callable[[], Any], step: int | None = None
     ) -> Any:
-        carrier, due = self._run.carrier, self._step if step is None else step
+        carrier = self._run.carrier
+        due = self._step if step is None else step
 
         def on_timer() -> None:
             with carrier.lock:
@@ -111,7 +117,8 @@ class ScriptRunner:
         return carrier.call_at(carrier.now() + delay_s, on_timer)
 
     def _begin(self, request: Any) -> Future[Any]:
-        run, done = self._run, Future[Any]()
+        run = self._run
+        done = Future[Any]()
         try:
             match request:
                 case Call(node, str(verb), args, kwargs):

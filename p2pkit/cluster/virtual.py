@@ -77,7 +77,9 @@ class VirtualCarrier:
         self._idle_polled_s = 0.0
         # For the journal: whether the current action is recorded, the number of
         # changes, and the time of the first unrecorded change.
-        self.is_recorded, self.changes, self.unrecorded_s = True, 0, float("inf")
+        self.is_recorded = True
+        self.changes = 0
+        self.unrecorded_s = float("inf")
 
     @property
     def is_in_event(self) -> bool:
@@ -105,7 +107,8 @@ class VirtualCarrier:
         self._on_update = on_news
         self.simulation = Simulation(seed=task.seed, faults=plan, on_record=saw)
         self.simulation.between_batches = self.lock.yield_to_waiters
-        kind, config = task.node_class(), task.config
+        kind = task.node_class()
+        config = task.config
         self._population = Population(
             self.simulation, kind, config, plan, MAX_CONCURRENT, ArrivalSampler, copied
         )
@@ -164,7 +167,8 @@ class VirtualCarrier:
             self._restart_ticker()
             driver = self.simulation
             count = DeliveryCounter(messages, driver.tap)
-            next_tap, driver.tap = driver.tap, count
+            next_tap = driver.tap
+            driver.tap = count
             try:
                 driver.run(count.ended, limit_s)
             except RequestTimeout as error:
@@ -266,7 +270,8 @@ class OperationFuture(Future[Any]):
     """
 
     def __init__(self, operation: Operation[Any], turns: FairRLock) -> None:
-        self._operation, self._fair_lock = operation, turns
+        self._operation = operation
+        self._fair_lock = turns
 
     def done(self) -> bool:
         return self._operation.done
@@ -380,7 +385,8 @@ class DeliveryCounter(ChainedTap):
     """
 
     def __init__(self, messages: int, behind: Tap | None) -> None:
-        self.left, self._next_tap = messages, behind
+        self.left = messages
+        self._next_tap = behind
         self.ended: Operation[None] = Operation("step")
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:

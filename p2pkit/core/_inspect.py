@@ -33,7 +33,8 @@ def aliased(hint: Any) -> Any:
         value = getattr(hint, "__supertype__", getattr(hint, "__value__", None))
     except NameError:
         return Any
-    parameters, given = getattr(hint, "__type_params__", ()), get_args(hint)
+    parameters = getattr(hint, "__type_params__", ())
+    given = get_args(hint)
     is_plain = all(type(one) is TypeVar for one in parameters)
     if value is None or not (is_plain and len(parameters) == len(given) > 0):
         return value

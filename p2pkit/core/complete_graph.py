@@ -54,7 +54,9 @@ class Others(MutableSequence[T]):
     __slots__ = ("_changed", "like", "members", "own")
 
     def __init__(self, members: Members[T], own: int, like: type = tuple) -> None:
-        self.members, self.own, self.like = members, own, like
+        self.members = members
+        self.own = own
+        self.like = like
         self._changed: list[T] | None = None
 
     def __len__(self) -> int:
@@ -71,7 +73,8 @@ class Others(MutableSequence[T]):
     def __iter__(self) -> Iterator[T]:
         if self._changed is not None:
             return iter(self._changed)
-        members, own = self.members, self.own
+        members = self.members
+        own = self.own
         return chain(islice(members, own), islice(members, own + 1, None))
 
     def __setitem__(self, index: Any, value: Any) -> None:
@@ -132,7 +135,8 @@ def as_tuple(items: Sequence[T]) -> Sequence[T]:
     others = as_others(items)
     if others is None:
         return tuple(items)
-    members, own = others.members, others.own
+    members = others.members
+    own = others.own
     if len(members) > MAX_COPIED_NODES:
         return others
     copied = _CopiedOthers(members[:own] + members[own + 1 :])

@@ -195,7 +195,9 @@ class Protocol(AsyncMethods):
     on_closed: Callable[[Address], None] = staticmethod(_ignore_peer)
 
     def __init__(self, ctx: Context, config: Any = None) -> None:
-        self.ctx, self.config, self.contacts = ctx, config, ()
+        self.ctx = ctx
+        self.config = config
+        self.contacts = ()
         self._take_replies()
 
     @staticmethod

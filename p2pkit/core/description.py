@@ -107,9 +107,12 @@ class Actor:
     """
 
     def __init__(self, stage: Stage, seat: NodeRecord) -> None:
-        self.stage, self._record = stage, seat
-        self.index, self.name = seat.index, seat.name
-        self.id, self.address = seat.id, seat.address
+        self.stage = stage
+        self._record = seat
+        self.index = seat.index
+        self.name = seat.name
+        self.id = seat.id
+        self.address = seat.address
 
     @property
     def is_alive(self) -> bool:

@@ -159,13 +159,15 @@ class NodeTimer(msgspec.Struct, eq=False):
 
     def fire(self) -> None:
         """Run the callback unless canceled; defer it while the node is paused."""
-        call, node = self._call, self._node
+        call = self._call
+        node = self._node
         if call is None:
             return
         if node is None:
             require_ran(call())
         elif node.state is ALIVE:
-            self._call, node.cause = None, self._cause | VIA_TIMER
+            self._call = None
+            node.cause = self._cause | VIA_TIMER
             node.guard(call)
         elif node.state is NodeState.PAUSED:
             node.held_timers.append(self)
@@ -203,7 +205,9 @@ class Node:
     _crashes_on: ClassVar[type[BaseException]] = Exception
 
     def __init__(self, driver: Driver, name: str, me: Contact) -> None:
-        self._driver, self.name, self.me = driver, name, me
+        self._driver = driver
+        self.name = name
+        self.me = me
         self.protocol: Any = None
         self.state = NodeState.ALIVE
         self.pace = 1.0
@@ -281,7 +285,8 @@ class Node:
         name = f"{self.name}/socket"
         driver.add(name, Socket, listen, config=(self, hear), node_id=self.me.id)
         node = driver.nodes.pop(name)
-        node.name, node.fault_rng = self.name, self.fault_rng
+        node.name = self.name
+        node.fault_rng = self.fault_rng
         self.sockets += (node,)
         socket: Socket = node.protocol
         return socket

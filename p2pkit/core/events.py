@@ -255,7 +255,8 @@ def detached(event: Event) -> Event:
     try:
         hash(event)
     except TypeError:
-        event, copies = copy(event), dict[int, Any]()
+        event = copy(event)
+        copies = dict[int, Any]()
         for name in event.__struct_fields__:
             value = _copy_containers(getattr(event, name), copies)
             msgspec.structs.force_setattr(event, name, value)
@@ -273,6 +274,7 @@ def _copy_containers(value: Any, copies: dict[int, Any], depth: int = 0) -> Any:
         return value
     new = copies[id(value)] = copy(value)
     if isinstance(value, (list, dict)):
-        for key, one in value.items() if isinstance(value, dict) else enumerate(value):
+        entries = value.items() if isinstance(value, dict) else enumerate(value)
+        for key, one in entries:
             new[key] = _copy_containers(one, copies, depth + 1)
     return new

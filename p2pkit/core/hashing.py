@@ -14,7 +14,8 @@ Numbers = float | tuple[float, ...]
 _MODULUS = 2**61 - 1
 _WORD = 2**64 - 1
 # Primes 1, 2 and 5 of xxHash64, on which CPython bases the hash of a tuple
-_PRIME_1, _PRIME_2 = 11400714785074694791, 14029467366897019727
+_PRIME_1 = 11400714785074694791
+_PRIME_2 = 14029467366897019727
 _PRIME_5 = 2870177450012600261
 
 

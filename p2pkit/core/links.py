@@ -52,7 +52,9 @@ class Links:
         limit: int = 64,
         on_up: Callable[[Address], None] = lambda _: None,
     ) -> None:
-        self.ctx, self.limit, self.at_once = ctx, limit, MAX_HANDSHAKES
+        self.ctx = ctx
+        self.limit = limit
+        self.at_once = MAX_HANDSHAKES
         self._on_up, self._on_down = on_up, on_down
         self._streams: dict[Address, list[Address]] = {}  # by peer; at most two
         self._peers: dict[Address, Address] = {}  # by stream
@@ -73,7 +75,8 @@ class Links:
 
     def expect(self, peers: int) -> None:
         """Raise the limits so that this many peers can connect simultaneously."""
-        self.limit, self.at_once = max(self.limit, peers), max(self.at_once, peers)
+        self.limit = max(self.limit, peers)
+        self.at_once = max(self.at_once, peers)
 
     def open(self, peer: Address) -> None:
         """Open a link, unless there is one; `on_up` or `on_down` follows."""

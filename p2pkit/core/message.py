@@ -102,7 +102,8 @@ class MsgpackCodec:
     """
 
     def __init__(self, *types: type[Message], max_bytes: int = 1200) -> None:
-        self.max_bytes, self.types = max_bytes, types
+        self.max_bytes = max_bytes
+        self.types = types
         self._has_requests = any(
             Request in getattr(one, "__mro__", ()) for one in types
         )
@@ -267,7 +268,8 @@ class LengthPrefix(Framing):
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove and return the complete messages at the front of `buffer`."""
-        messages, start = [], 0
+        messages = []
+        start = 0
         while len(buffer) - start >= 4:
             (length,) = struct.unpack_from("!I", buffer, start)
             if length > self.max_bytes:

@@ -33,7 +33,9 @@ class Operation(Generic[T]):
     def __init__(
         self, verb: str, target: int = 0, number: int = 0, began_s: float = 0.0
     ) -> None:
-        self.verb, self.target, self.number = verb, target, number
+        self.verb = verb
+        self.target = target
+        self.number = number
         self.began_s = began_s
         self.done = False
         self.error: P2PError | None = None
@@ -57,7 +59,8 @@ class Operation(Generic[T]):
     def finish(self, result: T) -> None:
         """Complete with a result; later completions are ignored."""
         if not self.done:
-            self.done, self._result = True, result
+            self.done = True
+            self._result = result
             then, self._callbacks = self._callbacks, ()
             for call in then:
                 call(self)
@@ -82,7 +85,8 @@ class Operation(Generic[T]):
 
     def event(self) -> Finished:
         """Return the `Finished` event for the node to emit."""
-        ok, why = self.error is None, str(self.error or "")
+        ok = self.error is None
+        why = str(self.error or "")
         return Finished(
             self.number, self.verb, self.target, ok, self.began_s, self.steps, why
         )

@@ -60,7 +60,8 @@ class _Window:
     """
 
     def __init__(self, resend_s: float, timeout_s: float) -> None:
-        self._resend_s, self._timeout_s = resend_s, timeout_s
+        self._resend_s = resend_s
+        self._timeout_s = timeout_s
         self._limit_bytes = _MIN_WINDOW_BYTES
         self._fresh_bytes = 0  # of the requests that were sent once
         self._slow_bytes = 0  # of those whose first retransmission was due
@@ -149,11 +150,14 @@ class Requests:
         limit: int = 4096,
         size_of: Callable[[Any], int] | None = None,
     ) -> None:
-        self.ctx, self.limit = ctx, limit
+        self.ctx = ctx
+        self.limit = limit
         self._monotonic = monotonic_of(ctx)
-        self.resend_s, self.timeout_s = resend_s, timeout_s
+        self.resend_s = resend_s
+        self.timeout_s = timeout_s
         self._pending: dict[bytes, PendingRequest] = {}
-        self._size_of, self._window = size_of, _Window(resend_s, timeout_s)
+        self._size_of = size_of
+        self._window = _Window(resend_s, timeout_s)
         self._waiting: deque[tuple[bytes, float]] = deque()  # transaction id, timeout
         # A heap of (time, order of entry, transaction id); one timer serves its head.
         self._due: list[tuple[float, int, bytes]] = []
@@ -253,7 +257,8 @@ class Requests:
         self, tid: bytes, pending: PendingRequest, timeout_s: float, now: float
     ) -> None:
         """Transmit a request for the first time, and start its timeout."""
-        pending.sent_s, pending.deadline_s = now, now + timeout_s
+        pending.sent_s = now
+        pending.deadline_s = now + timeout_s
         self._window.on_send(pending)
         first_s = min(self._interval_s(pending, now), timeout_s)
         self._order += 1
@@ -288,7 +293,8 @@ class Requests:
         return self.resend_s
 
     def _on_due(self) -> None:
-        now, due = self._monotonic(), self._due
+        now = self._monotonic()
+        due = self._due
         # A timer may fire slightly early, so allow a millisecond of tolerance.
         try:
             while due and due[0][0] <= now + 1e-3:

@@ -41,7 +41,8 @@ class Rpc:
     def __init__(
         self, protocol: Protocol, handler: Callable[[Address, Any], Any]
     ) -> None:
-        self._protocol, self._handler = protocol, handler
+        self._protocol = protocol
+        self._handler = handler
         self._requests = Requests(protocol.ctx, resend_s=inf, timeout_s=inf)
 
     def receive(self, sender: Address, message: Any) -> None:
@@ -144,7 +145,9 @@ class Rpc:
         steps = task.steps if task else None
         if steps is None or len(steps) >= MAX_STEPS:
             return
-        now, peer_id, index = self._protocol.ctx.now, self._id_of(peer), len(steps)
+        now = self._protocol.ctx.now
+        peer_id = self._id_of(peer)
+        index = len(steps)
         referrals = (one.hop + 1 for one in steps if peer_id in one.returned)
         earlier = (one.hop for one in steps if one.peer == peer_id)
         hop = next(earlier, None) or next(referrals, 1)

@@ -120,7 +120,9 @@ class Task:
     def __init__(
         self, tasks: Tasks, coroutine: Coroutine[Any, Any, Any], site: CallSite
     ) -> None:
-        self.tasks, self.coroutine, self.site = tasks, coroutine, site
+        self.tasks = tasks
+        self.coroutine = coroutine
+        self.site = site
         self.name = site.method
         self.parent = tasks.current
         self.is_background = self.parent is None
@@ -147,7 +149,9 @@ class Task:
 
     def report_as(self, operation: Operation[Any]) -> None:
         """Make this a public call, which ends with the `Finished` of `operation`."""
-        self._report, self.steps, self.is_background = operation, [], False
+        self._report = operation
+        self.steps = []
+        self.is_background = False
 
     def claim(self, call: AsyncCall[Any]) -> None:
         """Note that something waits for the result."""
@@ -166,7 +170,9 @@ class Task:
     def detach(self, call: AsyncCall[Any]) -> None:
         """Go on in the background; raise the error if the task has failed already."""
         self.claim(call)
-        self.parent, self.steps, self.is_background = None, None, True
+        self.parent = None
+        self.steps = None
+        self.is_background = True
         if call.error is not None:
             raise call.error
 
@@ -210,7 +216,8 @@ class Task:
 
     def _advance(self) -> tuple[bool, Any]:
         """Return whether the coroutine returned, and its result or what it awaits."""
-        outer, self.tasks.current = self.tasks.current, self
+        outer = self.tasks.current
+        self.tasks.current = self
         # Sockets and Jupyter have a running loop, on which `asyncio.create_task` or
         # `asyncio.timeout` would act outside the node. Without it, they raise.
         loop = _swap_running_loop(None)
@@ -267,7 +274,8 @@ class Task:
 
     def _end(self) -> AsyncCall[Any] | None:
         """Emit a public call's event; return the operation, unless it was dropped."""
-        call, self._call = self._call(), lambda: None
+        call = self._call()
+        self._call = lambda: None
         self.has_ended = True
         self.tasks.running.pop(self, None)
         if self._report is not None and self._report.done:
@@ -350,7 +358,8 @@ class Tasks:
         try:
             return handler(*args)
         finally:
-            self.current, self._is_resuming = task, was_resuming
+            self.current = task
+            self._is_resuming = was_resuming
 
     def resume(self, task: Task) -> None:
         """Continue a task, but never in the middle of another task's code."""
@@ -387,7 +396,9 @@ class _EndedContext:
     """The context of a dead node, whose actions have no effect."""
 
     def __init__(self, ctx: Any) -> None:
-        self.me, self.rng, self.now = ctx.me, ctx.rng, ctx.now
+        self.me = ctx.me
+        self.rng = ctx.rng
+        self.now = ctx.now
         self.monotonic = monotonic_of(ctx)
 
     def __getattr__(self, name: str) -> Callable[..., None]:

@@ -247,7 +247,8 @@ def parts(linked: Mapping[int, Sequence[int]]) -> Iterator[set[int]]:
     for start in sorted(linked):
         if start in visited:
             continue
-        part, waiting = {start}, deque([start])
+        part = {start}
+        waiting = deque([start])
         while waiting:
             new = [one for one in linked[waiting.popleft()] if one not in part]
             part.update(new)
@@ -296,7 +297,8 @@ def _swap_links(
 ) -> None:
     """Turn links a-b and c-d into a-d and c-b, unless that repeats a link."""
     i, j = rng.sample(range(len(links)), 2)
-    (a, b), (c, d) = links[i], links[j]
+    (a, b) = links[i]
+    (c, d) = links[j]
     if rng.random() < 0.5:  # a link has no direction: either end may move
         c, d = d, c
     new = [(min(a, d), max(a, d)), (min(c, b), max(c, b))]

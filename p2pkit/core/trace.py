@@ -49,7 +49,8 @@ class Trace:
         if limit < 1:
             reason = f"a trace keeps at least 1 record, not {limit}"
             raise ValueError(reason)
-        self.limit, self.let_go = limit, 0
+        self.limit = limit
+        self.let_go = 0
         self._records: deque[Record] = deque()
         self._dropped_hash = sha256()
         self._losses = Losses()
@@ -107,7 +108,8 @@ class Trace:
         ModuleNotFoundError
             If pandas is missing; the message names the extra that brings it.
         """
-        pandas, rows = load("pandas", "view"), [row(record) for record in self]
+        pandas = load("pandas", "view")
+        rows = [row(record) for record in self]
         columns = dict.fromkeys(chain(["at_s", "node", "event"], *rows))
         table: pd.DataFrame = pandas.DataFrame(rows, columns=list(columns))
         return table

@@ -101,5 +101,6 @@ def warn_at_caller(reason: str) -> None:
     frame: FrameType | None = sys._getframe()
     level = 1
     while frame and frame.f_code.co_filename.startswith(_PACKAGE_DIR):
-        frame, level = frame.f_back, level + 1
+        frame = frame.f_back
+        level = level + 1
     warnings.warn(reason, IncompleteTraceWarning, stacklevel=level)

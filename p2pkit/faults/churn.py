@@ -22,8 +22,10 @@ from p2pkit._aliases import getattr_for
 from p2pkit.core import LocalProtocolError, Rng, Settings, brief, validate
 
 Seconds = Annotated[float, Meta(gt=0.0)]
-KILL, RESTART, ARRIVE = "kill", "restart", "arrive"
-"""The kinds of change: a node crashes, it returns, or a new node takes its index."""
+# The kinds of change: a node crashes, it returns, or a new node takes its index.
+KILL = "kill"
+RESTART = "restart"
+ARRIVE = "arrive"
 
 
 class Churn(Settings, frozen=True):
@@ -111,7 +113,8 @@ class Turnover(Settings, frozen=True):
 
         With a downtime, the long-run fraction of nodes that are down departs at 0.
         """
-        session, down = self.session, self.downtime
+        session = self.session
+        down = self.downtime
         coming = []
         for node in dict.fromkeys(nodes):
             if down and rng.random() * (session.mean_s + down.mean_s) < down.mean_s:

@@ -253,8 +253,10 @@ class Bandwidth:
         if per not in ("link", "source", "target"):
             reason = f'per is "link", "source" or "target", not {brief(per)}'
             raise LocalProtocolError(reason)
-        self.bytes_per_s, self.per = bytes_per_s, per
-        self.burst_bytes, self.queue_bytes = burst_bytes, queue_bytes
+        self.bytes_per_s = bytes_per_s
+        self.per = per
+        self.burst_bytes = burst_bytes
+        self.queue_bytes = queue_bytes
         self._free_s: Recent[Address | tuple[Address, Address], float]
         self._free_s = Recent(MAX_QUEUES)
 
@@ -262,7 +264,8 @@ class Bandwidth:
         """Return the queueing delay of `packet`; None if the queue is full."""
         ends = {"source": packet.source, "target": packet.to}
         key = ends.get(self.per) or (packet.source, packet.to)
-        rate, free = self.bytes_per_s, self._free_s
+        rate = self.bytes_per_s
+        free = self._free_s
         free_s = free.pop(key, -MAX_LATENCY_S)
         started_s = max(packet.at_s - self.burst_bytes / rate, free_s)
         wait_s = max(0.0, started_s + packet.size / rate - packet.at_s)
@@ -351,7 +354,8 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
 
 def resend_delay_s(loss: float, rng: Chance) -> float:
     """Return the delay that TCP retransmissions add to a message, in seconds."""
-    delay_s, resend_s = 0.0, INITIAL_RTO_S
+    delay_s = 0.0
+    resend_s = INITIAL_RTO_S
     while loss and delay_s + resend_s < MAX_LATENCY_S and rng.random() < loss:
         delay_s += resend_s
         resend_s *= 2

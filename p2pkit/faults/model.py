@@ -163,7 +163,8 @@ class AccessLinks:
     """
 
     def __init__(self, rates: tuple[float, ...] | None, end: str = "source") -> None:
-        self._rates, self._end = rates or (math.inf,), end
+        self._rates = rates or (math.inf,)
+        self._end = end
         self._busy: dict[Address, list[tuple[float, float]]] = {}
 
     def reserve(self, node: int, packet: Packet, after_s: float) -> float | None:
@@ -175,8 +176,11 @@ class AccessLinks:
         if rate == math.inf or not packet.size:
             return 0.0
         start_s = arrives_s = packet.at_s + after_s
-        end_s, waited_s = arrives_s + packet.size / rate, 0.0
-        address, earlier, later = getattr(packet, self._end), [], []
+        end_s = arrives_s + packet.size / rate
+        waited_s = 0.0
+        address = getattr(packet, self._end)
+        earlier = []
+        later = []
         for from_s, to_s in self._busy.get(address, ()):
             if from_s > end_s:
                 later.append((from_s, to_s))
@@ -224,11 +228,14 @@ class ModelState:
         """Add the model's delays to a verdict; a lost datagram is uploaded too."""
         if packet.stream and not verdict.deliveries:
             return verdict  # a stalled stream holds its data back
-        source, to = self.indices.get(packet.source), self.indices.get(packet.to)
+        source = self.indices.get(packet.source)
+        to = self.indices.get(packet.to)
         up_s = 0.0 if source is None else self._uploads.reserve(source, packet, 0.0)
         if up_s is None:
             return Verdict((), "upload queue full")
-        more_s, down_s, now_s = up_s, 0.0, packet.at_s
+        more_s = up_s
+        down_s = 0.0
+        now_s = packet.at_s
         if to is not None and verdict.deliveries:
             more_s += 0.0 if source is None else self.model.between_s(source, to)
             wait_s = self._downloads.reserve(to, packet, more_s + verdict.deliveries[0])
@@ -246,7 +253,8 @@ class ModelState:
 
     def discard(self, address: Address, now_s: float, *, abrupt: bool) -> None:
         """Drop what waits for a dead node, and if `abrupt`, what it has yet to send."""
-        kept, indices = deque[Transfer](), self.indices
+        kept = deque[Transfer]()
+        indices = self.indices
         for one in reversed(self._transfers):
             packet = one.packet
             is_unsent = abrupt and packet.source == address and now_s < one.uploaded_s

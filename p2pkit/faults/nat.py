@@ -48,7 +48,8 @@ class Nat:
     ) -> Address | None:
         """Create or refresh a mapping; return the public source, or None if full."""
         self._expire(now_s)
-        kind, port = self.home.kind, source[1]
+        kind = self.home.kind
+        port = source[1]
         if kind == "symmetric":
             port = self._ports.get((source, to)) or self._free_port(to, rng)
         if not self._has_capacity(port, to):
@@ -134,10 +135,8 @@ class Internet:
 
     def stream_source(self, source: str, to: str) -> str | None:
         """Return a stream's source host after translation; None if unreachable."""
-        source_nat, to_nat = (
-            self._by_inside_host.get(source),
-            self._by_inside_host.get(to),
-        )
+        source_nat = self._by_inside_host.get(source)
+        to_nat = self._by_inside_host.get(to)
         if source_nat is to_nat:
             return source
         return source_nat.home.outside if source_nat and not to_nat else None

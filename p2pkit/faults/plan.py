@@ -207,7 +207,8 @@ class Partition:
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Drop packets between different groups."""
-        source, to = self._group.get(packet.source), self._group.get(packet.to)
+        source = self._group.get(packet.source)
+        to = self._group.get(packet.to)
         if source is None or to is None or source == to:
             return None
         return Verdict((), "partition")
@@ -217,7 +218,8 @@ class OneWayCut:
     """An asymmetric partition: drops packets from `sources` to `targets` only."""
 
     def __init__(self, sources: Addresses, targets: Addresses) -> None:
-        self._sources, self._targets = _address_set(sources), _address_set(targets)
+        self._sources = _address_set(sources)
+        self._targets = _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Drop packets in the blocked direction."""
@@ -253,7 +255,8 @@ class Loss:
     ) -> None:
         require_odds("loss", odds)
         self.odds = odds
-        self._sources, self._targets = _address_set(sources), _address_set(targets)
+        self._sources = _address_set(sources)
+        self._targets = _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Drop a packet with the rule's probability."""
@@ -280,7 +283,8 @@ class Flapping:
         if not every_s > 0:
             reason = f"a flapping rule changes after more than 0 s, not {every_s:g}"
             raise LocalProtocolError(reason)
-        self.rule, self.every_s = _require_rule(rule), every_s
+        self.rule = _require_rule(rule)
+        self.every_s = every_s
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Apply the wrapped rule during the active intervals only."""
@@ -305,7 +309,8 @@ class Only:
         self, rule: Rule, sources: Addresses = None, targets: Addresses = None
     ) -> None:
         self.rule = _require_rule(rule)
-        self._sources, self._targets = _address_set(sources), _address_set(targets)
+        self._sources = _address_set(sources)
+        self._targets = _address_set(targets)
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Apply the wrapped rule to packets with a matching source and target."""
@@ -338,7 +343,10 @@ class Impairment:
         node: Address | None = None,
         peer: Address | None = None,
     ) -> None:
-        self.field, self.much, self.node, self.peer = field, much, node, peer
+        self.field = field
+        self.much = much
+        self.node = node
+        self.peer = peer
 
     def judge(self, packet: Packet, rng: Chance) -> None:
         """Defer to the next rule: an impairment is applied at the link."""

@@ -36,8 +36,10 @@ class Retransmitter:
         after: Callable[[float, Callable[[], None]], object],
         on_timeout: Callable[[], None],
     ) -> None:
-        self._delay_s, self._send = delay_s, send
-        self._after, self._on_timeout = after, on_timeout
+        self._delay_s = delay_s
+        self._send = send
+        self._after = after
+        self._on_timeout = on_timeout
         self.held: list[bytes | None] = []  # an empty deque takes 600 bytes
         self.held_bytes = self._retries = 0
 
@@ -54,7 +56,9 @@ class Retransmitter:
             self._back_off()
 
     def _retransmit(self) -> None:
-        held, self.held, self.held_bytes = self.held, [], 0
+        held = self.held
+        self.held = []
+        self.held_bytes = 0
         for data in held:
             self.put(data)
 

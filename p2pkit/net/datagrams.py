@@ -115,7 +115,8 @@ class DatagramNode(NetNode):
 
     def apply_wire_tap(self) -> None:
         """Route sends and receives through the wire tap, if there is one."""
-        tap, here = self.network.wire_tap, self.me.address
+        tap = self.network.wire_tap
+        here = self.me.address
         self.sendto: SendTo = self.sock.sendto
         self._on_datagram: OnDatagram = self.arrive
         if tap is not None:
@@ -124,7 +125,8 @@ class DatagramNode(NetNode):
 
     def wire_count(self) -> WireCount:
         """Return counts of the datagrams passed to and read from the kernel."""
-        sent, received = self._counters.sent.values(), self._counters.received.values()
+        sent = self._counters.sent.values()
+        received = self._counters.received.values()
         return WireCount(
             sent=sum(one.messages for one in sent) + self._extra_sent,
             sent_bytes=sum(one.payload_bytes for one in sent) + self._extra_bytes,
@@ -145,7 +147,8 @@ class DatagramNode(NetNode):
         A read that finds the socket empty costs as much as any other. So after sparse
         traffic, read only one per call for a while; the loop calls again for the rest.
         """
-        recvfrom, take = self._recvfrom, self._on_datagram
+        recvfrom = self._recvfrom
+        take = self._on_datagram
         max_bytes = self._max_bytes + 1
         now_s = monotonic()
         for taken in range(1 if now_s < self._single_until_s else READ_BATCH):

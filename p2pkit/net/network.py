@@ -116,7 +116,9 @@ class Network:
         epoch_s: float | None = None,
         outside: bool = False,
     ) -> None:
-        self.seed, self.on_record, self.outside = seed, on_record, outside
+        self.seed = seed
+        self.on_record = on_record
+        self.outside = outside
         self.faults = Plan() if faults is None else faults
         self.nodes: dict[str, NetNode] = {}
         self.tap: Tap | None = None

@@ -39,7 +39,8 @@ class NetNode(Node):
         self, network: Network, name: str, me: Contact, sock: socket.socket
     ) -> None:
         super().__init__(network, name, me)
-        self.network, self.sock = network, sock
+        self.network = network
+        self.sock = sock
         self.awake = asyncio.Event()  # cleared while paused
         self._pump_task: asyncio.Task[None] | None = None
 
@@ -115,9 +116,12 @@ class NetContext:
     __slots__ = ("_encode", "_network", "_node", "_sent", "me", "rng")
 
     def __init__(self, node: NetNode, codec: Codec) -> None:
-        self.me, self.rng = node.me, node.rng
-        self._encode, self._sent = codec.encode, node.sent
-        self._network, self._node = node.network, node
+        self.me = node.me
+        self.rng = node.rng
+        self._encode = codec.encode
+        self._sent = node.sent
+        self._network = node.network
+        self._node = node
 
     @property
     def epoch_s(self) -> float:
@@ -373,7 +377,9 @@ def open_socket(family: int, kind: int, proto: int = 0) -> socket.socket:
 # plus corrections on the rare paths, so the common path pays nothing.
 
 SO_PEEK_OFF = 42
-SIOCINQ, SIOCOUTQNSD = 0x541B, 0x894B  # <linux/sockios.h>
+# <linux/sockios.h>
+SIOCINQ = 0x541B
+SIOCOUTQNSD = 0x894B
 
 MAX_UNREAD = 100_000
 """Maximum datagrams counted in one socket; a megabyte holds a few thousand."""
@@ -434,7 +440,8 @@ def count_unread(sock: socket.socket) -> int:
     if not struct.unpack_from("=I", memory)[0]:
         return 0  # the buffer is empty
     sock.setsockopt(socket.SOL_SOCKET, SO_PEEK_OFF, 0)  # each peek advances by one
-    byte, found = bytearray(1), 0
+    byte = bytearray(1)
+    found = 0
     try:
         with contextlib.suppress(BlockingIOError):
             while found < MAX_UNREAD:

@@ -74,7 +74,8 @@ class StreamNode(NetNode):
         """Return counts of the node's traffic to and from the kernel."""
         ours = (one.wire_count() for one in self.network.streams if one.node is self)
         count = sum(ours, self.totals.ended + WireCount(lives=0))  # a copy
-        count.lives, count.is_there = 1, self.state is not NodeState.DEAD
+        count.lives = 1
+        count.is_there = self.state is not NodeState.DEAD
         return count
 
     def connect(self, to: Address) -> None:
@@ -86,7 +87,8 @@ class StreamNode(NetNode):
         there_s = self.link_delay_s(self.me.address, to, 0)
         back_s = self.link_delay_s(to, self.me.address, 0)
         refused = partial(self.run_or_defer, partial(self._on_refused, to))
-        gate, streams = self.network.gate, len(self.streams) + len(self._connecting)
+        gate = self.network.gate
+        streams = len(self.streams) + len(self._connecting)
         there = gate.admit(to)
         if there is None or streams > MAX_STREAMS:
             self.count_drop("too many streams" if there else gate.drop_reason)
@@ -237,7 +239,8 @@ class StreamNode(NetNode):
             raise
 
     async def _dial(self, stream: NetStream, to: Address) -> None:
-        loop, host = self.network.loop, self.me.address[0]
+        loop = self.network.loop
+        host = self.me.address[0]
         if host not in self.network.namespaces:
             await loop.create_connection(lambda: stream, *to, local_addr=(host, 0))
             return
@@ -292,7 +295,8 @@ class StreamContext(NetContext):
 
     def send(self, to: Address, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
-        node, data = self._node, self._encode(message)
+        node = self._node
+        data = self._encode(message)
         tally = self._sent[message.__class__]
         tally.messages += 1
         tally.payload_bytes += len(data)
@@ -328,7 +332,8 @@ class DelayQueue:
     def __init__(
         self, wheel: TimerWheel, deliver: Callable[[bytes | None], None]
     ) -> None:
-        self._wheel, self._deliver = wheel, deliver
+        self._wheel = wheel
+        self._deliver = deliver
         self._waiting: deque[bytes | None] = deque()
         self.waiting_bytes = 0
         self._due_s = 0.0  # of the last entry
@@ -347,7 +352,8 @@ class DelayQueue:
 
     def discard(self, before_s: float) -> None:
         """Drop the newest message; the one before it is due at `before_s`."""
-        is_ended, data = False, None
+        is_ended = False
+        data = None
         while self._waiting and (data := self._waiting.pop()) is None:
             is_ended = True
         self.waiting_bytes -= len(data or b"")
@@ -484,7 +490,8 @@ class NetStream(asyncio.Protocol):
 
     def wire_count(self) -> WireCount:
         """Return the bytes transmitted and received on the wire so far."""
-        count, transport = self._byte_counts(), self._transport
+        count = self._byte_counts()
+        transport = self._transport
         if transport is not None and not self._is_broken:
             sock = transport.get_extra_info("socket")
             count.stream_sent -= transport.get_write_buffer_size()
@@ -494,7 +501,9 @@ class NetStream(asyncio.Protocol):
 
     def _byte_counts(self) -> WireCount:
         """Return the bytes written and read: the totals if the stream ends cleanly."""
-        sent, read, broken = self._written, self._read, int(self._is_broken)
+        sent = self._written
+        read = self._read
+        broken = int(self._is_broken)
         return WireCount(stream_sent=sent, stream_received=read, broken=broken)
 
     def set_reading(self, is_reading: bool) -> None:
@@ -589,7 +598,8 @@ class StreamHalf(StreamNode):
         super().__init__(owner.network, owner.name, owner.me, sock, kind)
         self._owner = owner
         self._counters = owner.counters
-        self.sent, self.received = owner.sent, owner.received
+        self.sent = owner.sent
+        self.received = owner.received
         self.fault_rng = owner.fault_rng
 
     def crash(self, error: BaseException) -> None:
@@ -627,7 +637,8 @@ class DualNode(DatagramNode):
 
     def wire_count(self) -> WireCount:
         """Return counts of the node's socket traffic, over both UDP and TCP."""
-        count, half = super().wire_count(), self.half.wire_count()
+        count = super().wire_count()
+        half = self.half.wire_count()
         # The tallies cover both transports, so subtract the streams' share.
         count.sent -= self.half.totals.sent_messages
         count.sent_bytes -= self.half.totals.sent_bytes
@@ -659,5 +670,6 @@ class DualContext(DatagramContext):
     def __init__(self, node: DualNode, codec: Codec) -> None:
         super().__init__(node, codec)
         streams = StreamContext(node.half, codec)
-        self.connect, self.close = streams.connect, streams.close
+        self.connect = streams.connect
+        self.close = streams.close
         self.send_stream = streams.send

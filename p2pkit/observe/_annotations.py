@@ -60,7 +60,8 @@ def _ancestors(hint: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
 @cache
 def field_hints(hint: Any) -> dict[str, Any]:
     """Return the types of the fields of a class, which may have type arguments."""
-    kind, variables = get_origin(hint) or hint, dict(_ancestors(hint))
+    kind = get_origin(hint) or hint
+    variables = dict(_ancestors(hint))
     # A TypedDict repeats the annotations of its bases, which are not in its MRO.
     owners = [*reversed(kind.__mro__), *(x for x in variables if x not in kind.__mro__)]
     found = {}

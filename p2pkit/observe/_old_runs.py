@@ -104,7 +104,8 @@ class LegacyReader:
     """Revives the values of one run; `protocol` is None if its class is unknown."""
 
     def __init__(self, version: int, protocol: Any, module: str) -> None:
-        self._version, self._protocol = version, protocol
+        self._version = version
+        self._protocol = protocol
         homes = {module, *(one.__module__ for one in getattr(protocol, "__mro__", ()))}
         homes |= {"p2pkit.core.events", "p2pkit.core.addresses"}
         packages = set(map(package_of, homes)) - {None}
@@ -183,7 +184,8 @@ class LegacyReader:
             return self.read(value)
         found = []
         for hint in hints:
-            one, kind = self._read_as(value, hint), get_origin(hint) or hint
+            one = self._read_as(value, hint)
+            kind = get_origin(hint) or hint
             # An enum rejects other values, and a struct other class names.
             if type(one) is not Unread or not _is_subclass(kind, Enum | msgspec.Struct):
                 found.append(one)
@@ -267,7 +269,8 @@ class LegacyReader:
 
     def _layout(self, value: Any, kind: Any) -> tuple[str, ...]:
         """Return the class name and stored fields; empty if `value` is no `kind`."""
-        names, is_ours = kind.__struct_fields__, kind.__module__.startswith("p2pkit.")
+        names = kind.__struct_fields__
+        is_ours = kind.__module__.startswith("p2pkit.")
         if self._version == 1 and issubclass(kind, Delivered):
             names = ("topic", "what", "sender", "hops", *names[4:])
         if is_ours and (value[0], len(value) - 1) in OLD_FIELD_COUNTS:
@@ -282,7 +285,8 @@ class LegacyReader:
         return value[0], *names
 
     def _build_struct(self, hint: Any, names: Any, items: Any) -> Any:
-        kind, hints = get_origin(hint) or hint, field_hints(hint)
+        kind = get_origin(hint) or hint
+        hints = field_hints(hint)
         if kind is Call:
             hints = hints | call_hints(self._protocol, items[1], len(items[2]))
             if items[names.index("outcome")] != "ok":
@@ -351,7 +355,8 @@ def _is_subclass(kind: Any, base: Any) -> bool:
 @cache
 def _union_members(hint: Any) -> tuple[Any, ...]:
     """Return the concrete types that an annotation allows."""
-    kind, args = get_origin(hint) or hint, get_args(hint)
+    kind = get_origin(hint) or hint
+    args = get_args(hint)
     if args and kind in (Union, UnionType, Literal, Final):
         members = map(type, args) if kind is Literal else args
         return tuple(dict.fromkeys(x for one in members for x in _union_members(one)))
@@ -366,7 +371,8 @@ def _matches_type(value: Any, hint: Any) -> bool:
     """Return whether a type could have been stored as `value`, ignoring its items."""
     if type(value) is hint:
         return True
-    kind, is_array = get_origin(hint) or hint, isinstance(value, (list, tuple))
+    kind = get_origin(hint) or hint
+    is_array = isinstance(value, (list, tuple))
     kind = int if kind is Id else kind
     if kind in TEXT_TYPES:
         return type(value) is str

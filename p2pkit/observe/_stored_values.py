@@ -39,9 +39,10 @@ MAX_DEPTH = 100
 MAX_SHARED_BYTES = 64
 """Longer integers are stored in place, so that reading takes linear time."""
 
-MAX_REPEATS, MAX_EXPANSION = 30_000, 100
-"""A shared part is stored once per reference, which can grow exponentially. A value may
-repeat this many objects, plus this multiple of the objects and items that it has."""
+# A shared part is stored once per reference, which can grow exponentially. A value may
+# repeat this many objects, plus this multiple of the objects and items that it has.
+MAX_REPEATS = 30_000
+MAX_EXPANSION = 100
 
 COLLECTIONS = (tuple, list, set, frozenset)
 _MAPS = (dict, Counter, OrderedDict, defaultdict)
@@ -50,8 +51,9 @@ _FACTORIES = {
 }
 TEXT_TYPES = (date, datetime, time, timedelta, Decimal, UUID)
 _SIZED_TYPES = frozenset({*COLLECTIONS, *_MAPS, RewordedDict, str, bytes, bytearray})
-_OUTER_TYPES, _OUTER_DEPTH = (Record, Event, Call, NodeSnapshot), 4
-"""Each field of these, down to this depth of a file, counts as a value of its own."""
+# Each field of these, down to this depth of a file, counts as a value of its own.
+_OUTER_TYPES = (Record, Event, Call, NodeSnapshot)
+_OUTER_DEPTH = 4
 
 _COMMON_TYPES = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
     (f"p2pkit.{module}", name, tuple(names.split()))
@@ -197,7 +199,9 @@ class _Encoder:
     def bounded(self, value: Any) -> Any:
         """Encode a value with a budget of its own for repeated parts."""
         outer = self.seen, self.cyclic, self.budget
-        self.seen, self.cyclic, self.budget = {}, set(), MAX_REPEATS
+        self.seen = {}
+        self.cyclic = set()
+        self.budget = MAX_REPEATS
         try:
             return self.plain(value)
         except _TooManyRepeatsError:
@@ -378,7 +382,8 @@ def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
     if issubclass(kind, Enum):
         found = kind(values["value"])  # old runs have no name
         return found if values.get("name", found.name) == found.name else None
-    own, is_ours = field_names(kind), kind.__module__.startswith("p2pkit.")
+    own = field_names(kind)
+    is_ours = kind.__module__.startswith("p2pkit.")
     if is_ours and (name, len(values)) in OLD_FIELD_COUNTS:
         own = own and own[: len(values)]
     if own is None or set(own) != set(values):

@@ -161,7 +161,8 @@ class History:
     """
 
     def __init__(self, now: Callable[[], float], limit: int = 200_000) -> None:
-        self._now, self._numbers = now, count(1)
+        self._now = now
+        self._numbers = count(1)
         self._calls: Recent[int, Call] = Recent(limit)
         self._long_bytes = 0
         self._temporary_thread: int | None = None  # see `_temporary_calls`
@@ -228,7 +229,9 @@ class History:
             self._calls[call.began_seq] = self._complete_call(call, answer)
 
     def _complete_call(self, call: Call, answer: Future[Any]) -> Call:
-        at_s, seq, error = self._now(), next(self._numbers), answer.exception()
+        at_s = self._now()
+        seq = next(self._numbers)
+        error = answer.exception()
         if error is not None:
             return call._with_error(at_s, error, seq)
         result = answer.result()

@@ -95,7 +95,9 @@ def k_closest(
     if not alive:
         return Verdict("lookups find the closest nodes", 0, 0, NO_LIVE_NODES)
     size = _bucket_size(cluster, alive[0][0]) if k is None else k
-    exact, detail, evidence = 0, "", dict[str, Any]()
+    exact = 0
+    detail = ""
+    evidence = dict[str, Any]()
     for number, key in enumerate(chosen):
         index, node = alive[_digest(f"{seed}/from/{number}") % len(alive)]
         want = closest((one for one in ids if one != node.id), key, size)
@@ -339,7 +341,8 @@ def _partition_error(ranges: list[tuple[int, int]], own: int, space: int) -> str
 
 
 def _bucket_error(bucket: dict[str, Any], own: int, k: int) -> str:
-    contacts, spares = list(bucket["contacts"]), list(bucket["replacements"])
+    contacts = list(bucket["contacts"])
+    spares = list(bucket["replacements"])
     name = f"the bucket at {short(bucket['low'])}"
     if len(contacts) > k:
         return f"{name} holds {len(contacts)} contacts, more than k = {k}"

@@ -104,7 +104,8 @@ def _bucket_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str
 
 def _known_by_distance(node: NodeSnapshot, alive: frozenset[int]) -> dict[int, int]:
     """Count the alive nodes that `node` knows, by bit length of their distance."""
-    own, known = node.id, {edge.to.id for edge in node.edges} & alive
+    own = node.id
+    known = {edge.to.id for edge in node.edges} & alive
     return Counter([(one ^ own).bit_length() for one in known])
 
 

@@ -161,7 +161,8 @@ def epidemic(
     """
     heard = [one for one in first_heard(trace, rumor).values() if one.node in sites]
     times = [one.at_s for one in heard]
-    began_s, last_s = min(times, default=0.0), max(times, default=0.0)
+    began_s = min(times, default=0.0)
+    last_s = max(times, default=0.0)
     rounds = [
         _round_index(at_s, round_s) - _round_index(began_s, round_s) for at_s in times
     ]

@@ -46,8 +46,9 @@ MAX_NOTES = 1_000
 """Maximum notes in a scene or a merged frame; the oldest are evicted first."""
 
 
-CHART_S, CHART_STEP_S = 30.0, 0.1
-"""The period that a chart shows, and its resolution, in seconds of the run."""
+# The period that a chart shows, and its resolution, in seconds of the run.
+CHART_S = 30.0
+CHART_STEP_S = 0.1
 
 Samples = tuple[tuple[float, dict[str, float]], ...]
 """A chart's values by name, at each time at which they changed."""
@@ -246,11 +247,13 @@ class Scene:
         self.looks: dict[str, NodeLook] = {}
         self.legend = Legend()
         self.samples: Samples = ()
-        self.number, self.at_s = 0, 0.0
+        self.number = 0
+        self.at_s = 0.0
 
     def apply(self, frame: Frame) -> None:
         """Apply the next frame."""
-        self.number, self.at_s = frame.number, frame.at_s
+        self.number = frame.number
+        self.at_s = frame.at_s
         self.nodes.update((one.name, one) for one in frame.nodes)
         for name in frame.gone:
             self.nodes.pop(name, None)
@@ -327,7 +330,8 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
     for name in newer.gone:
         nodes.pop(name, None)
     gone = dict.fromkeys(older.gone + newer.gone)
-    added, removed = dict.fromkeys(older.linked), dict.fromkeys(older.unlinked)
+    added = dict.fromkeys(older.linked)
+    removed = dict.fromkeys(older.unlinked)
     _add_or_cancel(removed, added, newer.unlinked)
     _add_or_cancel(added, removed, newer.linked)
     notes = {(one.at_s, one.text): one for one in older.notes + newer.notes}
@@ -396,8 +400,10 @@ class Film:
         if limit_items < 1:
             reason = f"a film keeps at least 1 item, not {limit_items}"
             raise ValueError(reason)
-        self.limit_items, self.items = limit_items, 0
-        self._base, self._last = Scene(), Scene()
+        self.limit_items = limit_items
+        self.items = 0
+        self._base = Scene()
+        self._last = Scene()
         self._frames: deque[Frame] = deque()
         self._lock = threading.Lock()
 

@@ -58,15 +58,16 @@ def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
     if kinds:
         _CompleteEdges(list(graph), kinds).install(graph)
     for node in snapshot.nodes:
-        for edge in () if node.name in kinds else node.edges:
-            # By id first: one address may speak for several ids, as in an attack.
-            name = by_id.get(edge.to.id) or by_address.get(edge.to.address)
-            if name is None and foreign:
-                name = format_address(edge.to.address)
-                if name not in graph:
-                    graph.add_node(name, id=edge.to.id, address=name, state=FOREIGN)
-            if name is not None and name != node.name:
-                _add_edge(graph, node.name, name, edge.kind)
+        if node.name not in kinds:
+            for edge in node.edges:
+                # By id first: one address may speak for several ids, as in an attack.
+                name = by_id.get(edge.to.id) or by_address.get(edge.to.address)
+                if name is None and foreign:
+                    name = format_address(edge.to.address)
+                    if name not in graph:
+                        graph.add_node(name, id=edge.to.id, address=name, state=FOREIGN)
+                if name is not None and name != node.name:
+                    _add_edge(graph, node.name, name, edge.kind)
     return graph
 
 
@@ -81,7 +82,8 @@ class _CompleteEdges:
     """The edges from each node in `kinds` to all other `names`, made on first use."""
 
     def __init__(self, names: list[str], kinds: dict[str, str]) -> None:
-        self._names, self._kinds = names, kinds
+        self._names = names
+        self._kinds = kinds
         self._attributes: dict[tuple[str, str], dict[str, Any]] = {}
 
     def install(self, graph: Any) -> None:
@@ -111,7 +113,9 @@ class _LazyRow(MutableMapping[str, Any]):
     def __init__(
         self, make: Callable[[str], dict[str, Any]], name: str, size: int
     ) -> None:
-        self._make, self._name, self._size = make, name, size
+        self._make = make
+        self._name = name
+        self._size = size
 
     @cached_property
     def _row(self) -> dict[str, Any]:

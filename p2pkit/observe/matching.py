@@ -14,7 +14,9 @@ Fit = Callable[[Message], float]
 """Rates how well a message fits a receipt or a loss, from `IMPOSSIBLE` to `EXACT`.
 A predicate will do, since False is 0 and True is 1."""
 
-IMPOSSIBLE, POSSIBLE, EXACT = 0.0, 0.5, 1.0
+IMPOSSIBLE = 0.0
+POSSIBLE = 0.5
+EXACT = 1.0
 
 
 class Matcher(Generic[Message]):
@@ -66,11 +68,13 @@ class Matcher(Generic[Message]):
         self, key: Hashable, messages: Iterable[Message], fit: Fit[Message]
     ) -> Message | None:
         """Remove and return the first of the messages that fit best."""
-        match, best = None, IMPOSSIBLE
+        match = None
+        best = IMPOSSIBLE
         for message in messages:
             rating = fit(message)
             if rating and rating > best:
-                match, best = message, rating
+                match = message
+                best = rating
                 if best == EXACT:  # a flood has thousands of equal messages
                     break
         if match is not None:

@@ -34,7 +34,9 @@ def agreement(snapshot: Snapshot) -> Verdict:
     nodes = snapshot.alive
     alive = {node.address for node in nodes}
     unknown = {one.address for one in snapshot.nodes if one.state == "paused"}
-    claim, right, first = "every alive node lists exactly the alive nodes", 0, ""
+    claim = "every alive node lists exactly the alive nodes"
+    right = 0
+    first = ""
     for node in nodes:
         listed = {edge.to.address for edge in node.edges if edge.kind == MEMBER}
         lacks = len(alive - listed - {node.address})
@@ -83,7 +85,8 @@ def false_deaths(
     `deaths` is as in `detections`.
     """
     ids = {node.id: node.name for node in snapshot.nodes}
-    total, wrong = 0, []
+    total = 0
+    wrong = []
     for record in select(records, ViewChanged):
         event = record.event
         if isinstance(event, ViewChanged) and event.state == "dead":

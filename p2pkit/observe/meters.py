@@ -10,8 +10,9 @@ from p2pkit.core import Contact
 ATTACKER = "attacker"
 """The role under which every picture shows a node added by `Cluster.add_attackers`."""
 
-READ_WINDOW, LOOKUP_WINDOW = 20, 5
-"""How many of the latest calls each meter covers; a lookup yields k contacts."""
+# How many of the latest calls each meter covers; a lookup yields k contacts.
+READ_WINDOW = 20
+LOOKUP_WINDOW = 5
 
 MEASURED_METHODS = frozenset({"get", "lookup"})
 """The methods whose results are measured."""

@@ -265,7 +265,8 @@ def _lookup_hops(
     for number, step in enumerate(finished.steps, start=1):
         before = _forwarder(step, finished.steps)
         sender = source if before is None else name_of(before, named)
-        peer, took_s = name_of(step.peer, named), step.ended_s - step.asked_s
+        peer = name_of(step.peer, named)
+        took_s = step.ended_s - step.asked_s
         if before is not None:
             text = f"{sender} forwards the request to {peer}"
         elif _is_forwarded_by(step, finished.steps):
@@ -274,7 +275,8 @@ def _lookup_hops(
             text = f"{peer} answers {sender} from {step.hop} hops away"
         else:
             text = f"{sender} asks {peer}; {peer} {_describe_reply(step, named)}"
-        ok, depth = step.outcome == ANSWERED, max(step.hop, 1)
+        ok = step.outcome == ANSWERED
+        depth = max(step.hop, 1)
         hop = (step.asked_s, took_s, sender, peer, finished.verb, ok, number, depth)
         returned = tuple(name_of(one, named) for one in step.returned)
         role = "unneeded" if step.outcome == UNANSWERED else ""

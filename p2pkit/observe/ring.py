@@ -122,7 +122,8 @@ def replicas(
         for key in wanted
         if (names := _missing_holders(places, key, held.get(key, []), most, reach))
     }
-    detail, evidence = "", dict[str, Any]()
+    detail = ""
+    evidence = dict[str, Any]()
     if wrong:
         key, names = next(iter(wrong.items()))
         detail = f"{short(key, shared.id_bits if shared else 160)} is missing at "
@@ -143,7 +144,8 @@ def load(cluster: Watched, most: float | None = None) -> Verdict:
     claim = "no node owns too large a part of the ring"
     if not places or shared is None:
         return Verdict(claim, 0, 0, _NO_RING)
-    whole, parts = 1 << shared.id_bits, dict[str, float]()
+    whole = 1 << shared.id_bits
+    parts = dict[str, float]()
     for index, place in enumerate(places):
         arc = (place.id - places[index - 1].id) % whole or whole
         parts[place.node] = parts.get(place.node, 0.0) + arc / whole
@@ -163,16 +165,23 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
     snapshot = cluster.snapshot(details=True)
     alive = [index for index, node in enumerate(snapshot.nodes) if node.is_alive]
     places, _ = positions_from_details(snapshot.alive)
-    ids, exact, asked, first = [one.id for one in places], 0, 0, dict[str, Any]()
+    ids = [one.id for one in places]
+    exact = 0
+    asked = 0
+    first = dict[str, Any]()
     claim = "lookups return the owner of the key"
     for number, key in enumerate(keys if alive else ()):
-        index, want = alive[(start + number) % len(alive)], ids[owner_of(ids, key)]
+        index = alive[(start + number) % len(alive)]
+        want = ids[owner_of(ids, key)]
         node = require_running(cluster[index])
         try:
-            got, why = node.lookup(Id(key)).id, ""
+            got = node.lookup(Id(key)).id
+            why = ""
         except P2PError as error:
-            got, why = None, str(error)
-        asked, exact = asked + 1, exact + (got == want)
+            got = None
+            why = str(error)
+        asked = asked + 1
+        exact = exact + (got == want)
         if got != want and not first:
             first = {
                 "node": snapshot.nodes[index].name,
@@ -212,7 +221,8 @@ def _check_positions(cluster: Watched, claim: str, rule: PositionRule) -> Verdic
 def _wrong_successor(
     places: Sequence[RingPosition], index: int, shared: RingParameters
 ) -> str:
-    want, got = next_ids(places, index, 1), list(places[index].successors[:1])
+    want = next_ids(places, index, 1)
+    got = list(places[index].successors[:1])
     if got == want:
         return ""
     return (
@@ -233,7 +243,8 @@ def _wrong_successors(
 def _wrong_predecessor(
     places: Sequence[RingPosition], index: int, shared: RingParameters
 ) -> str:
-    place, by_id = places[index], {one.id: one for one in places}
+    place = places[index]
+    by_id = {one.id: one for one in places}
     if not place.successors:
         return "" if len(places) == 1 else "has no successor"
     after = by_id.get(place.successors[0])
@@ -247,7 +258,8 @@ def _wrong_predecessor(
 def _wrong_finger(
     places: Sequence[RingPosition], index: int, shared: RingParameters
 ) -> str:
-    place, ids = places[index], [one.id for one in places]
+    place = places[index]
+    ids = [one.id for one in places]
     for number, got in enumerate(place.fingers):
         want = ids[owner_of(ids, (place.id + (1 << number)) % (1 << shared.id_bits))]
         if got != want and len(places) > 1:
@@ -274,7 +286,8 @@ def cycles_of(following: Mapping[T, T]) -> list[list[T]]:
     seen: dict[T, T] = {}  # each node's starting point
     cycles = []
     for start in following:
-        path, node = [], start
+        path = []
+        node = start
         while node not in seen:
             seen[node] = start
             path.append(node)
@@ -295,7 +308,8 @@ def _missing_holders(
 
     Its holders should be the first `most` distinct nodes in the next `reach` positions.
     """
-    ids, want = [place.id for place in places], dict[Any, str]()
+    ids = [place.id for place in places]
+    want = dict[Any, str]()
     first = owner_of(ids, key)
     for step in range(min(reach, len(places))):
         place = places[(first + step) % len(places)]
@@ -315,10 +329,11 @@ def _format_ids(ids: Sequence[int], shared: RingParameters) -> str:
 # list, a self-edge of kind ``position`` starts each further position, and the edges
 # after it belong to that position. ``inspect()`` lists ``positions`` explicitly.
 
-SUCCESSOR, PREDECESSOR = "successor", "predecessor"
-
-FINGER, POSITION = "finger", "position"
-"""The edge kinds of a ring."""
+# The edge kinds of a ring.
+SUCCESSOR = "successor"
+PREDECESSOR = "predecessor"
+FINGER = "finger"
+POSITION = "position"
 
 
 def positions_from_edges(nodes: Sequence[NodeSnapshot]) -> list[RingPosition]:
@@ -331,13 +346,15 @@ def positions_from_details(
     nodes: Sequence[NodeSnapshot],
 ) -> tuple[list[RingPosition], RingParameters | None]:
     """Return the positions and the ring parameters, read from the nodes' details."""
-    shared, found = None, []
+    shared = None
+    found = []
     for node in nodes:
         details = require_details(node)
         for one in details.get("positions", ()):
             names = ("id_bits", "successors", "replicas")
             shared = RingParameters(*(int(details[name]) for name in names))
-            after, fingers = tuple(one["successors"]), tuple(one["fingers"])
+            after = tuple(one["successors"])
+            fingers = tuple(one["fingers"])
             place = RingPosition(
                 node.name,
                 node.address,
@@ -394,7 +411,8 @@ def key_gaps(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
         if "is_full" in one
     ]
     places.sort(key=lambda place: place[0])
-    ids, found = [place[0] for place in places], dict[str, str]()
+    ids = [place[0] for place in places]
+    found = dict[str, str]()
     for _, name, place in places:
         for key, version in place["items"].items():
             _, owner_name, owner = places[owner_of(ids, key)]
@@ -411,7 +429,9 @@ def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
     >>> true_fingers([1, 8, 14, 21, 32, 38, 42, 48, 51, 56], own=8, id_bits=6)
     [14, 21, 32, 42]
     """
-    found, index, whole = list[int](), 0, 1 << id_bits
+    found = list[int]()
+    index = 0
+    whole = 1 << id_bits
     while index < id_bits:
         one = ids[owner_of(ids, (own + (1 << index)) % whole)]
         if one == own:
@@ -441,9 +461,11 @@ def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
 def _finger_gaps(places: Sequence[RingPosition], id_bits: int) -> dict[str, str]:
     if not any(place.fingers for place in places):
         return {}  # this ring does not use fingers
-    ids, found = [place.id for place in places], dict[str, str]()
+    ids = [place.id for place in places]
+    found = dict[str, str]()
     for place in places:
-        want, got = true_fingers(ids, place.id, id_bits), place.fingers
+        want = true_fingers(ids, place.id, id_bits)
+        got = place.fingers
         lacks = [one for one in want if one not in got]
         stale = [one for one in got if one is not None and one not in want]
         if lacks:
@@ -463,5 +485,6 @@ def _node_positions(node: NodeSnapshot) -> Iterator[RingPosition]:
         groups[-1][1][edge.kind].append(edge.to.id)
     for own, ids in groups:
         *_, before = None, *ids[PREDECESSOR]
-        after, fingers = tuple(ids[SUCCESSOR]), tuple(ids[FINGER])
+        after = tuple(ids[SUCCESSOR])
+        fingers = tuple(ids[FINGER])
         yield RingPosition(node.name, node.address, own, after, before, fingers)

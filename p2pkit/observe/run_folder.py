@@ -45,8 +45,9 @@ qualified type names nor field names."""
 LAST_LEGACY_VERSION = 3
 """The last version that `LegacyReader` reads."""
 
-MAX_FILE_BYTES, MAX_METADATA_BYTES = 256 << 20, 16 << 20
-"""Maximum size of a stored trace or final state, and of ``run.json``."""
+# Maximum size of a stored trace or final state, and of ``run.json``.
+MAX_FILE_BYTES = 256 << 20
+MAX_METADATA_BYTES = 16 << 20
 
 
 class StoredHistory(tuple[Call, ...]):

@@ -161,7 +161,8 @@ def measure(cluster: Any, asker: int, text: str, **how: Any) -> Outcome:
     `asker` searches for `text`; `**how` is passed to its method, such as
     ``rule="ring"`` or ``want=1``.
     """
-    node, before = cluster[asker], cluster.snapshot().totals()
+    node = cluster[asker]
+    before = cluster.snapshot().totals()
     earlier = cluster.trace.let_go + len(cluster.trace)
     began_s = cluster.now()
     hits = node.search(text, **how)
@@ -209,7 +210,8 @@ def nearest(reached: Iterable[Mapping[str, int]]) -> dict[str, int]:
 
 def messages(counters: Counters) -> Counter[str]:
     """Return the number of search messages sent, by class."""
-    sent, kinds = counters.sent, (*KINDS, *_TEXTBOOK_CHECKS)
+    sent = counters.sent
+    kinds = (*KINDS, *_TEXTBOOK_CHECKS)
     return Counter({kind: sent[kind].messages for kind in kinds if kind in sent})
 
 
@@ -245,7 +247,8 @@ def reach(
     if not wrong:
         return Verdict(claim, len(graph), len(graph))
     first = wrong[0]
-    met, away = heard.get(first), depth.get(first)
+    met = heard.get(first)
+    away = depth.get(first)
     detail = f"{first} heard it after {met} hops, and is {away} links away."
     return Verdict(claim, len(graph) - len(wrong), len(graph), detail, {"nodes": wrong})
 
@@ -327,7 +330,8 @@ def recall(
     names = {node.address: node.name for node in snapshot.nodes}
     found = {(names.get(tuple(hit.address), ""), hit.name) for hit in hits}
     expected = truth(snapshot, text, asker)
-    wrong, missing = sorted(found - expected), sorted(expected - found)
+    wrong = sorted(found - expected)
+    missing = sorted(expected - found)
     claim = f"{asker}'s search for {text!r} found " + ("some" if part else "all")
     detail = f"{wrong[0]} is not there. " if wrong else ""
     if missing and not part:

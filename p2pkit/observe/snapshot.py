@@ -12,8 +12,9 @@ import msgspec
 from p2pkit.core import Address, ClusterError, Counters, Edge, Tally
 from p2pkit.core.complete_graph import Others, as_others, as_tuple
 
-ALIVE, PAUSED, DEAD = "alive", "paused", "dead"
-"""Node states: running; suspended with its state intact; terminated."""
+ALIVE = "alive"  # a node that is running
+PAUSED = "paused"  # suspended, with its state intact
+DEAD = "dead"  # terminated
 
 
 class NodeSnapshot(msgspec.Struct, frozen=True, gc=False):

@@ -115,7 +115,8 @@ def shape(
     """
     directed = view_graph(snapshot, kind)
     graph = directed.to_undirected()
-    n, links = len(graph), graph.number_of_edges()
+    n = len(graph)
+    links = graph.number_of_edges()
     into = [degree for _, degree in directed.in_degree]
     return OverlayStats(
         n,

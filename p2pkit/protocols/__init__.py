@@ -39,9 +39,10 @@ def _find_export(name: str) -> Any:
         configs = [f"{kind}Config" for kind in kinds]
         found = filter(_exists, {*kinds, *configs, *moved_names(__name__)})
         return sorted([*found, "PROTOCOLS", "describe", "named"])
-    for module, kind in _export_targets(installed=True) if name[:1].isupper() else ():
-        if name in (kind, f"{kind}Config") and hasattr(import_module(module), name):
-            return globals().setdefault(name, getattr(import_module(module), name))
+    if name[:1].isupper():
+        for module, kind in _export_targets(installed=True):
+            if name in (kind, f"{kind}Config") and hasattr(import_module(module), name):
+                return globals().setdefault(name, getattr(import_module(module), name))
     reason = f"module {__name__!r} has no attribute {name!r}"
     raise AttributeError(reason)
 

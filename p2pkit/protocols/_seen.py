@@ -22,7 +22,8 @@ class Seen(Recent[bytes, bytes]):
 
     def __init__(self, ctx: Context, limit: int) -> None:
         super().__init__(limit)
-        self.ctx, self._last = ctx, 0
+        self.ctx = ctx
+        self._last = 0
         self._evicted = Recent[bytes, bytes](MAX_PUBLISHERS)  # each one's highest nonce
 
     def next_nonce(self) -> bytes:

@@ -34,7 +34,8 @@ def _nearest_known(node: Any, key: int, distance: Distance) -> float:
 
 def put_then_get_from_afar(stage: Stage, distance: Distance) -> Script:
     """Store a value, and fetch it at a node that knows no peer near its key."""
-    writer, value = stage.pick(), stage.word()
+    writer = stage.pick()
+    value = stage.word()
     key = yield writer.put(value.encode())
     yield 0.5
     far = [one for one in stage.alive if distance(one.id, key) >= 0.5]

@@ -13,7 +13,8 @@ MAX_PLACED = 30
 
 def line_up(overview: Overview, line_of: Callable[[Look], Line]) -> dict[str, Look]:
     """Space nodes evenly on their lines; a dead node keeps its place."""
-    looks, lines = {**overview.dead, **overview.looks}, dict[Line, list[str]]()
+    looks = {**overview.dead, **overview.looks}
+    lines = dict[Line, list[str]]()
     if len(looks) > MAX_PLACED:
         return {name: look._replace(group="") for name, look in looks.items()}
     for name in sorted(looks):

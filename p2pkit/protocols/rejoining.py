@@ -74,8 +74,12 @@ class Rejoiner:
         limit: int = MAX_LOST,
         backs_off: bool = False,
     ) -> None:
-        self.ctx, self.attempt, self.neighbors = ctx, attempt, neighbors
-        self.is_on, self.interval_s, self.limit = is_on, interval_s, limit
+        self.ctx = ctx
+        self.attempt = attempt
+        self.neighbors = neighbors
+        self.is_on = is_on
+        self.interval_s = interval_s
+        self.limit = limit
         self.contacts: list[Address] = []  # bootstrap nodes, never evicted
         self.lost: list[Address] = []  # the next to try first
         self._contacts_in = 0  # attempts until the bootstrap nodes are due; 0: never

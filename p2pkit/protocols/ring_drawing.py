@@ -8,8 +8,9 @@ from p2pkit.core.description import Look, Overview
 MAX_NODES = 100
 """Maximum nodes whose rings are drawn apart; the search is repeated for each frame."""
 
-WIDTH, GAP = 2.8, 0.4
-"""The width of all rings together, and the room between two, in units of the layout."""
+# The width of all rings together, and the room between two, in units of the layout.
+WIDTH = 2.8
+GAP = 0.4
 
 
 def draw_split_ring(overview: Overview, looks: dict[str, Look]) -> dict[str, Look]:
@@ -26,7 +27,8 @@ def draw_split_ring(overview: Overview, looks: dict[str, Look]) -> dict[str, Loo
     left = -(WIDTH + GAP * (len(rings) - 1)) / 2
     placed = {}
     for number, (ring, size) in enumerate(zip(rings, sizes, strict=True), 1):
-        radius, label = unit * size, f"ring {number}: {len(ring)} nodes"
+        radius = unit * size
+        label = f"ring {number}: {len(ring)} nodes"
         for rank, name in enumerate(ring):
             at = left + radius + rect(radius, 2 * pi * rank / len(ring) - pi / 2)
             placed[name] = whole[name]._replace(
@@ -49,7 +51,8 @@ def _find_rings(overview: Overview) -> list[list[str]]:
         for name, look in overview.looks.items()
         if len(look.ranges) == 1
     }
-    rings, seen = [], set()
+    rings = []
+    seen = set()
     for start in before:
         walk: list[str] = []
         name: str | None = start

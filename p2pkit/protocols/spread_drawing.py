@@ -5,10 +5,13 @@ from msgspec.structs import astuple
 from p2pkit.core import Event, Heard
 from p2pkit.core.description import Hue, Look, Overview, Trail
 
-SOURCE, REACHED, WAITING = "publisher", "delivered (number: hops)", "not delivered yet"
+SOURCE = "publisher"
+REACHED = "delivered (number: hops)"
+WAITING = "not delivered yet"
 BROADCAST_COLORS: dict[str, Hue] = {SOURCE: "red", REACHED: "green", WAITING: "gray"}
 
-SUSCEPTIBLE, INFECTIVE = "susceptible: has not heard it", "infective: spreads it"
+SUSCEPTIBLE = "susceptible: has not heard it"
+INFECTIVE = "infective: spreads it"
 REMOVED = "removed: lost interest"
 RUMOR_COLORS: dict[str, Hue] = {REMOVED: "blue", INFECTIVE: "red", SUSCEPTIBLE: "gray"}
 
@@ -38,7 +41,8 @@ def arrival(name: str, heard: Heard | None, color: str = "first copy") -> list[T
 
 def draw_broadcast(overview: Overview) -> dict[str, Look]:
     """Return looks with the latest message's publisher, deliveries and hop counts."""
-    spread, looks = latest_spread(overview), {}
+    spread = latest_spread(overview)
+    looks = {}
     for name, look in overview.looks.items():
         if heard := spread.get(name):
             looks[name] = look._replace(
@@ -56,7 +60,8 @@ def draw_rumor(overview: Overview) -> dict[str, Look]:
 
     The `data` of a look is the number of known rumors, and the ids of the hot ones.
     """
-    spread, looks = latest_spread(overview), {}
+    spread = latest_spread(overview)
+    looks = {}
     # A path from the trace is drawn with the present looks, in which nothing is hot.
     cooling = [x for x in overview.upcoming if is_named(x.event, "Cooled")]
     still_hot = {(x.node, *astuple(x.event)) for x in cooling}

@@ -103,7 +103,8 @@ class Simulation:
         faults: Plan | None = None,
         on_record: OnRecord | None = None,
     ) -> None:
-        self.seed, self.on_record = seed, on_record
+        self.seed = seed
+        self.on_record = on_record
         self.epoch_s = 1_735_689_600.0  # a run begins on 1 January 2025
         self.faults = Plan() if faults is None else faults
         if self.faults.link is None:
@@ -226,7 +227,8 @@ class Simulation:
 
     def _listeners(self, carrier: str) -> tuple[dict[Address, Any], ...]:
         """Return the listener tables, by address, of the given transport."""
-        datagrams, streams = self.scheduler.listeners, self.stream_listeners
+        datagrams = self.scheduler.listeners
+        streams = self.stream_listeners
         if carrier == "both":
             return datagrams, streams
         return (streams,) if carrier == "stream" else (datagrams,)
@@ -398,7 +400,8 @@ class Scheduler:
         Keep it lean: apart from the codec and the protocol, this loop,
         `_deliver_datagram` and `SimContext.send` are the whole cost of a message.
         """
-        heap, fifo = self._heap, self._fifo
+        heap = self._heap
+        fifo = self._fifo
         after_event = self.after_event
         count = 0
         to: Any = None
@@ -520,7 +523,8 @@ class SimNode(Node):
         if len(data) > MAX_DATAGRAM_BYTES:
             self.lose(to, data, "too long for a datagram")
             return
-        sim, me = self.sim, self.me.address
+        sim = self.sim
+        me = self.me.address
         now_s = sim.scheduler.now_s
         verdict = sim.faults.judge(Packet(me, to, len(data), now_s), self.fault_rng)
         if not verdict.deliveries:
@@ -566,7 +570,8 @@ class SimNode(Node):
 
     def _on_resume(self) -> None:
         self.is_listening = True
-        scheduler, address = self.sim.scheduler, self.me.address
+        scheduler = self.sim.scheduler
+        address = self.me.address
         for timer in self.held_timers:
             scheduler.call_at(scheduler.now_s, timer.fire)
         for sender, data in self._held:
@@ -608,7 +613,8 @@ class SimContext:
         return self._scheduler.now_s * node.pace + node.drift_s
 
     def send(self, to: Address, message: Any) -> None:
-        data, scheduler = self._encode(message), self._scheduler
+        data = self._encode(message)
+        scheduler = self._scheduler
         tally = self._sent[type(message)]
         tally.messages += 1
         tally.payload_bytes += len(data)
@@ -632,7 +638,8 @@ class SimContext:
             scheduler.deliver_at(scheduler.now_s + delay_s, to, self._address, data)
 
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
-        scheduler, node = self._scheduler, self._node
+        scheduler = self._scheduler
+        node = self._node
         due_s = scheduler.now_s + (delay_s / node.pace if delay_s > 0 else 0.0)
         return scheduler.call_at(due_s, call, node)
 
@@ -661,7 +668,8 @@ class StreamEnd:
     )  # fmt: skip
 
     def __init__(self, node: SimStreamNode, peer: Address) -> None:
-        self.node, self.peer = node, peer
+        self.node = node
+        self.peer = peer
         self.other = self  # until the two ends are paired
         self.framing = node.framing.start()
         self.inbox = bytearray()
@@ -678,7 +686,9 @@ class StreamEnd:
         Each simulated write arrives whole. A framing with `keeps_frames` would return
         its own codec's output unchanged, so only other senders' bytes need splitting.
         """
-        self.other, ours, theirs = other, self.node, other.node
+        self.other = other
+        ours = self.node
+        theirs = other.node
         if getattr(ours.framing, "keeps_frames", False):
             codec = ours.protocol.codec
             if theirs.framing is ours.framing and theirs.protocol.codec is codec:
@@ -686,14 +696,16 @@ class StreamEnd:
 
     def read(self, data: bytes) -> None:
         """Deliver complete messages to the protocol; inlined for speed."""
-        node, size = self.node, len(data)
+        node = self.node
+        size = len(data)
         self.unread_bytes -= size
         if not self.is_open:
             return
         scheduler = node.sim.scheduler
         stamp = stable_hash(scheduler.now_s) & 0xFFFFFFFF
         scheduler.digest = crc32(data, scheduler.digest ^ stamp)
-        for payload in (data,) if size <= self.max_unsplit_bytes else self._split(data):
+        payloads = (data,) if size <= self.max_unsplit_bytes else self._split(data)
+        for payload in payloads:
             try:
                 # Looked up each time, as on sockets: a node may replace its handler.
                 receive = node.on_stream_message or node.protocol.receive
@@ -769,8 +781,10 @@ class StreamEnd:
         return self.node.link_delay_s(*ends, size)
 
     def _send(self, delay_s: float, data: bytes | None) -> None:
-        other, scheduler = self.other, self.node.sim.scheduler
-        before_s, self.due_s = self.due_s, max(self.due_s, scheduler.now_s + delay_s)
+        other = self.other
+        scheduler = self.node.sim.scheduler
+        before_s = self.due_s
+        self.due_s = max(self.due_s, scheduler.now_s + delay_s)
         if data is None:
             close = partial(other.node.run_or_defer, other.close_local)
             scheduler.call_at(self.due_s, close)
@@ -864,10 +878,12 @@ class SimStreamNode(SimNode):
         """Handle a connection request at the listener, and schedule the reply."""
         if self.state is NodeState.DEAD:
             return
-        scheduler, listener = self.sim.scheduler, self.sim.stream_listeners.get(to)
+        scheduler = self.sim.scheduler
+        listener = self.sim.stream_listeners.get(to)
         back_s = self.link_delay_s(to, self.me.address, 0)
         at_s = scheduler.now_s + (back_s or 0.0)
-        internet, own = self.sim.faults.internet, self.me.address[0]
+        internet = self.sim.faults.internet
+        own = self.me.address[0]
         host = internet.stream_source(own, to[0]) if internet else own
         is_full = listener is not None and len(listener.streams) >= MAX_STREAMS
         if listener is None or host is None or back_s is None or is_full:
@@ -930,7 +946,9 @@ class SimStreamContext(SimContext):
 
     def send(self, to: Address, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
-        node, scheduler, data = self._node, self._scheduler, self._encode(message)
+        node = self._node
+        scheduler = self._scheduler
+        data = self._encode(message)
         tally = self._sent[type(message)]
         tally.messages += 1
         tally.payload_bytes += len(data)
@@ -941,7 +959,9 @@ class SimStreamContext(SimContext):
         if end is None:
             node.lose(to, data, "no stream")
             return
-        payload, data, other = data, end.framing.wrap(data), end.other
+        payload = data
+        data = end.framing.wrap(data)
+        other = end.other
         if data is not payload and end.framing is not node.framing:
             data = FramedBytes(data)
             data.payload = payload
@@ -976,5 +996,6 @@ class SimDualContext(SimContext):
     def __init__(self, node: SimNode, encode: Callable[[Any], bytes]) -> None:
         super().__init__(node, encode)
         streams = SimStreamContext(node, encode)
-        self.connect, self.close = streams.connect, streams.close
+        self.connect = streams.connect
+        self.close = streams.close
         self.send_stream = streams.send

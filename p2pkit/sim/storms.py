@@ -33,7 +33,8 @@ class StormGuard:
 
     def __init__(self) -> None:
         self._limit = _LIMIT.get()
-        self._since_s, self._events = 0.0, 0
+        self._since_s = 0.0
+        self._events = 0
 
     def count(self, simulation: Simulation, events: int) -> None:
         """Raise `Storm` if too many events ran within a second, or are waiting."""
@@ -41,7 +42,8 @@ class StormGuard:
             return
         now_s = simulation.now()
         if now_s - self._since_s >= 1.0:
-            self._since_s, self._events = now_s, 0
+            self._since_s = now_s
+            self._events = 0
         self._events += events
         if self._events > self._limit:
             excess = f"more than {self._limit:,} events within one virtual second"

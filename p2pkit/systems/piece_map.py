@@ -13,7 +13,8 @@ def piece_bar(pieces: int, count: int, width: int = 100) -> str:
     >>> piece_bar(0b0111_0011_0001_0000, count=16, width=4)
     '·░▒▓'
     """
-    wide, found = -(-count // width), ""
+    wide = -(-count // width)
+    found = ""
     for at in range(0, count, wide):
         size = min(wide, count - at)
         there = (pieces >> at & ((1 << size) - 1)).bit_count()

@@ -161,10 +161,15 @@ async def _response_events(
 ) -> AsyncGenerator[h11.Event, None]:
     """Yield the h11 events of a response: its head and the requested body range."""
     size = len(response.body) if isinstance(response, Response) else response.size
-    status, headers, start, end = response.status, [*response.headers], 0, size or 0
+    status = response.status
+    headers = [*response.headers]
+    start = 0
+    end = size or 0
     headers += [*_cors(request), ("Vary", "Origin")]
     if status == HTTPStatus.OK and _is_cached(request, response):
-        status, size, end = HTTPStatus.NOT_MODIFIED, None, 0
+        status = HTTPStatus.NOT_MODIFIED
+        size = None
+        end = 0
     if size is not None and status == HTTPStatus.OK:
         headers.append(("Accept-Ranges", "bytes"))
         # With If-Range the client may hold another version; the full body is safe.

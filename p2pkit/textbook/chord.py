@@ -209,7 +209,8 @@ class Chord(Protocol):
 
     async def _fix_fingers(self) -> None:
         """Look up the next finger, which also gives those that have the same node."""
-        me, index = self.ctx.me, self.next_finger
+        me = self.ctx.me
+        index = self.next_finger
         node = await self.lookup(Id((me.id + 2**index) % RING_SIZE))
         self.fingers[index] = node
         index += 1

@@ -132,7 +132,8 @@ def _kademlia_look(node: Kademlia) -> Look:
     hues = lookup_drawing.BUCKET_HUES
     ranges = []
     for number, (low, high, _) in enumerate(subtrees):
-        label, hue = f"bucket {ID_BITS - 1 - number}", hues[number % len(hues)]
+        label = f"bucket {ID_BITS - 1 - number}"
+        hue = hues[number % len(hues)]
         ranges.append(Range(low / ID_SPACE, high / ID_SPACE, label, hue))
     return Look(ranges=ranges, data=_recent_keys(node))
 
@@ -322,11 +323,15 @@ RUMOR = Description(
 
 # Flooding and random walks.
 
-SEARCHER, OWNER, UNREACHED = "searches", "has a match", "not reached"
+SEARCHER = "searches"
+OWNER = "has a match"
+UNREACHED = "not reached"
 REACHED = "reached (number: hops)"
 QUERY = "query"
 MAX_BARS = 8
-MAX_TTL, MAX_WALKERS = 255, 1024  # in the view's forms; the listings have no limits
+# in the view's forms; the listings have no limits
+MAX_TTL = 255
+MAX_WALKERS = 1024
 
 
 def search(node: Actor, words: str = "birch", ttl: int = 3) -> Script:

@@ -163,7 +163,8 @@ class Kademlia(Protocol):
 
         Return the k closest nodes known at the end, and the value if there is one.
         """
-        k, alpha = self.config.k, self.config.alpha
+        k = self.config.k
+        alpha = self.config.alpha
         candidates = self._contacts()
         queried = {self.ctx.me}
         in_flight: dict[Operation[Answer | None], Contact] = {}

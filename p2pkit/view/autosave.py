@@ -27,7 +27,8 @@ class StillSaver:
     def __init__(self, name: str, draw: Callable[[], str]) -> None:
         folder = os.environ.get(FOLDER_ENV_VAR)
         self._file = Path(folder) / f"{name}.html" if folder else None
-        self._draw, self._count = draw, 0
+        self._draw = draw
+        self._count = 0
 
     def send(self, text: str) -> None:
         """Count a message, and save a still periodically and when the view ends."""

@@ -23,11 +23,14 @@ from p2pkit.view.shapes import (
     text_on,
 )
 
-PLOT_LEFT, PLOT_RIGHT, PLOT_HEIGHT = 110, 560, 90
-"""The part of a chart that holds its bars or curves, in pixels."""
+# The part of a chart that holds its bars or curves, in pixels.
+PLOT_LEFT = 110
+PLOT_RIGHT = 560
+PLOT_HEIGHT = 90
 
-MAX_ROW_HEIGHT, MAX_ROWS_HEIGHT = 18, 220
-"""Maximum pixels for one row of bars or pieces, and for all rows."""
+# Maximum pixels for one row of bars or pieces, and for all rows.
+MAX_ROW_HEIGHT = 18
+MAX_ROWS_HEIGHT = 220
 
 MIN_NAMED_ROW = 10
 """Pixels that a row needs for its name."""
@@ -35,8 +38,9 @@ MIN_NAMED_ROW = 10
 MAX_NAMED_CURVES = 4
 """With more curves than this, their names would cover each other."""
 
-BLOCK_STEP, LANE_STEP = 44, 28
-"""Pixels from one height of a chain to the next, and from one branch to the next."""
+# Pixels from one height of a chain to the next, and from one branch to the next.
+BLOCK_STEP = 44
+LANE_STEP = 28
 
 FULLNESS = {"░": 0.3, "▒": 0.5, "▓": 0.75, "█": 1.0}
 """The share of a range of pieces that each character of a map stands for."""
@@ -100,10 +104,13 @@ def _pieces(scene: Scene) -> Plot | None:
     sharing = {name for name, held in scene.holdings.items() if held.map} - has_cells
     if not (names := sorted(sharing, key=natural_key)):
         return None
-    height, parts = _row_height(len(names)), []
+    height = _row_height(len(names))
+    parts = []
     for row, name in enumerate(names):
-        held, top = scene.holdings[name], row * height
-        bottom, width = top + 0.8 * height, (PLOT_RIGHT - PLOT_LEFT) / len(held.map)
+        held = scene.holdings[name]
+        top = row * height
+        bottom = top + 0.8 * height
+        width = (PLOT_RIGHT - PLOT_LEFT) / len(held.map)
         parts.append(box(PLOT_LEFT, top, PLOT_RIGHT, bottom, EMPTY))
         for column, letter in enumerate(held.map):
             if letter in FULLNESS:
@@ -111,7 +118,8 @@ def _pieces(scene: Scene) -> Plot | None:
                 level = bottom - FULLNESS[letter] * (bottom - top)
                 parts.append(box(left, level, left + width - 1, bottom, HUES["blue"]))
         if height >= MIN_NAMED_ROW:
-            middle, count = (top + bottom) / 2, f"{held.pieces} of {held.count}"
+            middle = (top + bottom) / 2
+            count = f"{held.pieces} of {held.count}"
             parts.append(text(name, PLOT_LEFT - 6, middle, "end"))
             parts.append(text(count, PLOT_RIGHT + 6, middle, "start"))
     return Plot("Pieces that each peer has", parts, height * len(names))

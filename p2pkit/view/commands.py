@@ -194,7 +194,8 @@ class Link(Change, frozen=True):
     latency_s: Seconds | None = None
 
     def apply(self, desk: Controller) -> str:
-        ends, link = (self.a, self.b), f"the link between {self.a} and {self.b}"
+        ends = (self.a, self.b)
+        link = f"the link between {self.a} and {self.b}"
         if desk.index(self.a) == desk.index(self.b):
             reason = f"a link needs two different nodes, not {self.a} twice"
             raise LocalProtocolError(reason)

@@ -63,7 +63,8 @@ class Controller:
     def change(self, do: Callable[[], str]) -> str:
         """Apply `do` to the cluster and add the text it returns to the history."""
         with self.clock.locked() if self.clock else nullcontext():
-            at_s, keep = self.cluster.now(), self.cluster.journal.count
+            at_s = self.cluster.now()
+            keep = self.cluster.journal.count
             text = do()
             self.history.append(HistoryLine(at_s, text, keep=keep))
         return text
@@ -80,7 +81,8 @@ class Controller:
 
     def on_rewind(self, at_s: float) -> None:
         """Discard the history and settings that a rewind has undone."""
-        self.run, count = self.cluster.run, self.cluster.journal.count
+        self.run = self.cluster.run
+        count = self.cluster.journal.count
         self.first_call = min(self.first_call, count)
         self.start_s = min(self.start_s, at_s)
         kept = [
@@ -132,7 +134,8 @@ class Clock:
     """A clock that advances a virtual cluster at `speed` times wall-clock speed."""
 
     def __init__(self, cluster: Any, speed: float) -> None:
-        self.cluster, self.speed = cluster, speed
+        self.cluster = cluster
+        self.speed = speed
         self.error = ""  # the error that stopped the clock, if any
         self._lock = threading.Lock()
         self._halt = threading.Event()
@@ -147,7 +150,8 @@ class Clock:
         """Start the clock unless it is already running."""
         with self._lock:
             if not self.is_running:
-                self._halt, self.error = threading.Event(), ""
+                self._halt = threading.Event()
+                self.error = ""
                 self._thread = threading.Thread(
                     target=self._tick_loop, name="virtual time", daemon=True
                 )
@@ -174,7 +178,8 @@ class Clock:
         """Advance virtual time by one tick, rounded to export as short decimals."""
         cluster = self.cluster
         with cluster.journal.lock, cluster.run.carrier.lock:
-            now_s, base_s = cluster.now(), self._last_call_s()
+            now_s = cluster.now()
+            base_s = self._last_call_s()
             until_s = base_s + round(now_s - base_s + TICK_S * self.speed, 9)
             for span_s in decimal_steps(now_s, until_s):
                 cluster.advance(span_s)
@@ -249,7 +254,8 @@ class ChurnControl:
             )
             raise ClusterError(reason)
         stay_s = max(round(60 * len(alive) / per_minute - DOWNTIME_S, 1), MIN_SESSION_S)
-        stay, away = faults.Memoryless(mean_s=stay_s), faults.Always(mean_s=DOWNTIME_S)
+        stay = faults.Memoryless(mean_s=stay_s)
+        away = faults.Always(mean_s=DOWNTIME_S)
         churn = self._cluster.churn(faults.Churn(session=stay, downtime=away), alive)
         churn.__enter__()
         count = self._cluster.journal.count

@@ -29,7 +29,9 @@ from p2pkit.view.shapes import (
 if TYPE_CHECKING:
     from p2pkit.view.svg import Drawing
 
-CELL_PX, CELLS_PER_ROW, RING_PX = 7, 8, 3
+CELL_PX = 7
+CELLS_PER_ROW = 8
+RING_PX = 3
 
 LABEL_ROOM = 20.0
 """Pixels between the centers of two labels above each other."""
@@ -47,7 +49,8 @@ def reach(look: NodeLook, radius: float) -> float:
 
 def cell_bounds(look: NodeLook, at: Position, radius: float) -> tuple[float, ...]:
     """Return the pixels that a node's cells cover: left, top, right, bottom."""
-    (x, y), rows = at, ceil(len(look.cells) / CELLS_PER_ROW)
+    (x, y) = at
+    rows = ceil(len(look.cells) / CELLS_PER_ROW)
     half_width = CELL_PX * min(len(look.cells), CELLS_PER_ROW) / 2
     top = y + radius + RING_PX * len(look.rings) + 3
     return x - half_width, top, x + half_width, top + CELL_PX * rows
@@ -126,7 +129,8 @@ def _span(
 
 def _ring(drawing: Drawing, scene: Scene, axis: IdAxis) -> Iterator[str]:
     """Yield the ring of ids, with the viewer's ranges as arcs."""
-    (x, y), (_, top) = drawing.point((0, 0)), drawing.point((0, -1))
+    (x, y) = drawing.point((0, 0))
+    (_, top) = drawing.point((0, -1))
     yield (
         f'<circle cx="{x:g}" cy="{y:g}" r="{y - top:g}" fill="none" stroke="{MUTED}" '
         'stroke-width="14" stroke-opacity="0.25"/>'
@@ -134,12 +138,16 @@ def _ring(drawing: Drawing, scene: Scene, axis: IdAxis) -> Iterator[str]:
     yield polyline([drawing.point(axis.point(0, x)) for x in (-0.03, 0.06)], MUTED, 1.5)
     yield text("id 0", *drawing.point(axis.point(0, 0.1)))
     viewer = drawing.picture.viewer
-    for first, last, label, color in scene.looks[viewer].ranges if viewer else ():
-        length, hue = (last - first) % 1 or 1, look_color(scene, color) or INK
-        points = _span(drawing, axis, first, length)
-        yield polyline(points, hue, 14, 'fill="none" stroke-opacity="0.5"')
-        if label:
-            yield pill(label, *drawing.point(axis.point(first + length / 2, 0.14)), hue)
+    if viewer:
+        for first, last, label, color in scene.looks[viewer].ranges:
+            length = (last - first) % 1 or 1
+            hue = look_color(scene, color) or INK
+            points = _span(drawing, axis, first, length)
+            yield polyline(points, hue, 14, 'fill="none" stroke-opacity="0.5"')
+            if label:
+                yield pill(
+                    label, *drawing.point(axis.point(first + length / 2, 0.14)), hue
+                )
 
 
 def _subtrees(drawing: Drawing, scene: Scene, viewer: str) -> Iterator[str]:
@@ -152,7 +160,8 @@ def _subtrees(drawing: Drawing, scene: Scene, viewer: str) -> Iterator[str]:
             chain.append(parents[chain[-1]])
         return chain
 
-    own, labels = ancestors(viewer), []
+    own = ancestors(viewer)
+    labels = []
     for (x, y), (parent_x, parent_y) in pairwise(own):
         yield polyline([(parent_x, parent_y), (x, parent_y), (x, y)], INK, 2.5)
         if abs(x - parent_x) > 2 * CHAR_WIDTH:
@@ -163,10 +172,12 @@ def _subtrees(drawing: Drawing, scene: Scene, viewer: str) -> Iterator[str]:
         if not inside:
             continue
         inside.sort(key=drawing.points.__getitem__)
-        leftmost, rightmost = ancestors(inside[0]), ancestors(inside[-1])
+        leftmost = ancestors(inside[0])
+        rightmost = ancestors(inside[-1])
         root = next(fork for fork in leftmost if fork in rightmost)
         _, top = parents.get(root, (0, root[1] - 24))
-        (left, y), (right, _) = leftmost[0], rightmost[0]
+        (left, y) = leftmost[0]
+        (right, _) = rightmost[0]
         hue = look_color(scene, color) or INK
         yield box(left - pad, top + 5, right + pad, y + min(pad, 11) + 2, hue, 0.15)
         # A narrow box gets only the last word, such as a number.
@@ -210,7 +221,8 @@ def above_nodes(drawing: Drawing, scene: Scene) -> Iterator[str]:
     labels = {label.text for label in drawing.labels}
     fills = {dot.name: dot.fill for dot in drawing.picture.dots}
     for name, look in scene.living_looks().items():
-        (x, y), radius = drawing.points[name], drawing.radii[name]
+        (x, y) = drawing.points[name]
+        radius = drawing.radii[name]
         for color in look.rings:
             radius += RING_PX
             yield (

@@ -10,7 +10,9 @@ from p2pkit.core.libraries import load
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-KNOWN_COLOR, UNKNOWN_COLOR, RANGE_COLOR = "#31688e", "#c2c7cf", "#e8eef4"
+KNOWN_COLOR = "#31688e"
+UNKNOWN_COLOR = "#c2c7cf"
+RANGE_COLOR = "#e8eef4"
 LINES = (("#31688e", "o", "-"), ("#c46a00", "s", "--"), ("#000000", "^", ":"))
 """Color, marker and dashes of the curves on one pair of axes, in order."""
 

@@ -21,12 +21,14 @@ PIVOTS = 24
 """Number of pivot nodes from which distances are measured. Brandes and Pich saw little
 gain beyond 50, and an initial layout needs fewer."""
 
-ROUNDS, JOIN_ROUNDS = 60, 30
-"""Iterations for a full layout, and for placing new nodes among fixed ones."""
+# Iterations for a full layout, and for placing new nodes among fixed ones.
+ROUNDS = 60
+JOIN_ROUNDS = 30
 
-GRAVITY, DISCONNECTED_GRAVITY = 0.05, 1.5
-"""Attraction to the center: for the main component, and for disconnected nodes, which
-would otherwise drift far out and shrink the rest of the picture to a dot."""
+# Attraction to the center: for the main component, and for disconnected nodes, which
+# would otherwise drift far out and shrink the rest of the picture to a dot.
+GRAVITY = 0.05
+DISCONNECTED_GRAVITY = 1.5
 
 BLOCK_SIZE = 64
 """Number of nodes whose distances to all others are computed in one batch."""
@@ -115,7 +117,8 @@ def hop_counts(count: int, pairs: Pairs, starts: NDArray[np.int64]) -> Points:
 def _initial_layout(hops: Points) -> Points:
     """Compute initial positions from the distances to a few pivots (pivot MDS)."""
     squares = hops**2
-    across, down = squares.mean(axis=0), squares.mean(axis=1, keepdims=True)
+    across = squares.mean(axis=0)
+    down = squares.mean(axis=1, keepdims=True)
     centered = squares - across - down + squares.mean()
     vectors, sizes, _ = np.linalg.svd(centered, full_matrices=False)
     flat = np.zeros((len(hops), 2), np.float32)
@@ -160,7 +163,8 @@ def _repulsion(mine: Points, places: Points) -> Points:
     # Work in blocks that fit the cache, and avoid matrix products: those start threads
     # that stall waiting for each other on a busy machine.
     pushes = np.empty_like(mine)
-    across, down = places[:, 0], places[:, 1]
+    across = places[:, 0]
+    down = places[:, 1]
     for start in range(0, len(mine), BLOCK_SIZE):
         block = slice(start, start + BLOCK_SIZE)
         x, y = mine[block, :1] - across, mine[block, 1:] - down
@@ -186,6 +190,7 @@ def _attraction(
 def _spiral(count: int) -> Points:
     """Return points spread evenly over a disc: the pattern of sunflower seeds."""
     number = np.arange(count) + 0.5
-    radius, angle = np.sqrt(number / max(count, 1)), number * np.pi * (3 - 5**0.5)
+    radius = np.sqrt(number / max(count, 1))
+    angle = number * np.pi * (3 - 5**0.5)
     spread = np.stack([radius * np.cos(angle), radius * np.sin(angle)], axis=1)
     return spread.astype(np.float32)

@@ -37,7 +37,8 @@ class FrameStore:
         is_default: bool = False,
     ) -> None:
         self._is_default = is_default
-        self.film, self._layouter = Film(MAX_HISTORY_ITEMS), Layouter(layout, id_bits)
+        self.film = Film(MAX_HISTORY_ITEMS)
+        self._layouter = Layouter(layout, id_bits)
         self.key: int | None = None  # the path's target key, if it is a lookup
         self.colors = message_colors(important[: len(MESSAGE_COLORS)])
         self._fixed_colors = bool(important)
@@ -105,11 +106,14 @@ class FrameStore:
     def rewind(self, at_s: float, frames: Sequence[Frame]) -> None:
         """Drop the frames from `at_s` on, and continue with a new feed's frames."""
         kept = [one for one in self._frames() if one.at_s < at_s]
-        self.film, self._offset = Film(MAX_HISTORY_ITEMS), self._number
+        self.film = Film(MAX_HISTORY_ITEMS)
+        self._offset = self._number
         for frame in kept:
             self.film.append(frame)
-        old, whole = self.film.scene(), frames[0]
-        names, edges = {one.name for one in whole.nodes}, set(whole.linked)
+        old = self.film.scene()
+        whole = frames[0]
+        names = {one.name for one in whole.nodes}
+        edges = set(whole.linked)
         holding = {(one.at_s, one.text) for one in whole.notes}
         ended = [
             replace(note, until_s=at_s)
@@ -137,7 +141,8 @@ class FrameStore:
         is_open = self._layouter.layout is None and bool(frame.linked)
         if self._layouter.awaits_tree:
             is_open |= any(edge[2] == EAGER for edge in frame.linked + frame.unlinked)
-        known, ids = self._layouter.places, self._layouter.ids
+        known = self._layouter.places
+        ids = self._layouter.ids
         return (
             is_open
             or bool(frame.gone)

@@ -253,8 +253,11 @@ def _by_first_appearance(arrows: Iterable[Arrow]) -> list[str]:
 
 # The drawing: positions of lanes, arrows and bars.
 
-WIDTH, LANE_HEIGHT, TOP_MARGIN, RIGHT_MARGIN = 960, 26, 34, 26
-"""Pixels: total width, lane spacing, top margin and right margin."""
+# Pixels: total width, lane spacing, top margin and right margin.
+WIDTH = 960
+LANE_HEIGHT = 26
+TOP_MARGIN = 34
+RIGHT_MARGIN = 26
 
 CHAR_WIDTH = 6.4
 """Maximum width of one character of a lane's name, in pixels."""
@@ -311,7 +314,8 @@ class Chart:
     # --- coordinates ---------------------------------------------------------------
 
     def _is_visible(self, note: Note) -> bool:
-        until_s, end_s = note.until_s, self._begin_s + self._span_s
+        until_s = note.until_s
+        end_s = self._begin_s + self._span_s
         return note.at_s <= end_s and (until_s is None or until_s >= self._begin_s)
 
     def x(self, at_s: float) -> float:
@@ -349,7 +353,8 @@ class Chart:
             yield text(self._left - 6, y + 4, name, anchor="end")
 
     def _draw_axis(self) -> list[str]:
-        end, shapes = WIDTH - RIGHT_MARGIN, []
+        end = WIDTH - RIGHT_MARGIN
+        shapes = []
         unit, factor = ("ms", 1000.0) if self._span_s < 2 else ("s", 1.0)
         step = nice_step(self._span_s * factor / 8)
         count = floor(self._span_s * factor / step + 1e-9)
@@ -370,8 +375,10 @@ class Chart:
         """
         end_s = self._begin_s + self._span_s
         until_s = end_s if note.until_s is None else note.until_s
-        x, far = self.x(note.at_s), self.x(until_s)
-        lane, wide = self._lane_of(note), max(far - x, 2.0)
+        x = self.x(note.at_s)
+        far = self.x(until_s)
+        lane = self._lane_of(note)
+        wide = max(far - x, 2.0)
         if lane is not None:
             y = self._y(lane) - LANE_HEIGHT / 2 + 3
             bar = box(x, y, wide, LANE_HEIGHT - 6.0, FAULT_COLOR, 0.5, note.text)
@@ -416,7 +423,8 @@ class Chart:
         end = (self.x(heard_s), self._y(arrow.target))
         title = escape(self.title(number), quote=True)
         if arrow.lost or arrow.heard_s is None:
-            (x, y), (to_x, to_y) = begin, end
+            (x, y) = begin
+            (to_x, to_y) = end
             end = x + (to_x - x) * 0.6, y + (to_y - y) * 0.6
         dashes = "" if arrow.sent_s is not None and arrow.heard_s is not None else "4 3"
         inside = stroke((begin, end), color, 1.3, dashes)
@@ -436,7 +444,8 @@ class Chart:
 
     def _end_times(self, arrow: Arrow) -> tuple[float, float]:
         """Return send and receive times; a missing one assumes median latency."""
-        sent_s, heard_s = arrow.sent_s, arrow.heard_s
+        sent_s = arrow.sent_s
+        heard_s = arrow.heard_s
         if sent_s is None:
             sent_s = (heard_s or 0.0) - self._median_s
         return sent_s, sent_s + self._median_s if heard_s is None else heard_s
@@ -481,9 +490,11 @@ def nice_step(least: float) -> float:
 
 def _arrowhead(begin: Point, end: Point) -> tuple[Point, ...]:
     """Return the corners of an arrow's head, which points at `end`."""
-    across, down = end[0] - begin[0], end[1] - begin[1]
+    across = end[0] - begin[0]
+    down = end[1] - begin[1]
     long = hypot(across, down) or 1.0
-    ux, uy = across / long, down / long
+    ux = across / long
+    uy = down / long
     x, y = end[0] - 7 * ux, end[1] - 7 * uy
     return end, (x - 2.6 * uy, y + 2.6 * ux), (x + 2.6 * uy, y - 2.6 * ux)
 

@@ -195,7 +195,8 @@ class IdAxis:
         is_round = all(abs(hypot(*one) - 1) < 0.01 for one in points)
         self.is_ring = is_round and stops == sorted(stops)
         self.is_row = points == sorted(points) and not any(y for _, y in points)
-        self._ids, self._stops = [0.0, *self.ids, 1.0], [-1, *(x for x, _ in points), 1]
+        self._ids = [0.0, *self.ids, 1.0]
+        self._stops = [-1, *(x for x, _ in points), 1]
         if self.is_row:  # an id stays on its own side of the fork between two leaves
             forks = [_fork_between(a, b) for a, b in pairwise(self.ids)]
             middles = [(a + b) / 2 for (a, _), (b, _) in pairwise(points)]
@@ -338,7 +339,8 @@ class Layouter:
         self.ids: dict[str, float] = {}  # places in the id space, from the looks
         self._pinned = layout if isinstance(layout, Mapping) else {}
         self._requested = None if isinstance(layout, Mapping) else layout_name(layout)
-        self._id_bits, self._last_layout_size = id_bits, 0
+        self._id_bits = id_bits
+        self._last_layout_size = 0
         self._shown: Any = None
         self._lock = threading.Lock()
 
@@ -381,7 +383,8 @@ class Layouter:
         """
         with self._lock:
             if layout is not None:
-                self._requested, self._pinned = layout_name(layout), {}
+                self._requested = layout_name(layout)
+                self._pinned = {}
             if self._shown is None:
                 return {}
             return self._arrange(self._graph(self._shown))
@@ -553,10 +556,12 @@ def _isotonic_fit(values: list[float]) -> list[float]:
     """Return the closest non-decreasing sequence (pool adjacent violators)."""
     pools: list[tuple[float, int]] = []
     for value in values:
-        mean, size = value, 1
+        mean = value
+        size = 1
         while pools and pools[-1][0] > mean:
             other, many = pools.pop()
-            mean, size = (mean * size + other * many) / (size + many), size + many
+            mean = (mean * size + other * many) / (size + many)
+            size = size + many
         pools.append((mean, size))
     return [mean for mean, size in pools for _ in range(size)]
 
@@ -595,7 +600,8 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
     Branches lead from each shared prefix to the two longer prefixes that it splits
     into. A chain of prefixes without a split is drawn as one branch.
     """
-    ids, bits = sorted({id_of(graph, name) for name in graph}), id_bits(graph)
+    ids = sorted({id_of(graph, name) for name in graph})
+    bits = id_bits(graph)
     if len(ids) < 2 or len(ids) < len(graph):
         return ()
     depths = prefix_depths(ids, bits)
@@ -604,11 +610,13 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
     parts: list[tuple[int, int, Position | None]] = [(0, len(ids), None)]
     while parts:
         first, end, above = parts.pop()
-        depth, across = depths[first], float(first)
+        depth = depths[first]
+        across = float(first)
         if end - first > 1:
             depth = bits - (ids[first] ^ ids[end - 1]).bit_length()
             across = (first + end - 1) / 2
-            shift, fork = bits - depth - 1, spot(across, depth)
+            shift = bits - depth - 1
+            fork = spot(across, depth)
             split = bisect_left(ids, ids[end - 1] >> shift << shift)
             parts += [(first, split, fork), (split, end, fork)]
         if above is not None:
@@ -788,7 +796,8 @@ def overlay_of(shown: Any, is_bare: bool = False) -> Overlay:
 def _snapshot_graph(snapshot: Snapshot) -> Overlay:
     graph = overlay_graph(snapshot)
     for node in snapshot.nodes:
-        sent, received = node.counters.sent.values(), node.counters.received.values()
+        sent = node.counters.sent.values()
+        received = node.counters.received.values()
         graph.nodes[node.name]["quantities"] = {
             "sent": sum(one.messages for one in sent),
             "received": sum(one.messages for one in received),

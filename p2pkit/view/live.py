@@ -160,9 +160,12 @@ class LiveView(Closing):
         speed: float,
         guide: GuidedRun | None = None,
     ) -> None:
-        self._cluster, self._where, self._guide = cluster, form, guide
+        self._cluster = cluster
+        self._where = form
+        self._guide = guide
         self._recorder: recording.Recorder | None = None
-        self._layout, self._settings = layout, settings
+        self._layout = layout
+        self._settings = settings
         self._session: Session | None = None
         self._page: Page | None = None
         self._cell = CellOutput(self.__repr__, self._still)
@@ -214,7 +217,8 @@ class LiveView(Closing):
             self._session.attach(cluster)
         if cluster is not self._cluster:
             self._cell.guide = None
-        self._cluster, self._path = cluster, None
+        self._cluster = cluster
+        self._path = None
 
     def offer(
         self,
@@ -402,7 +406,8 @@ class CellOutput:
     """
 
     def __init__(self, said: Callable[[], str], draw: Callable[[], Still]) -> None:
-        self._describe, self._draw = said, draw
+        self._describe = said
+        self._draw = draw
         self.widget: Any = None
         self.recording = ""  # HTML that embeds a recording in place of the still
         self.guide: GuidedRun | None = None  # has a still of its own

@@ -76,7 +76,9 @@ MAX_DRAWN_HOPS = 1_500
 
 def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
     """Return the fields that make a path a followed operation: its cost and notes."""
-    hops, notes, began_s = report.hops, report.notes, follower.began_s
+    hops = report.hops
+    notes = report.notes
+    began_s = follower.began_s
     if len(hops) > MAX_DRAWN_HOPS:
         notes = [f"Only the first {MAX_DRAWN_HOPS:,} are drawn.", *notes]
     cost = {
@@ -150,7 +152,8 @@ def _validate_setting(name: str, value: Any) -> None:
             is_valid = value is None or (is_text and value in QUANTITIES[1:])
             allowed = f"None, or one of {', '.join(QUANTITIES[1:])}"
         case "paused" | "show_dead":
-            is_valid, allowed = isinstance(value, bool), "True or False"
+            is_valid = isinstance(value, bool)
+            allowed = "True or False"
         case "at_s":
             is_valid = isinstance(value, int | float | None)
             allowed = "seconds of the run, or None for now"

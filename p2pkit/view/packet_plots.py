@@ -213,7 +213,8 @@ def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
 
 def kinds_of(table: pd.DataFrame) -> pd.Series[Any]:
     """Return each packet's legend label: its message type or its TCP function."""
-    types, protocols = table.type.astype(str), table.protocol.astype(str)
+    types = table.type.astype(str)
+    protocols = table.protocol.astype(str)
     is_tcp = protocols == "tcp"
     names: pd.Series[Any] = types.where(~is_tcp, "tcp " + types)
     return names.where(names != "", protocols)

@@ -60,7 +60,8 @@ class Tab:
     """One open page: a bounded queue from any thread to the server's loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop, self._wakeup = loop, asyncio.Event()
+        self._loop = loop
+        self._wakeup = asyncio.Event()
         self._waiting: deque[str] = deque()
         self.is_behind = self.is_ended = False
 
@@ -101,7 +102,8 @@ class Page(Closing):
     """
 
     def __init__(self, session: Session, port: int = 0) -> None:
-        self.session, self.port = session, port
+        self.session = session
+        self.port = port
         self.token = secrets.token_urlsafe(24)
         self._tabs: list[Tab] = []
         self._server: Any = None

@@ -36,7 +36,8 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
     index = desk.index(name)
     if desk.director is None:
         return []
-    names, rows = desk.run.frame_builder.names, []
+    names = desk.run.frame_builder.names
+    rows = []
     counters = desk.cluster.counters_of(index)
     for one in desk.cluster.recent(index)[: -MAX_RECENT_MESSAGES - 1 : -1]:
         peer = names.of_address(one.peer)
@@ -121,7 +122,8 @@ def _format_value(value: Any, names: Any) -> str:
         case Contact():
             return str(names.of_contact(value))
         case (str(), int()):
-            name, address = names.of_address(tuple(value)), format_address(value)
+            name = names.of_address(tuple(value))
+            address = format_address(value)
             return address if name == address else f"{address} ({name})"
         case int() if value >= MIN_ID:
             name = names.of_id(value)

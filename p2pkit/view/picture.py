@@ -307,8 +307,9 @@ def _caption(
 
 # What the protocol's `Drawing` declares; `view.decorations` draws the rest of it.
 
-MIN_COMPLETE_NODES, COMPLETE_SHARE = 6, 0.8
-"""From this size and share of all possible edges, a kind of edge is not drawn."""
+# From this size and share of all possible edges, a kind of edge is not drawn.
+MIN_COMPLETE_NODES = 6
+COMPLETE_SHARE = 0.8
 
 
 def look_color(scene: Scene, color: str | float) -> str | None:
@@ -337,7 +338,8 @@ def _own_positions(graph: Overlay, scene: Scene) -> dict[str, Position]:
 
 def _local_kinds(scene: Scene) -> list[str]:
     """Return the kinds of edges that are drawn for one node only."""
-    count, styles = len(scene.living_looks()), scene.legend.edges
+    count = len(scene.living_looks())
+    styles = scene.legend.edges
     complete = (
         COMPLETE_SHARE * count * (count - 1) if count >= MIN_COMPLETE_NODES else inf
     )
@@ -350,7 +352,8 @@ def _local_kinds(scene: Scene) -> list[str]:
 
 def _with_own_colors(drawn: Picture, scene: Scene) -> Picture:
     """Return the picture with the fills that the looks give, and with their legend."""
-    viewer, layout = drawn.viewer, drawn.layout
+    viewer = drawn.viewer
+    layout = drawn.layout
     sees = scene.looks[viewer].sees if viewer else None
     painted = scene.living_looks() if sees is None else scene.looks
     colors = {name: (sees or {}).get(name, x.color) for name, x in painted.items()}
@@ -458,7 +461,8 @@ def _node_markers(
 
 
 def _node_tooltip(name: str, data: Mapping[str, Any], bits: int) -> str:
-    state, role = data.get("state", "alive"), data.get("role", "")
+    state = data.get("state", "alive")
+    role = data.get("role", "")
     number = short(data.get("id", 0), bits)
     title = f"{name} {number} at {data.get('address', '?')}, {state}"
     return f"{title}, {role}" if role else title
@@ -599,7 +603,8 @@ def _kind_styles(graph: Overlay, kinds: Sequence[str]) -> list[tuple[str, str, s
     for rank, kind in enumerate(kinds):
         color, dashes = _edge_style(rank, len(kinds))
         if scene and kind in scene.legend.edges:
-            color, dashes = _declared_color(scene, kind), ""
+            color = _declared_color(scene, kind)
+            dashes = ""
         styles.append((kind, color, dashes))
     return styles
 
@@ -731,12 +736,14 @@ def _names_by_id(graph: Overlay) -> dict[Any, str]:
 def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
     """Return lines for the first `MAX_LINES` hops between nodes of the graph."""
     known = [hop for hop in hops if hop.source in graph and hop.target in graph]
-    thin, lines = width_factor(len(known)), []
+    thin = width_factor(len(known))
+    lines = []
     for hop, color in zip(known[:MAX_LINES], _hop_colors(known), strict=False):
         if hop.role in ROLE_TEXTS or not hop.ok:
             color = OTHER_COLOR if hop.role in ROLE_TEXTS else FAILED_COLOR
         width = thin * (max(1.4, 3.4 - 0.5 * hop.depth) if hop.depth else 1.8)
-        ends, title = (hop.source, hop.target), _hop_title(hop)
+        ends = (hop.source, hop.target)
+        title = _hop_title(hop)
         lines.append(Line(*ends, color, width, not hop.ok, hop.number, title))
     return tuple(lines)
 
@@ -828,7 +835,9 @@ BLOCK_COLORS = (
 )  # fmt: skip
 """Colors cycled over a chain's blocks; light, because a number is printed on them."""
 
-FAILED_COLOR, EDGE_COLOR, KEY_COLOR = "#888888", "#c8ccd4", "#cc3311"
+FAILED_COLOR = "#888888"
+EDGE_COLOR = "#c8ccd4"
+KEY_COLOR = "#cc3311"
 
 ATTACKER_COLOR = "#d7191c"
 """The color of attackers (drawn as stars) and of routing-table entries for them."""

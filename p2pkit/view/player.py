@@ -71,7 +71,9 @@ class ReplayFeed(Closing):
     """A feed of a replay's frames, with the interface of a cluster's feed."""
 
     def __init__(self, player: Replay, film: list[Frame]) -> None:
-        self._player, self._frames, self._next = player, film, 0
+        self._player = player
+        self._frames = film
+        self._next = 0
         self._closed = threading.Event()
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:

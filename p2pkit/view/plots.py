@@ -22,7 +22,8 @@ from p2pkit.view.text import escape_mathtext
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-SENT_COLOR, RECEIVED_COLOR = "#31688e", "#b8c9d6"
+SENT_COLOR = "#31688e"
+RECEIVED_COLOR = "#b8c9d6"
 _BAR_STYLES: tuple[dict[str, Any], ...] = (
     {"label": "sent", "color": SENT_COLOR},
     {"label": "received", "color": RECEIVED_COLOR, "edgecolor": "#333", "hatch": "//"},

@@ -57,7 +57,8 @@ def _node_tables(session: Session) -> dict[str, Any]:
 
 def _message_contents(session: Session, frames: Sequence[Frame]) -> dict[str, Any]:
     """Return the content of as many messages as fit, by frame number and index."""
-    found, left_bytes = {}, MAX_CONTENT_BYTES
+    found = {}
+    left_bytes = MAX_CONTENT_BYTES
     for frame in frames:
         for index, mark in enumerate(frame.marks):
             if mark.kind == "message" and left_bytes > 0:
@@ -76,7 +77,8 @@ class Recorder:
 
     def __init__(self, session: Session, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
-        self.path, self.session = folder / f"{secrets.token_hex(6)}.html", session
+        self.path = folder / f"{secrets.token_hex(6)}.html"
+        self.session = session
         self._initial = session.hello(live=False) | _node_tables(session)
         self.path.write_text(_page(self._initial), "utf-8")
         session.subscribe(self)

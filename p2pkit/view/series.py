@@ -74,7 +74,8 @@ def _message_rates(
     if not flights:
         return Rates([], {})
     times = [one.at_s for one in flights]
-    first_s, wide_s = min(times), (max(times) - min(times)) or 1e-3
+    first_s = min(times)
+    wide_s = (max(times) - min(times)) or 1e-3
     step_s = step_s or wide_s / DEFAULT_BINS
     steps = int(wide_s / step_s) + 1
     sums: dict[str, list[float]] = {}

@@ -79,17 +79,21 @@ class Session:
         settings: messages.Settings,
         speed: float = 1.0,
     ) -> None:
-        self.settings, self.has_ended = settings, False
+        self.settings = settings
+        self.has_ended = False
         self.menu: ProtocolMenu | None = None
         self.guide: dict[str, Any] | None = None  # each view plays it first
         self.listeners: list[Callable[[dict[str, Any]], object]] = []
-        self._layout, self._speed = layout, speed
+        self._layout = layout
+        self._speed = speed
         self._ports: list[ViewConnection] = []
-        self._playing, self._scene = NO_PATH, 0
+        self._playing = NO_PATH
+        self._scene = 0
         self._lock = threading.RLock()  # guards the frames and the ports
         self._feed_lock = threading.RLock()  # guards feed and controller; taken first
         self._stop = threading.Event()
-        self._polled, self._poll_count = threading.Condition(), 0
+        self._polled = threading.Condition()
+        self._poll_count = 0
         self._workers = Workers(self.run_command)
         self._thread = threading.Thread(
             target=self._read_feed, name="view", daemon=True
@@ -104,7 +108,8 @@ class Session:
     def _open(self, cluster: Any) -> None:
         feed = cluster.frames(marks_hz=MARKS_HZ)
         with close_on_error(feed):
-            desk, first = Controller(cluster, self._speed), feed.take(TIMEOUT_S)
+            desk = Controller(cluster, self._speed)
+            first = feed.take(TIMEOUT_S)
             described = desk.director.about() if desk.director else {}
             bits = getattr(getattr(cluster, "config", None), "id_bits", None)
             layout = described.get("layout") if self._layout is None else self._layout
@@ -112,8 +117,11 @@ class Session:
             reel = FrameStore(layout, bits, colors, is_default=self._layout is None)
             reel.append(first, cluster.now())
         with self._lock:
-            self.controller, self.frame_store, self._feed = desk, reel, feed
-            self._description, self._id_bits = described, bits or 160
+            self.controller = desk
+            self.frame_store = reel
+            self._feed = feed
+            self._description = described
+            self._id_bits = bits or 160
             self._rewinds = len(cluster.journal.rewinds) if desk.run else 0
             self._scene += 1
             self._reset_view_state()
@@ -136,7 +144,8 @@ class Session:
     def attach(self, cluster: Any) -> None:
         """Show another cluster instead; a scene in virtual time starts running."""
         with self._feed_lock:
-            desk, feed = self.controller, self._feed
+            desk = self.controller
+            feed = self._feed
             if cluster is not desk.cluster:
                 self._open(cluster)
                 self.guide = None
@@ -172,7 +181,8 @@ class Session:
             if desk.run is None or desk.cluster.run is desk.run:
                 return False
             rewinds = desk.cluster.journal.rewinds
-            at_s, self._rewinds = min(rewinds[self._rewinds :]), len(rewinds)
+            at_s = min(rewinds[self._rewinds :])
+            self._rewinds = len(rewinds)
             feed = desk.cluster.frames(marks_hz=MARKS_HZ)
             desk.on_rewind(at_s)
             with self._lock:
@@ -311,7 +321,8 @@ class Session:
     ) -> None:
         """Set or clear the animated path in all current and future views."""
         with self._lock:
-            self.path, self.frame_store.key = path, key
+            self.path = path
+            self.frame_store.key = key
             number = self._playing["number"] + 1
             label = "" if key is None else f"key {short(key, self._id_bits)}"
             self._playing = {**message, "number": number, "key": label}
@@ -362,7 +373,8 @@ class Session:
         moment = desk.run.carrier.state(), desk.cluster.journal.count
         if moment == self._flights_key:
             return {}
-        self._flights_key, flights = moment, panels.messages_in_flight(desk)
+        flights = panels.messages_in_flight(desk)
+        self._flights_key = moment
         with self._lock:
             self.frame_store.add_colors(one["label"] for one in flights)
             return {"flights": flights, "message_colors": self.frame_store.colors}
@@ -381,7 +393,8 @@ class Session:
 
     def _follow(self, follower: Follower) -> None:
         """Poll an action until it is complete, which also ends the hosts' logging."""
-        desk, (before, polled_s, shown) = self.controller, self._followed
+        desk = self.controller
+        (before, polled_s, shown) = self._followed
         now_s = desk.run.carrier.now()
         is_stepping = desk.clock and not desk.clock.is_running
         if follower is before and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
@@ -403,7 +416,8 @@ class Session:
         self._dismissed = director and director.follower
 
     def _metadata(self, *, live: bool) -> dict[str, Any]:
-        desk, menu = self.controller, self.menu if live else None
+        desk = self.controller
+        menu = self.menu if live else None
         return {
             "title": "Overlay",
             **self._description,

@@ -6,10 +6,13 @@ from math import atan2, cos, sin
 from p2pkit.view.layout import Position
 from p2pkit.view.text import escape
 
-INK, MUTED, EMPTY = "#1b2230", "#9aa3b0", "#e3e6eb"
+INK = "#1b2230"
+MUTED = "#9aa3b0"
+EMPTY = "#e3e6eb"
 
-CHAR_WIDTH, LINE_HEIGHT = 6.2, 12.0
-"""Maximum character width and line height in pixels, for common fonts."""
+# Maximum character width and line height in pixels, for common fonts.
+CHAR_WIDTH = 6.2
+LINE_HEIGHT = 12.0
 
 TEXT_HALO = 'paint-order="stroke" stroke="#fff" stroke-width="3"'
 """A white outline that keeps a label legible on top of edges."""

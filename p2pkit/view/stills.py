@@ -127,7 +127,8 @@ def _scene_with_looks(
     cluster: Cluster, hops: Sequence[Hop], changes: Sequence[steps.Change]
 ) -> Scene:
     """Return the protocol's own drawing, if any; of a path if there are `hops`."""
-    scene, drawing = Scene(), _description_of(cluster).drawing
+    scene = Scene()
+    drawing = _description_of(cluster).drawing
     if cluster.run.watching.is_closed or not (drawing.look or drawing.combine):
         return scene
     with cluster.frames(marks_hz=0) as feed:

@@ -28,11 +28,14 @@ SIZE = 640
 
 CENTER = SIZE / 2
 
-CIRCLE_RADIUS, HALF_WIDTH = 250, 285
-"""Radius of a circular layout and half-width of any other, in pixels."""
+# Radius of a circular layout and half-width of any other, in pixels.
+CIRCLE_RADIUS = 250
+HALF_WIDTH = 285
 
-MIN_ROW_SCALE, MAX_ROW_SCALE, ROW_Y_SCALE = 305, 490, 400
-"""Half-width of a row of leaves, which grows with their number, and its y scale."""
+# Half-width of a row of leaves, which grows with their number, and its y scale.
+MIN_ROW_SCALE = 305
+MAX_ROW_SCALE = 490
+ROW_Y_SCALE = 400
 
 MAX_CURVED_EDGES = 100
 """Maximum edges of a kind that curve inward, so that a circle does not hide them."""
@@ -49,11 +52,13 @@ NUMBER_POSITIONS = (0.5, 0.6, 0.4, 0.7, 0.3, 0.8, 0.2)
 CURVE_BEND = 0.45
 """How far a hop curves toward the center of a circular layout, as a fraction."""
 
-PARALLEL_OFFSET, MAX_PARALLEL_HOPS = 18, 7
-"""Offset in pixels between parallel hops, and how many get distinct offsets."""
+# Offset in pixels between parallel hops, and how many get distinct offsets.
+PARALLEL_OFFSET = 18
+MAX_PARALLEL_HOPS = 7
 
-LEGEND_ROW, LEGEND_GAP = 20, 34
-"""Legend row height, and the width of an entry without its text, in pixels."""
+# Legend row height, and the width of an entry without its text, in pixels.
+LEGEND_ROW = 20
+LEGEND_GAP = 34
 
 Curve = tuple[Position, Position, Position]
 """Begin, control point and end of a quadratic curve."""
@@ -230,7 +235,8 @@ class Drawing:
         if not (place := self._repeats.get(line.number, 0)):
             return 0.0, 0.0
         a, b = (self.points[name] for name in sorted((line.source, line.target)))
-        across, down = b[0] - a[0], b[1] - a[1]
+        across = b[0] - a[0]
+        down = b[1] - a[1]
         long = hypot(across, down) or 1.0
         step = PARALLEL_OFFSET * ((place + 1) // 2) * (1 if place % 2 else -1)
         return -down / long * step, across / long * step
@@ -259,7 +265,8 @@ class Drawing:
         return faint * max(0.15, min(1.0, 150 / max(len(strand.pairs), 1)))
 
     def _legend(self, y: int) -> tuple[list[LegendSlot], int]:
-        spots, x = [], 20.0
+        spots = []
+        x = 20.0
         for entry in self.picture.legend:
             needs = LEGEND_GAP + _extra_width(entry) + 7.2 * len(entry.text)
             if x + needs > SIZE and x > 20:
@@ -294,7 +301,8 @@ def _repeat_counts(path: Sequence[Line]) -> dict[int, int]:
 
 def _point_on_curve(curve: Curve, t: float) -> Position:
     (x1, y1), (xc, yc), (x2, y2) = curve
-    near, far = (1 - t) ** 2, t**2
+    near = (1 - t) ** 2
+    far = t**2
     x = near * x1 + 2 * t * (1 - t) * xc + far * x2
     return x, near * y1 + 2 * t * (1 - t) * yc + far * y2
 
@@ -367,7 +375,8 @@ def labels_on_circle(
 
 def _label_angle(dot: NodeMarker, radius: float) -> float:
     """Return the angle in turns that a label needs, by its height or its width."""
-    wide, high = CHAR_WIDTH * len(dot.label) + 4, LINE_HEIGHT + 2
+    wide = CHAR_WIDTH * len(dot.label) + 4
+    high = LINE_HEIGHT + 2
     angle = 2 * pi * angle_in_turns(dot.place)
     along = (wide, abs(cos(angle))), (high, abs(sin(angle)))
     return min(size / part for size, part in along if part) / (2 * pi * radius)
@@ -450,7 +459,9 @@ SHAPE_POLYGONS: dict[str, tuple[Sequence[float], float]] = {
 def write_svg(picture: Picture) -> str:
     """Return the picture as a self-contained SVG element."""
     drawing = Drawing(picture)
-    left, top, width = drawing.left, drawing.top, drawing.width
+    left = drawing.left
+    top = drawing.top
+    width = drawing.width
     scene = picture.scene
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="{left} {top} {width} '
@@ -490,7 +501,8 @@ def _key_svg(drawing: Drawing) -> str:
 def _branches_svg(drawing: Drawing) -> str:
     strokes = []
     for begin, end in drawing.picture.backdrop:
-        (x1, y1), (x2, y2) = drawing.point(begin), drawing.point(end)
+        (x1, y1) = drawing.point(begin)
+        (x2, y2) = drawing.point(end)
         strokes.append(f"M{x1:.1f} {y1:.1f}H{x2:.1f}V{y2:.1f}")
     style = f'stroke="{MUTED}" stroke-width="1" fill="none"'
     return f'<path d="{"".join(strokes)}" {style}/>' if strokes else ""
@@ -534,7 +546,8 @@ def _hop_number_svg(line: Line, at: Position) -> str:
 
 
 def _node_svg(dot: NodeMarker, drawing: Drawing) -> str:
-    at, radius = drawing.points[dot.name], drawing.radii[dot.name]
+    at = drawing.points[dot.name]
+    radius = drawing.radii[dot.name]
     border = dot.ring_width * min(1.0, radius / 6)  # or it would hide a small fill
     style = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{border:.2g}"'
     return shape(dot.shape, at, radius, style, escape(dot.title))
@@ -571,7 +584,8 @@ def _label_svg(label: Label) -> str:
 
 
 def _leader_line(begin: Point, end: Point) -> str:
-    (x1, y1), (x2, y2) = begin, end
+    (x1, y1) = begin
+    (x2, y2) = end
     return f'<path d="M{x1:.1f} {y1:.1f}L{x2:.1f} {y2:.1f}" stroke="#aaaaaa"/>'
 
 
@@ -591,7 +605,8 @@ def _legend_entry(spot: LegendSlot) -> str:
 
 
 def _legend_symbol(spot: LegendSlot) -> str:
-    (mark, color, _), at = spot.entry, (spot.x, spot.y)
+    (mark, color, _) = spot.entry
+    at = (spot.x, spot.y)
     if mark in ("line", "dash"):
         return _legend_line(at, color, 3, "5 4" if mark == "dash" else "")
     if mark == "edge":
@@ -606,7 +621,8 @@ def _legend_symbol(spot: LegendSlot) -> str:
             for i, fill in enumerate(color.split(","))
         )
     if mark == "sizes":
-        (x, y), fill = at, f'fill="{color}"'
+        (x, y) = at
+        fill = f'fill="{color}"'
         return "".join(shape("dot", (x + 12 * i, y), 3 + 2 * i, fill) for i in range(3))
     return shape(mark, at, 6, f'fill="{color}" stroke="#333"')
 

@@ -46,7 +46,8 @@ class AcknowledgedConnection:
         send: Callable[[str], object],
         call_soon: Callable[[Callable[[], None]], object],
     ) -> None:
-        self._send, self._call_soon = send, call_soon
+        self._send = send
+        self._call_soon = call_soon
         self._missed = self._bytes = 0
         self._is_kernel_free = True
         self.is_suspended = False
@@ -113,7 +114,9 @@ class OverlayWidget(anywidget.AnyWidget):
     show_dead = traitlets.Bool(True).tag(sync=True)
 
     def __init__(self, session: Session) -> None:
-        self._session, self._sent, self._got_hello = session, 0, False
+        self._session = session
+        self._sent = 0
+        self._got_hello = False
         opening = session.hello_text()  # `join` later resends anything missed
         view_id = secrets.token_hex(8)
         super().__init__(
@@ -146,7 +149,8 @@ class OverlayWidget(anywidget.AnyWidget):
         self._session.handle_message(content, self.send_text)
 
     def _on_trait(self, change: Any) -> None:
-        name, value = change["name"], change["new"]
+        name = change["name"]
+        value = change["new"]
         if self._session.settings[name] != value:
             self._session.set({name: value})
 

@@ -26,7 +26,8 @@ class Workers:
     """Worker threads that run commands with ``do(name, arguments)`` and reply."""
 
     def __init__(self, do: Callable[[str, Any], dict[str, Any]]) -> None:
-        self._do, self._is_closed = do, False
+        self._do = do
+        self._is_closed = False
         self._queues = [queue.Queue[Any](MAX_QUEUED_COMMANDS) for _ in range(2)]
         self._threads = [
             threading.Thread(target=self._work, args=[one], name="view", daemon=True)
@@ -67,5 +68,6 @@ class Workers:
 
 
 def _reply(message: Mapping[str, Any], answer: dict[str, Any]) -> str:
-    to, call = message.get("from"), message.get("call")
+    to = message.get("from")
+    call = message.get("call")
     return encode_json({"type": "reply", "to": to, "call": call, **answer})

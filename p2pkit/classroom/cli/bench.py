@@ -22,7 +22,8 @@ COLUMNS = (23, 20, 11, 22, 4)
 
 VERDICTS = {True: "yes", False: "NO", None: "-"}
 
-MATRIX, HEAT_MAP = "attack-matrix", Path("attack-matrix.png")
+MATRIX = "attack-matrix"
+HEAT_MAP = Path("attack-matrix.png")
 MATRIX_COLUMNS = (23, 16, 20, 20, 12)
 MATRIX_HEADER = "  defense", "harm", "cost to attacker", "cost to honest", "tolerance"
 

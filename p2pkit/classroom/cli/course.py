@@ -61,7 +61,8 @@ class Classroom:
         from p2pkit.classroom.lab_files.rosters import roster_in
         from p2pkit.core import LabError
 
-        self.settings, self.course = settings, Course(settings.course)
+        self.settings = settings
+        self.course = Course(settings.course)
         self.slugs = self.course.require_labs()
         path = settings.roster
         self.roster = roster_in(path, settings.column) if path else None
@@ -106,7 +107,8 @@ class Classroom:
         former = self.known_ids or ()
         names = names_in(settings.names, self.roster, former) if settings.names else {}
         register = Register(self.roster, names, self.sheets)
-        unpack_into, course = settings.out / "unpacked", settings.course
+        unpack_into = settings.out / "unpacked"
+        course = settings.course
         return Collection(self.slugs, register, unpack_into, settings.platform, course)
 
 

@@ -122,7 +122,8 @@ def grade(
         personal=personal,
     )
     settings = settings.overridden(**options)
-    paths, only = submissions or [], lab or []
+    paths = submissions or []
+    only = lab or []
     policy = Policy(secret_of(settings.secret_file), settings.personal, trust)
     caveats = caveats_of(policy) if paths else []
     group = Classroom(settings)

@@ -40,7 +40,9 @@ class GradingRun:
         caveats: list[str],
         only: Sequence[str],
     ) -> None:
-        self.group, self.folder, self.policy = group, folder, policy
+        self.group = group
+        self.folder = folder
+        self.policy = policy
         self.caveats = caveats
         self.slugs = only or group.slugs
         self.rules = {it: key_of(b"", it, group.course, policy) for it in group.slugs}
@@ -105,9 +107,10 @@ class GradingRun:
             if line not in self._old_remarks or not ran:
                 warn(line)
         left_out = self.folder.chooser.left_out
-        for one in self.attempts if not ran else ():
-            if one.id in left_out:
-                warn(printable(f"{one.path}: {left_out[one.id]}"))
+        if not ran:
+            for one in self.attempts:
+                if one.id in left_out:
+                    warn(printable(f"{one.path}: {left_out[one.id]}"))
         if self.report.decisions:
             warn(DECISIONS)
         for line in self.report.decisions:

@@ -81,7 +81,8 @@ def root_of(
         return Path(folder).resolve()
     here = Path.cwd()
     is_copy = (here / ORIGINALS / LECTURES).is_dir() or here.name == COPY_FOLDER
-    for place in (checkout,) if is_copy else (here, checkout):
+    places = (checkout,) if is_copy else (here, checkout)
+    for place in places:
         if (place / "notebooks" / FIRST_LECTURE).is_file():
             _copy(place, place / LECTURES, with_labs=False)
             return place

@@ -43,7 +43,8 @@ def list_labs(course: CourseFolder = None, settings_file: SettingsFile = None) -
 
     source = Course(settings_of(settings_file, course=course).course)
     for slug in source.require_labs():
-        lab, written = find(slug), sum(source.written(slug).values())
+        lab = find(slug)
+        written = sum(source.written(slug).values())
         parts = f"{lab.points + written:4g} points, {len(lab.checks):2} checks"
         parts += f" and {written:g} points for written answers" if written else ""
         say(f"{slug:24} {parts}: {lab.title}")
@@ -108,7 +109,8 @@ def release(
         column=column,
         secret_file=secret_file,
     )
-    target, secret = into or settings.course, secret_of(settings.secret_file)
+    target = into or settings.course
+    secret = secret_of(settings.secret_file)
     is_class = student is None and (roster or (settings.personal and settings.roster))
     if student or is_class:
         require_secret(secret)
@@ -126,7 +128,8 @@ def release(
     assert group.roster is not None
     for line in group.notes:
         warn(line)
-    students, chosen = group.roster.ids, slugs or group.slugs
+    students = group.roster.ids
+    chosen = slugs or group.slugs
     require_unsolved(group.course, chosen)
     with progress("releasing", len(students)) as advance:
         for one in release_to_all(group.course, target, students, secret, chosen):

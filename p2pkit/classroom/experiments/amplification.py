@@ -28,8 +28,11 @@ STREAM_ONLY_TYPE = "PushPull"
 
 CLUSTER_OPTIONS: dict[str, Any] = {"progress": "none", "processes": 2}
 
-NODES, PEERS, SAMPLES, ITEM_BYTES = 56, 50, 20, 900
-"""Setup sizes: nodes, peers of a torrent, torrents, and the bytes of a long value."""
+# Setup sizes: nodes, peers of a torrent, torrents, and the bytes of a long value.
+NODES = 56
+PEERS = 50
+SAMPLES = 20
+ITEM_BYTES = 900
 
 RESTRAINED: dict[str, Any] = {"max_reply_factor": 1.0, "check_sends": 1}
 """Kademlia settings that keep the amplification factor of reflection at most 1."""
@@ -78,7 +81,8 @@ def kademlia_levers(
     """
     options = CLUSTER_OPTIONS | options
     with Cluster(Kademlia, NODES, seed=seed, carrier=carrier, **options) as cluster:
-        prober, probes = spoofing.KademliaProber, _kademlia_probes(cluster)
+        prober = spoofing.KademliaProber
+        probes = _kademlia_probes(cluster)
         return list(measure_probes(cluster, "Kademlia", prober, probes))
 
 
@@ -86,7 +90,8 @@ def other_amplification(
     seed: int, carrier: str = "virtual", **options: Any
 ) -> list[Amplification]:
     """Measure the amplification of SWIM's and Gnutella's replies to unknown peers."""
-    options, found = CLUSTER_OPTIONS | options, list[Amplification]()
+    options = CLUSTER_OPTIONS | options
+    found = list[Amplification]()
     with Cluster(Swim, 5, seed=seed, carrier=carrier, **options) as cluster:
         name = f"{cluster[1].id:040x}"  # the default name of a node
         probe: Probe = "Ping", 1, lambda _: swim.Ping(1, name)
@@ -136,7 +141,8 @@ def _kademlia_probes(cluster: Cluster) -> list[Probe]:
     announcers = [one for one in range(NODES) if one != near][:PEERS]
     cluster.call_many((one, "announce", (torrents[0],)) for one in announcers)
     cluster.call_many((0, "announce", (one,)) for one in torrents[1:])
-    unknown, wrong = Id(cluster[near].id ^ (1 << 20)), b"12345678"
+    unknown = Id(cluster[near].id ^ (1 << 20))
+    wrong = b"12345678"
     tid = b"1234"
 
     def announce(it: int) -> m.AnnouncePeer:

@@ -20,7 +20,9 @@ from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
 from p2pkit.protocols import Kademlia
 
-BEFORE, DURING, AFTER = "before", "during", "after"
+BEFORE = "before"
+DURING = "during"
+AFTER = "after"
 
 DEFENSES: dict[str, Any] = {"bep42": "enforce", "max_per_net": 1, "paths": 3}
 """Kademlia settings that enable all defenses against Sybil and eclipse attacks."""
@@ -117,7 +119,8 @@ def _sample_phase(
     cluster: Cluster, siege: Siege, key: int, phase: str
 ) -> Iterator[Sample]:
     """Sample a key repeatedly until all earlier copies have expired."""
-    began_s, whole_s = cluster.now(), 1.1 * siege.expire_s
+    began_s = cluster.now()
+    whole_s = 1.1 * siege.expire_s
     rng = seeded(cluster.seed, phase)
     for number in range(1, siege.samples + 1):
         due_s = began_s + whole_s * number / siege.samples
@@ -173,9 +176,11 @@ def liars(
         if count := round(nodes * share / (1 - share)):
             cluster.add_attackers(Eclipse, count, near_bits=0, all_keys=True)
         cluster.advance(SETTLE_S)
-        rng, found = seeded(seed, "liars"), 0
+        rng = seeded(seed, "liars")
+        found = 0
         for _ in range(lookups):
-            key, looker = rng.getrandbits(160), rng.choice(cluster.honest)
+            key = rng.getrandbits(160)
+            looker = rng.choice(cluster.honest)
             others = [one.id for one in cluster.honest if one.id != looker.id]
             ids = [contact.id for contact in looker.lookup(key)]
             found += closest(others, key, 1)[0] in ids

@@ -142,7 +142,8 @@ def mass_failure(
             node.switch_repair(repair)
         cluster.kill(rng.sample(range(nodes), round(share * nodes)))
         cluster.advance(wait_s)
-        alive, largest = cluster.alive, views.connected(cluster).share
+        alive = cluster.alive
+        largest = views.connected(cluster).share
         reached = []
         for node in rng.choices(alive, k=broadcasts):
             number = node.broadcast(b"who is left?")
@@ -163,7 +164,8 @@ def tree_growth(
     rng = seeded(seed, "experiment")
     with overlay(seed, nodes, "plumtree", **settings) as cluster:
         flood = views.flood_cost(views.linked(cluster.snapshot()))
-        rows, place = [], rng.randrange(nodes)
+        rows = []
+        place = rng.randrange(nodes)
         for number in range(1, broadcasts + 1):
             place = place if same else rng.randrange(nodes)
             costs = cost(cluster, partial(cluster[place].broadcast, b"news"))
@@ -209,7 +211,8 @@ def cost(
     in steps of `wait_s` until no new node was reached for three mean hop times.
     """
     before = _sent_counts(cluster)
-    number, began_s = tell(), cluster.now()
+    number = tell()
+    began_s = cluster.now()
     while True:
         cluster.advance(wait_s)
         spread = views.delivery(cluster.trace, number)

@@ -58,7 +58,8 @@ class ConvergedRing(SmallNetwork):
         Our implementation would answer immediately. To count hops as the paper does, a
         position that looks up its own key has its predecessor cleared temporarily.
         """
-        own, node = self.owner(key), start or self.rng.choice(self.nodes)
+        own = self.owner(key)
+        node = start or self.rng.choice(self.nodes)
         # With several positions, another one starts the lookup and sends a message.
         places = node.protocol.positions
         own_positions = [one for one in places if len(places) == 1 and one.me.id == own]

@@ -23,7 +23,8 @@ class UploadNetwork:
     ) -> None:
         self.trace: list[Record] = []
         self.nodes: list[SimNode] = []
-        plan, rng = Plan((), Link(latency=LATENCY)), seeded(seed, "crowd")
+        plan = Plan((), Link(latency=LATENCY))
+        rng = seeded(seed, "crowd")
         self.sim = Simulation(seed=seed, faults=plan, on_record=self.trace.append)
         count = len(configs)
         addresses = [(f"127.1.{i // 250}.{i % 250 + 1}", 7000) for i in range(count)]

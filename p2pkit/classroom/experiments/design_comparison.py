@@ -96,7 +96,9 @@ def workload(
                 node.announce(_key(name)) if design == "DHT" else node.share(name)
         cluster.advance(5)
         cluster.kill(crashed + [0] * crash_founder)
-        before, found, took_s = _loads(cluster), [], []
+        before = _loads(cluster)
+        found = []
+        took_s = []
         for name in rng.choices(names, k=queries):
             askers = sorted(set(range(1, nodes)) - {*crashed, *holders[name]})
             if not askers:

@@ -74,7 +74,8 @@ def one_run(
         sends and receives, which is all the traffic of an iterative lookup;
         `found`, the share of values retrieved, and `get_round_trips` (median).
     """
-    rng, own = seeded(seed, "comparison"), (settings or {}).get(protocol.__name__, {})
+    rng = seeded(seed, "comparison")
+    own = (settings or {}).get(protocol.__name__, {})
     plan = {"seed": seed, "carrier": "virtual", "progress": "none", **own}
     with Cluster(protocol, nodes, cluster_timeout_s=600.0, **plan) as cluster:
         cluster.wait_ready()
@@ -102,7 +103,8 @@ def _look_up(cluster: Cluster, rng: Any, lookups: int) -> dict[str, float]:
     costs = []
     for _ in range(lookups):
         # Both DHTs have 160-bit ids, so the same seed looks up the same keys.
-        key, node = rng.getrandbits(160), rng.choice(cluster.alive)
+        key = rng.getrandbits(160)
+        node = rng.choice(cluster.alive)
         before = _traffic(node)
         with suppress(P2PError):  # a failed lookup's time and messages still count
             node.lookup(key)

@@ -23,8 +23,9 @@ if TYPE_CHECKING:
 APPLICATION = 0xD15C0 << 128
 """The key in the DHT under which all nodes of an application announce themselves."""
 
-BOOTSTRAP, NEWCOMER = 0, 1
-"""Indices of the bootstrap node and the querying node in the ultrapeer network."""
+# Indices of the bootstrap node and the querying node in the ultrapeer network.
+BOOTSTRAP = 0
+NEWCOMER = 1
 
 Addresses = list[Address]
 

@@ -65,7 +65,8 @@ def ring_balance(
     if nodes < 2:
         reason = f"a balance needs at least 2 nodes to compare, not {nodes}"
         raise LocalProtocolError(reason)
-    seeds, rows = list(seeds), []
+    seeds = list(seeds)
+    rows = []
     for v in points:
         found = [Ring(names(nodes, seed), v).shares() for seed in seeds]
         pooled = sorted(share * nodes for shares in found for share in shares.values())
@@ -108,9 +109,11 @@ def moved(
         `shuffled_added` and `shuffled_removed`, the parts that moved unnecessarily.
         The removed node is the middle one.
     """
-    grown, shrunk = [], []
+    grown = []
+    shrunk = []
     for seed in seeds:
-        some, before = some_keys(keys, seed), way(names(nodes, seed), **settings)
+        some = some_keys(keys, seed)
+        before = way(names(nodes, seed), **settings)
         grown.append(disruption(before, before.add(f"{seed}/new"), some))
         middle = before.nodes[nodes // 2]
         shrunk.append(disruption(before, before.remove(middle), some))

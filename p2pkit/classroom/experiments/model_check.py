@@ -154,15 +154,18 @@ class _Search:
     """A search for a broken ring, and then for one that cannot be repaired."""
 
     def __init__(self, model: RingModel, first: RingState) -> None:
-        self.model, self.graph = model, BreadthFirst(first, self._successors)
+        self.model = model
+        self.graph = BreadthFirst(first, self._successors)
         # For each state, those from which one step of repair leads to it
         self.repaired_from: dict[RingState, list[RingState]] = defaultdict(list)
 
     def run(self, layout: str, limit: int) -> Exploration:
         """Visit states until all are seen, or one is broken."""
-        result, ideal = Exploration(layout), []
+        result = Exploration(layout)
+        ideal = []
         for world in self.graph:
-            ring, alive = self.model.ring(world), self.model.alive(world)
+            ring = self.model.ring(world)
+            alive = self.model.alive(world)
             if is_ideal(ring, alive):
                 ideal.append(world)
             if reason := broken_invariant(ring, alive):
@@ -170,8 +173,10 @@ class _Search:
             if reason or len(self.graph.parents) >= limit:
                 break
         else:
-            result.complete, result.violation = True, self._find_unrepairable(ideal)
-        result.states, result.spared = len(self.graph.parents), self.model.spared
+            result.violation = self._find_unrepairable(ideal)
+            result.complete = True
+        result.states = len(self.graph.parents)
+        result.spared = self.model.spared
         result.transitions = self.graph.transitions
         return result
 
@@ -184,7 +189,8 @@ class _Search:
 
     def _find_unrepairable(self, ideal: list[RingState]) -> Violation | None:
         """Look for a state from which no sequence of repairs reaches an ideal ring."""
-        repairable, todo = set(ideal), list(ideal)
+        repairable = set(ideal)
+        todo = list(ideal)
         while todo:
             for parent in self.repaired_from[todo.pop()]:
                 if parent not in repairable:
@@ -195,7 +201,8 @@ class _Search:
         return next((self._violation(reason, world) for world in lost), None)
 
     def _violation(self, reason: str, last: RingState) -> Violation:
-        model, path = self.model, self.graph.path_to(last)
+        model = self.model
+        path = self.graph.path_to(last)
         story = [model.trace_step(("begin",), path[0])]
         for before, after in pairwise(path):
             steps = model.steps(before)
@@ -313,10 +320,12 @@ class NodeMachine:
     def __init__(
         self, protocol: Any, config: Any, me: Contact, indices: Mapping[Address, int]
     ) -> None:
-        self._codec, self._indices = protocol.codec, indices
+        self._codec = protocol.codec
+        self._indices = indices
         spec = NodeSpec(protocol, config, me, indices, 0)
         self._table = NodeTable(partial(_RingNode, spec))
-        self._states, self._numbers = [self._table.first], dict[NodeState, int]()
+        self._states = [self._table.first]
+        self._numbers = dict[NodeState, int]()
         self.tables = [NeighborTables((), None, repairs=False)]
         self._reactions: dict[tuple[Any, ...], Reaction] = {}
 
@@ -340,7 +349,8 @@ class NodeMachine:
             self._numbers[after] = len(self._states)
             self._states.append(after)
             self.tables.append(self._table.read(after, _RingNode.tables))
-        addresses, decode = list(self._indices), self._codec.decode
+        addresses = list(self._indices)
+        decode = self._codec.decode
         messages = tuple((addresses[to], decode(data)) for _, to, data in sent)
         return Reaction(self._numbers[after], messages)
 
@@ -354,8 +364,9 @@ class NodeMachine:
 SETTLE_ROUNDS = 12
 """Repair rounds allowed for the initial ring to stabilize."""
 
-NOT_JOINED, DEAD = -1, -2
-"""Sentinel state numbers: the node has not joined yet, or has failed."""
+# Sentinel state numbers: the node has not joined yet, or has failed.
+NOT_JOINED = -1
+DEAD = -2
 
 
 class PendingRequest(NamedTuple):
@@ -381,7 +392,9 @@ class RingModel:
     def __init__(
         self, protocol: type[Any], config: Any, layout: str, at_once: int, spares: bool
     ) -> None:
-        self.max_busy, self.spares, self.spared = at_once, spares, 0
+        self.max_busy = at_once
+        self.spares = spares
+        self.spared = 0
         gap = (1 << config.id_bits) // len(layout)
         addresses = [(f"127.0.0.{at + 1}", 6881) for at in range(len(layout))]
         self.contacts = [Contact(at * gap, one) for at, one in enumerate(addresses)]
@@ -432,7 +445,8 @@ class RingModel:
 
     def reply_steps(self, world: RingState) -> Iterator[Step]:
         """Yield exchanges, and timeouts of nodes that wait only for dead peers."""
-        waiting, reachable = set(), set()
+        waiting = set()
+        reachable = set()
         for number, (asker, to, _) in enumerate(world.flights):
             waiting.add(asker)
             if world.nodes[to] >= 0:
@@ -534,7 +548,8 @@ class RingModel:
         """Return each member's neighbors; a node without a successor has not joined."""
         found = []
         for at, state in enumerate(world.nodes):
-            me, tables = self.contacts[at], self.machines[at].tables[max(state, 0)]
+            me = self.contacts[at]
+            tables = self.machines[at].tables[max(state, 0)]
             if state >= 0 and tables.successors:
                 after = tuple(self.by_id[one] for one in tables.successors)
                 before = tables.predecessor

@@ -14,7 +14,8 @@ from p2pkit.protocols import Kademlia, Rumor, TraversalConfig
 if TYPE_CHECKING:
     import pandas as pd
 
-HEADER_BYTES, DAY_S = 28, 86_400  # IPv4 and UDP
+HEADER_BYTES = 28  # IPv4 and UDP
+DAY_S = 86_400
 
 
 def street(seed: int = 7, **options: Any) -> Cluster:
@@ -28,7 +29,8 @@ def street(seed: int = 7, **options: Any) -> Cluster:
 
 def matrix(cluster: Cluster) -> dict[tuple[str, str], str]:
     """Connect nodes behind each pair of NAT types; return paths by (caller, callee)."""
-    kind, path = cluster.routers.kind, cluster.routers.path
+    kind = cluster.routers.kind
+    path = cluster.routers.path
     return {(kind(a), kind(b)): path(a, b) for a in range(2, 6) for b in range(6, 10)}
 
 

@@ -22,7 +22,8 @@ from p2pkit.observe import search as oracle
 from p2pkit.protocols.gnutella import ExpandingRing, Flood, RandomWalk, Rule
 from p2pkit.sim.content import Content, Strategy, place, replicate, zipf
 
-NODES, DEGREE = 10_000, 4.0
+NODES = 10_000
+DEGREE = 4.0
 TTLS = (5, 6, 7, 8, 9)
 REPLICATION = (0.01, 0.005, 0.001)
 """Shares of the nodes that have a file."""
@@ -42,7 +43,9 @@ NO_FILE = "what nobody shares"
 
 def _power_law(nodes: int, degree: float, seed: int) -> Links:
     """Return a power-law graph whose largest hub links to 10 % of the nodes."""
-    hub, low, high = min(max(1, nodes // 10), MAX_HUB_LINKS), 1.2, 6.0
+    hub = min(max(1, nodes // 10), MAX_HUB_LINKS)
+    low = 1.2
+    high = 6.0
     links: Links = []
     while high - low > 1e-3:
         exponent = (low + high) / 2
@@ -133,7 +136,8 @@ def expected_coverage(
     """
     graph = nx.Graph(network(kind, nodes, degree, seed))
     askers = seeded(seed, "sources").sample(sorted(graph), min(sources, len(graph)))
-    ttls, rows = list(ttls), []
+    ttls = list(ttls)
+    rows = []
     for asker in askers:
         for ttl, expected in oracle.floods(graph, asker, ttls).items():
             reached = expected.reached / len(graph)
@@ -208,10 +212,12 @@ def compare(
     """
     links = network(kind, nodes, degree, seed)
     size = 1 + max(b for _, b in links)
-    overlay, found = Overlay(links, seed), []
+    overlay = Overlay(links, seed)
+    found = []
     for number, share in enumerate(replication):
         copies = max(1, round(share * size))
-        equal, label = zipf(searches, 0), f"set{number}"
+        equal = zipf(searches, 0)
+        label = f"set{number}"
         content = place(equal, (copies,) * searches, size, seed, label=label)
         overlay.share(content)
         for asker, name in with_progress(content.queries(searches, f"{seed}/{number}")):
@@ -259,7 +265,9 @@ def strategies(
     """
     links = network(kind, nodes, degree, seed)
     size = 1 + max(b for _, b in links)
-    overlay, popularity, found = Overlay(links, seed), zipf(files, exponent), []
+    overlay = Overlay(links, seed)
+    popularity = zipf(files, exponent)
+    found = []
     walk = RandomWalk(walkers=1, most=1_000_000)
     for name in names:
         counts = replicate(popularity, round(copies * size), name, size)

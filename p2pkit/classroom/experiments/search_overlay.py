@@ -47,7 +47,8 @@ class SlowDatagrams:
 class MessageCounter:
     """A tap that counts sent messages by type."""
 
-    sends, hears = True, False
+    sends = True
+    hears = False
 
     def __init__(self) -> None:
         self.sent_by: Counter[str] = Counter()
@@ -87,7 +88,8 @@ class Overlay(SmallNetwork):
         latency_s: float = LATENCY_S,
         **settings: Any,
     ) -> None:
-        self.links, self.seed = links, seed
+        self.links = links
+        self.seed = seed
         self._hops: dict[str, int] = {}
         self._latency_s = latency_s
         config = Gnutella.Config.of(**{**SETTINGS, **settings})

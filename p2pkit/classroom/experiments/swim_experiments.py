@@ -29,8 +29,9 @@ LATENCY_S = 0.005
 JOIN_S = 60.0
 """Time limit for a wave of nodes to join, in virtual seconds."""
 
-SETTLE_S, REPAIR_PERIOD_S = 120, 5
-"""Virtual seconds allowed for members to converge, and between repair rounds."""
+# Virtual seconds allowed for members to converge, and between repair rounds.
+SETTLE_S = 120
+REPAIR_PERIOD_S = 5
 
 BOOTSTRAP_PEERS = 3
 
@@ -79,7 +80,8 @@ class Group(SmallNetwork):
         It is delivered only inside this simulation, never to a real socket.
         """
         whole = messages[0] if len(messages) == 1 else Compound(messages)
-        data, now_s = type(to.protocol).codec.encode(whole), self.sim.now()
+        data = type(to.protocol).codec.encode(whole)
+        now_s = self.sim.now()
         self.sim.scheduler.deliver_at(now_s, to.me.address, source, data)
 
     def state_counts(self, about: Any) -> Counter[str]:
@@ -288,7 +290,8 @@ def slow_members(
         (slow_nodes[i].resume if is_stuck else slow_nodes[i].pause)()
         lasts_s = group.rng.expovariate(1 / (awake_s if is_stuck else stuck_s))
         heapq.heappush(turns, (at_s + lasts_s, i))
-    names, ids = {node.name for node in slow_nodes}, {node.me.id for node in slow_nodes}
+    names = {node.name for node in slow_nodes}
+    ids = {node.me.id for node in slow_nodes}
     wrong = [
         record.node
         for record, change in group.reports(ViewChanged)
@@ -333,7 +336,8 @@ def halves(
     Value `i` is sampled `i` seconds after the start, before any partition or heal in
     that second.
     """
-    group, seen = Group(n, seed, dead_probe_s=dead_probe_s, rejoin=rejoin), []
+    group = Group(n, seed, dead_probe_s=dead_probe_s, rejoin=rejoin)
+    seen = []
     for second in range(seconds):
         seen.append(sum(group.view_sizes()) / n)
         if second == cut_s:
@@ -370,7 +374,9 @@ def forged(n: int, seed: int, quarters: int = 12, **settings: Any) -> list[int]:
     """
     validate(n >= 6, "this experiment needs at least 6 members", n)
     group = Group(n, seed, **settings)
-    recipient, victim, spoofed = group.nodes[0], group.nodes[3], group.nodes[5]
+    recipient = group.nodes[0]
+    victim = group.nodes[3]
+    spoofed = group.nodes[5]
     claim = Dead(1, victim.protocol.name, spoofed.protocol.name)
     group.forge(recipient, spoofed.me.address, claim)
     dead = []
@@ -388,7 +394,8 @@ def ghost(n: int, seed: int, seconds: int = 60) -> tuple[Counter[str], Counter[s
     """
     validate(n >= 6, "this experiment needs at least 6 members", n)
     group = Group(n, seed)
-    victim, spoofed = group.nodes[3], group.nodes[5]
+    victim = group.nodes[3]
+    spoofed = group.nodes[5]
     victim.kill()
     for second in range(0, seconds, 2):
         claim = Alive(2 + second, victim.protocol.name, victim.me.address)

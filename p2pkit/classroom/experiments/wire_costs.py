@@ -20,11 +20,11 @@ WARMUP_BROADCASTS = 3
 """Warm-up broadcasts in which Plumtree builds its tree, before the captured one."""
 
 LIMIT_S = 30.0
-POLL_S, QUIET_POLLS, MAX_POLLS = 0.2, 2, 20
-"""Polling interval, idle polls that count as silence, and maximum polls.
-
-Waiting captures duplicates and acknowledgments too, even on a busy machine.
-"""
+# Polling interval, idle polls that count as silence, and maximum polls. Waiting
+# captures duplicates and acknowledgments too, even on a busy machine.
+POLL_S = 0.2
+QUIET_POLLS = 2
+MAX_POLLS = 20
 
 PROTOCOLS: dict[str, type[Any]] = {
     "flooding": Floodsub,
@@ -122,7 +122,8 @@ def _is_rumor_over(cluster: Cluster, rumor: bytes) -> bool:
 
 def _wait_for_silence(cluster: Cluster) -> None:
     """Wait until no message has been sent or received for a while, or time out."""
-    before, quiet = cluster.counters, 0
+    before = cluster.counters
+    quiet = 0
     for _ in range(MAX_POLLS):
         cluster.advance(POLL_S)
         after = cluster.counters

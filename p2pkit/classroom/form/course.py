@@ -123,7 +123,9 @@ class StudentLab:
     """One student in one lab; `work` is None if nothing of theirs was graded."""
 
     def __init__(self, files: CourseFiles, slug: str, student: str) -> None:
-        self.files, self.slug, self.student = files, slug, student
+        self.files = files
+        self.slug = slug
+        self.student = student
         self.work = files.works(slug).get(student)
         self._lab = files.settings.lab(slug)
         self._ledger = Ledger(files.settings.out)

@@ -58,7 +58,8 @@ class OverridesTable:
     """The overrides as they are on disk now; raises `LabError` if they are invalid."""
 
     def __init__(self, path: Path, course: Course) -> None:
-        self.path, self._course = path, course
+        self.path = path
+        self._course = course
         is_workbook = path.exists() and path.read_bytes().startswith(WORKBOOK)
         self._file = None if is_workbook else TextFile(path)
         self._rows = self._read(path) if path.exists() else []
@@ -130,7 +131,8 @@ class OverridesTable:
         self._file.save(text)
 
     def _read(self, path: Path) -> list[Row]:
-        slugs, written = self._course.slugs, self._course.written
+        slugs = self._course.slugs
+        written = self._course.written
         overrides_in(path, slugs, written=written)  # its errors name the row
         labs = {slug.casefold(): slug for slug in slugs}
         rows = []
@@ -152,7 +154,8 @@ class _CsvTable:
 
     def edited(self, number: int | None, cells: Mapping[str, str]) -> str:
         """Return the text with some cells set in a row, or in a new last row."""
-        sheet, records = self._sheet, self._records()
+        sheet = self._sheet
+        records = self._records()
         # The grader's reader drops empty lines around a first line "sep=;".
         offset = len(records) - len(sheet.rows)
         missing = [name for name in cells if name not in sheet.columns]

@@ -43,9 +43,11 @@ def change_settings(path: Path, changes: Mapping[Key, Value]) -> None:
 def _changed(text: str, key: Key, value: Value) -> str:
     tomlkit = load("tomlkit", "notebook")
     document = tomlkit.parse(text if text.endswith("\n") or not text else f"{text}\n")
-    table, rest = document, key
+    table = document
+    rest = key
     while len(rest) > 1 and rest[0] in table:
-        table, rest = table[rest[0]], rest[1:]
+        table = table[rest[0]]
+        rest = rest[1:]
     if value is None:
         del table[rest[0]]
         return _with_lost_comments(text, document.as_string())
@@ -62,7 +64,8 @@ def _changed(text: str, key: Key, value: Value) -> str:
 
 def _with_comments_in_place(old: str, new: str) -> str:
     """Move a new line above the comments that introduce the next table."""
-    before, lines = old.split("\n"), new.split("\n")
+    before = old.split("\n")
+    lines = new.split("\n")
     pairs = enumerate(zip(before, lines, strict=False))
     at = next((n for n, (was, now) in pairs if was != now), len(before))
     if len(lines) <= len(before) or not "".join(before[at:]).lstrip().startswith("["):

@@ -124,7 +124,8 @@ class _Page:
     """The sections for one student; `read` returns their state on disk."""
 
     def __init__(self, read: Callable[[], StudentLab], effect: str) -> None:
-        self._read, self._effect = read, effect
+        self._read = read
+        self._effect = effect
         self._shown = read()
 
     def widgets(self) -> list[Any]:
@@ -198,7 +199,8 @@ class _Page:
 
     def _texts(self, attempt: str) -> list[str]:
         """Return all that the student wrote in an attempt, or why it is unreadable."""
-        course, slug = self._shown.files.course, self._shown.slug
+        course = self._shown.files.course
+        slug = self._shown.slug
         try:
             cells = self._shown.cells(attempt)
         except LabError as error:

@@ -12,8 +12,11 @@ from pathlib import Path
 
 from p2pkit.cluster.processes.private import _CAPABILITY_VERSION_3, call_libc
 
-BIND_TREE, DETACH = 0x5000, 2  # MS_BIND | MS_REC and MNT_DETACH in <sys/mount.h>
-MOUNT_SETATTR, AT_RECURSIVE = 442, 0x8000  # the same on all architectures
+BIND_TREE = 0x5000  # MS_BIND | MS_REC in <sys/mount.h>
+DETACH = 2  # MNT_DETACH
+# the same on all architectures
+MOUNT_SETATTR = 442
+AT_RECURSIVE = 0x8000
 READ_ONLY = struct.pack("QQQQ", 1, 0, 0, 0)  # struct mount_attr
 
 
@@ -23,7 +26,8 @@ def enter(reads: Sequence[Path], empty: Sequence[Path], size_bytes: int) -> None
     The current folder stays writable, and the `empty` folders share `size_bytes`.
     It needs a mount namespace with private mounts; raises `OSError` if a step fails.
     """
-    place, reads = Path.cwd(), [one.absolute() for one in reads if os.path.exists(one)]
+    place = Path.cwd()
+    reads = [one.absolute() for one in reads if os.path.exists(one)]
     (root := place / ".root").mkdir()
     call_libc("mount", b"tmpfs", bytes(root), b"tmpfs", 0, b"size=%d" % size_bytes)
     for path in *reads, *filter(os.path.exists, empty), place:

@@ -40,7 +40,9 @@ class Assignments:
         register: Register,
         settings: Settings,
     ) -> None:
-        self.downloads, self.register, self.settings = downloads, register, settings
+        self.downloads = downloads
+        self.register = register
+        self.settings = settings
         self._files: dict[str, list[tuple[Attempt, Sighting]]] = defaultdict(list)
         for attempt in attempts:
             for seen in attempt.sightings:

@@ -54,7 +54,8 @@ class Task(msgspec.Struct, frozen=True):
 
     def key(self, data: bytes) -> str:
         """Return a digest of everything that a file's grade depends on."""
-        slug, team = self.submission.slug, self.submission.team
+        slug = self.submission.slug
+        team = self.submission.team
         return key_of(data, slug, Course(self.course), self.policy, team)
 
 
@@ -80,7 +81,8 @@ def grade(task: Task, processor: int | None = None) -> Record:
         with suppress(OSError):  # the processor may no longer be available
             os.sched_setaffinity(0, {processor})
     gc.freeze()  # skip loaded objects; runs are collected after each case
-    submission, course = task.submission, Course(task.course)
+    submission = task.submission
+    course = Course(task.course)
     data = notebooks.content(submission.path)
     grader = Grader(course, submission.slug, task.policy)
     raise_file_limit()  # each node's process has a socket here
@@ -154,7 +156,9 @@ class Batch:
     def __init__(
         self, tasks: Sequence[Task], jobs: int, *, fresh: bool = False
     ) -> None:
-        self.todo, self.jobs, self.fresh = deque(tasks), jobs, fresh
+        self.todo = deque(tasks)
+        self.jobs = jobs
+        self.fresh = fresh
         self._running: dict[int, _Job] = {}
         # By key, for the other members of a team
         self._team_records: dict[str, Record] = {}
@@ -244,7 +248,8 @@ class Batch:
         return ready
 
     def _outcome(self, process: BaseProcess, task: Task, took_s: float) -> Outcome:
-        submission, code = task.submission, process.exitcode
+        submission = task.submission
+        code = process.exitcode
         why = f"grading it took more than {TIMEOUT_S:g} s"
         if took_s < TIMEOUT_S:
             why = f"the grader exited with status {code}: see stderr and grade it again"

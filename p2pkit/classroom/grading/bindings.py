@@ -57,7 +57,8 @@ class Bindings:
         self, key: Key, *, is_ungradable: bool
     ) -> tuple[list[Override], list[Lapse]]:
         """Return the rows of a grade that apply, and those that do not."""
-        applied, lapsed = [], []
+        applied = []
+        lapsed = []
         for at, row in enumerate(self.rows.get(key, ())):
             if lapse := self._lapse(key, at, is_ungradable=is_ungradable):
                 lapsed.append(lapse)
@@ -67,7 +68,8 @@ class Bindings:
 
     def unconfirmed(self, grade: Grade) -> Iterator[str]:
         """Yield notes on applied rows whose effect depends on when they were added."""
-        key, attempt = grade.entry.key, grade.entry.attempt
+        key = grade.entry.key
+        attempt = grade.entry.attempt
         history = self.chooser.histories.get(key)
         if history is None:
             return
@@ -132,7 +134,8 @@ class Bindings:
 
     def _lapse(self, key: Key, at: int, *, is_ungradable: bool) -> Lapse | None:
         """Return why one of a grade's overrides is not applied; None if it is."""
-        rows, history = self.rows[key], self._history(key)
+        rows = self.rows[key]
+        history = self._history(key)
         row = rows[at]
         if other := self._other_attempt(row, key):
             # Of the rows for one value, only the last can be moved, and only if no

@@ -102,7 +102,8 @@ class Chooser:
         settings: Settings,
         pairs: Mapping[str, Pairs],
     ) -> None:
-        self.register, self.settings = register, settings
+        self.register = register
+        self.settings = settings
         self.assignments = Assignments(attempts, downloads, register, settings)
         self.worksheets = Worksheets(downloads, register, settings)
         owners = Owners(attempts, self.assignments, register, settings)
@@ -194,8 +195,9 @@ class Chooser:
             # Ids that differ only in case share a folder on many systems.
             for student in map(self.spelling, attempt.students):
                 groups.setdefault((student, attempt.lab), []).append(attempt)
-        for student in self.register.roster.ids if self.register.roster else ():
-            self.spelling(student)  # stored pairs may have another case
+        if self.register.roster:
+            for student in self.register.roster.ids:
+                self.spelling(student)  # stored pairs may have another case
 
     def _history(self, student: str, group: list[Attempt]) -> History | None:
         """Choose among a student's attempts at a lab; None if all are left out."""

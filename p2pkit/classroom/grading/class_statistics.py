@@ -78,7 +78,8 @@ def sample_class(
     It previews the statistics before there are real submissions. Nothing is run: each
     wrong answer's file lists the points that it loses.
     """
-    wrong, lab = Course(course).wrong_paths(slug), find(slug)
+    wrong = Course(course).wrong_paths(slug)
+    lab = find(slug)
     results = []
     for path in wrong:
         loses = read_wrong(path).loses
@@ -125,7 +126,8 @@ def by_check(results: Sequence[Result]) -> pd.DataFrame:
             found[one.lab, check.id].append(check)
     rows = []
     for (lab, check_id), same in found.items():
-        check, earned = same[-1], [one.earned for one in same]
+        check = same[-1]
+        earned = [one.earned for one in same]
         rows.append(
             {
                 "lab": lab,

@@ -31,7 +31,9 @@ def compare(
     `given` is the released notebook, whose code does not count. Partners are not
     compared with each other. Unreadable files are added to `remarks`.
     """
-    slug, sources, teams = submissions[0].slug, dict[str, str](), dict[str, set[str]]()
+    slug = submissions[0].slug
+    sources = dict[str, str]()
+    teams = dict[str, set[str]]()
     for path in dict.fromkeys(one.path for one in submissions):
         authors = [one for one in submissions if one.path == path]
         name = " + ".join(one.student for one in authors)

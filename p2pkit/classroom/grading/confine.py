@@ -32,11 +32,20 @@ OPEN_FILES = 512
 MAX_PROCESSES = 200
 """Maximum processes and threads in the namespace; a kernel uses about twenty."""
 
-CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWIPC = 0x00020000, 0x20000000, 0x08000000
-MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8  # <linux/mount.h>
-MS_REC, MS_PRIVATE = 0x4000, 0x40000
-PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS = 1, 38  # <sys/prctl.h>
-PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL = 47, 4
+CLONE_NEWNS = 0x00020000
+CLONE_NEWPID = 0x20000000
+CLONE_NEWIPC = 0x08000000
+# <linux/mount.h>
+MS_NOSUID = 2
+MS_NODEV = 4
+MS_NOEXEC = 8
+MS_REC = 0x4000
+MS_PRIVATE = 0x40000
+# <sys/prctl.h>
+PR_SET_PDEATHSIG = 1
+PR_SET_NO_NEW_PRIVS = 38
+PR_CAP_AMBIENT = 47
+PR_CAP_AMBIENT_CLEAR_ALL = 4
 SYSTEM_DIRS = ("/usr", "/lib", "/lib64", "/bin", "/sbin", "/etc", "/opt", "/sys")
 _PIP_FOLDERS = ("site-packages", "dist-packages")
 DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
@@ -45,7 +54,8 @@ _SCRATCH = SHARED_MEMORY, Path("/tmp")  # empty and writable in the new root
 _PACKAGE = Path(__file__).parents[2]
 WALLS_FILE = "walls.txt"
 LIMITS = "limits"
-NETWORK, PROCESSES_APART = "a network of its own", "no other process in sight"
+NETWORK = "a network of its own"
+PROCESSES_APART = "no other process in sight"
 FOLDERS = "no folder in sight but Python's and its own"
 
 ISOLATION_LAYERS = (LIMITS, NETWORK, PROCESSES_APART, FOLDERS)
@@ -66,9 +76,11 @@ def command_for(command: Sequence[str], *, trust: bool = False) -> list[str]:
 
 def main(command: Sequence[str], *, trust: bool = False) -> None:
     """Apply all available isolation layers, then exec `command`."""
-    place, grader = Path.cwd(), os.getppid()
+    place = Path.cwd()
+    grader = os.getppid()
     layers = set[str]()
-    reads, writes = _readable_paths(), [place]
+    reads = _readable_paths()
+    writes = [place]
     if _can_unshare():
         _unshare()
         layers.add(NETWORK)
@@ -180,13 +192,20 @@ def _mount_proc() -> bool:
 # ----------
 # Linux, ``Documentation/userspace-api/landlock.rst``.
 
-CREATE, ADD, RESTRICT = 444, 445, 446
-"""Landlock system call numbers, which are the same on all architectures."""
+# Landlock system call numbers, which are the same on all architectures.
+CREATE = 444
+ADD = 445
+RESTRICT = 446
 
-QUERY_VERSION, PATH_BENEATH = 1, 1
-EXECUTE, WRITE_FILE, READ_FILE, READ_DIR = 1, 2, 4, 8
+QUERY_VERSION = 1
+PATH_BENEATH = 1
+EXECUTE = 1
+WRITE_FILE = 2
+READ_FILE = 4
+READ_DIR = 8
 READ = EXECUTE | READ_FILE | READ_DIR
-IOCTL_DEV, TRUNCATE = 1 << 15, 1 << 14
+IOCTL_DEV = 1 << 15
+TRUNCATE = 1 << 14
 
 FILE_ACCESS = EXECUTE | WRITE_FILE | READ_FILE | TRUNCATE | IOCTL_DEV
 """Access rights that apply to a single file rather than a folder."""

@@ -23,8 +23,9 @@ NOTEBOOK = re.compile(r"(?P<stem>.+)\.ipynb(\.txt|\.json)?", re.IGNORECASE | re.
 MAX_FILES = 50_000
 """Maximum files per archive; 1,000 students with ten files each need a fifth."""
 
-MAX_CLASS_BYTES, MAX_STUDENT_BYTES = 16 << 30, 4 * MAX_BYTES
-"""Maximum unpacked size of a class's archive, and of a single student's."""
+# Maximum unpacked size of a class's archive, and of a single student's.
+MAX_CLASS_BYTES = 16 << 30
+MAX_STUDENT_BYTES = 4 * MAX_BYTES
 
 UTF8_NAMES = 0x800
 """The zip flag for names in UTF-8, which many programs use without setting it."""

@@ -368,7 +368,8 @@ def _page_name(slug: str) -> str:
 
 def _feedback_path(grade: Grade, platform: str) -> str:
     """Return where a platform expects a student's page; empty if it cannot take it."""
-    slug, label = grade.result.lab, grade.entry.label
+    slug = grade.result.lab
+    label = grade.entry.label
     name = _page_name(slug)
     if platform in ("", "blackboard"):
         return f"{grade.result.student}/{name}"
@@ -416,7 +417,8 @@ def _autograder_zip(grades: Sequence[Grade], notes: list[str]) -> bytes:
     scores: dict[str, float | None] = {}
     left_out = []
     for grade in grades:
-        result, label = grade.result, grade.entry.label
+        result = grade.result
+        label = grade.entry.label
         if label.platform != "gradescope":
             left_out.append(result.student)
             continue

@@ -25,11 +25,15 @@ th { text-align: left } td.number { text-align: right } img { max-width: 100% }
 pre { white-space: pre-wrap; overflow-wrap: anywhere } h2 { margin-top: 2em }
 """
 
-MAX_NODES, MAX_LINKS, MAX_POINTS, MAX_ARROWS = 400, 4_000, 4_000, 400
-"""Size limits of a picture; larger ones are omitted, and no check draws them."""
+# Size limits of a picture; larger ones are omitted, and no check draws them.
+MAX_NODES = 400
+MAX_LINKS = 4_000
+MAX_POINTS = 4_000
+MAX_ARROWS = 400
 
-MAX_PICTURES, MAX_CHARS = 8, 1_000
-"""Maximum pictures per verdict and characters per chart, to bound drawing time."""
+# Maximum pictures per verdict and characters per chart, to bound drawing time.
+MAX_PICTURES = 8
+MAX_CHARS = 1_000
 
 
 def feedback_html(
@@ -97,7 +101,8 @@ def _total(result: Result) -> str:
 
 
 def _grade_steps(grade: Grade) -> list[str]:
-    entry, lines = grade.entry, list(grade.steps)
+    entry = grade.entry
+    lines = list(grade.steps)
     if (lines or grade.pending) and not entry.record.result.refused:
         lines.insert(0, f"the checks gave {entry.record.result.earned:g} points")
     if entry.team:

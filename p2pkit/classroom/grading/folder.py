@@ -39,9 +39,12 @@ class GradesFolder:
     def __init__(
         self, settings: Settings, register: Register, overrides: Overrides
     ) -> None:
-        self.settings, self.path = settings, settings.out
-        self.register, self._rows = register, overrides
-        self.course, self.ledger = Course(settings.course), Ledger(self.path)
+        self.settings = settings
+        self.path = settings.out
+        self.register = register
+        self._rows = overrides
+        self.course = Course(settings.course)
+        self.ledger = Ledger(self.path)
         # A new override is about the attempt that the teacher has seen so far.
         self._choose(self.ledger.index.overrides)
 
@@ -60,7 +63,8 @@ class GradesFolder:
         remarks: dict[str, list[str]],
     ) -> None:
         """Add some downloads to the ledger, with their attempts and remarks."""
-        ledger, home = self.ledger, self.path.resolve().parent
+        ledger = self.ledger
+        home = self.path.resolve().parent
         earlier = {str(home / it): one for it, one in ledger.index.remarks.items()}
         unread = {it: [f"{it}: {INTERRUPTED}"] for it in remarks}
         ids = self.register.roster.ids if self.register.roster else ()
@@ -100,7 +104,8 @@ class GradesFolder:
 
     def todo(self, named: Sequence[Attempt]) -> Iterator[tuple[Submission, Path]]:
         """Yield the work that is named or has no result, and its results' folder."""
-        ids, slugs = {one.id for one in named}, self.course.slugs
+        ids = {one.id for one in named}
+        slugs = self.course.slugs
         for (student, slug), history in sorted(self.histories.items()):
             counts = history.counts
             path = counts and self.ledger.file(counts)
@@ -131,7 +136,8 @@ class GradesFolder:
     def grade(self, student: str, slug: str) -> Grade:
         """Return a final grade: that of the attempt that counts, with its overrides."""
         history = self.histories.get((student, slug), NO_HISTORY)
-        counts, entry = history.counts, self._entry(student, slug, history)
+        counts = history.counts
+        entry = self._entry(student, slug, history)
         is_ungradable = bool(counts) and entry.record.result.refused not in (
             "",
             *UNGRADED,
@@ -149,7 +155,8 @@ class GradesFolder:
         )
 
     def _entry(self, student: str, slug: str, history: History) -> Entry:
-        counts, upload = history.counts, history.upload
+        counts = history.counts
+        upload = history.upload
         record = None
         if counts:
             why = NOT_RUN if self.ledger.has_file(counts) else NO_FILE
@@ -184,8 +191,9 @@ class GradesFolder:
             platform, _, name, number = one.label[:4]
             # Names can change, and Moodle's numbers hold for one assignment.
             keys = [(one.lab, number), (name,)] if platform == "moodle" else [(number,)]
-            for key in keys if number else ():
-                same.setdefault((platform, *key), []).append(one)
+            if number:
+                for key in keys:
+                    same.setdefault((platform, *key), []).append(one)
         return sorted(
             {
                 self.chooser.spelling(one.students[0])

@@ -171,7 +171,8 @@ def _with_final_rows(
     result: Result, rows: Sequence[Override], total: float | None, steps: list[str]
 ) -> Result:
     """Apply the adjustments, and then a fixed total."""
-    earned, refused = result.earned, result.refused
+    earned = result.earned
+    refused = result.refused
     for row in rows:
         if row.adjust:
             earned += row.adjust

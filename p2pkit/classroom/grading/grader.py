@@ -79,7 +79,8 @@ class Grader:
     def __init__(
         self, course: Course, slug: str, policy: Policy, only: Sequence[str] = ()
     ) -> None:
-        self.policy, self.only = policy, tuple(only)
+        self.policy = policy
+        self.only = tuple(only)
         self.lab: Lab = find(slug)
         self.source = course.source(slug)
         self.hidden: dict[str, list[HiddenCase]] = valid_cases(self.source, self.lab)
@@ -94,9 +95,11 @@ class Grader:
             left = self.restore(holder, data)
         except LabError as error:
             return refused_result(submission, data, str(error), self.lab.points)
-        policy, preload = self.policy, imported(one.source for one in left.code.cells)
+        policy = self.policy
+        preload = imported(one.source for one in left.code.cells)
         preload.append(f"{LABS_PACKAGE}.{self.lab.slug}")
-        closed, trust = self.lab.all_closed, policy.trust
+        closed = self.lab.all_closed
+        trust = policy.trust
         with Sandbox(preload, policy.limits, closed=closed, trust=trust) as sandbox:
             cells, cell_notes = dry_run(sandbox, left.code.cells, policy.trial)
             sandbox.load(cells)
@@ -203,9 +206,13 @@ class Examiner:
         together: Limits = SHARED_LIMITS,
         allowance: Allowance | None = None,
     ) -> None:
-        self.lab, self.hidden, self.tickets = lab, hidden, tickets
-        self.sandbox, self.allowance = sandbox, allowance or Allowance()
-        self.code, self.together = code, together
+        self.lab = lab
+        self.hidden = hidden
+        self.tickets = tickets
+        self.sandbox = sandbox
+        self.allowance = allowance or Allowance()
+        self.code = code
+        self.together = together
         self.structs = structs_of(lab)
         self._cells = CellChooser(code)
         self._shares: dict[str, float] = {}  # of visible cases, by check
@@ -237,7 +244,8 @@ class Examiner:
         forging its result cannot raise the grade. Hidden cases are skipped if the
         visible one earns nothing.
         """
-        hidden, ticket = self.hidden.get(check.id, ()), self.tickets.visible
+        hidden = self.hidden.get(check.id, ())
+        ticket = self.tickets.visible
         at_once = bool(hidden) and check.kind != "sockets"
         cases = [self._examine(check, self.lab.case(check.id, ticket), within, at_once)]
         if cases[0].verdict.share > 0:
@@ -424,7 +432,9 @@ def dry_run(
     A cell that raises an error breaks only its dependents, as in a notebook. One that
     kills its process or hangs is removed, and the others are run again.
     """
-    left, fatal, reports = list(cells), list[CellNote](), list[CellReport]()
+    left = list(cells)
+    fatal = list[CellNote]()
+    reports = list[CellReport]()
     kept: list[Cell] = []
     while left:
         kept, reports, culprit, how = _run_cells(sandbox, left, limits)
@@ -439,7 +449,8 @@ def dry_run(
             kept = [one for one in kept if one in left[:place]]
             break
     else:
-        kept, reports = [], []
+        kept = []
+        reports = []
     titles = {one.number: one.title for one in cells}
     notes = [_note(one, titles.get(one.cell, f"cell {one.cell}")) for one in reports]
     shown = [one for one in [*notes, *fatal] if one.problem or one.printed]
@@ -462,7 +473,8 @@ def _run_cells(
     rest = cells[len(reports) :]
     if not rest:
         ran = child.reports(len(kept))
-        rest, reports = kept[len(ran) :], bad + ran
+        rest = kept[len(ran) :]
+        reports = bad + ran
     how = child.end("" if child.has_exited else "did not come to an end")
     return kept, reports, rest[0] if rest else None, how
 
@@ -526,7 +538,8 @@ def key_of(
 
     It includes the course's secret, hashed so that it is not revealed.
     """
-    source, package = course.source_path(slug).read_bytes(), course.package(slug)
+    source = course.source_path(slug).read_bytes()
+    package = course.package(slug)
     own = _digest_files(_python_files(str(package), set()), package) if package else b""
     total = sha256()
     for part in (digest(slug) + own, data, msgspec.json.encode([policy, team]), source):

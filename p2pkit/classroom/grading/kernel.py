@@ -18,7 +18,9 @@ class KernelLoader:
     """
 
     def __init__(self, lab: Lab, history: Any) -> None:
-        self._lab, self._history, self.note = lab, history, ""
+        self._lab = lab
+        self._history = history
+        self.note = ""
         # By check, the cells of its last visible case, and the share that they earned
         self._last: dict[str, tuple[list[Cell], float]] = {}
 
@@ -53,7 +55,8 @@ class KernelLoader:
         return None
 
     def _run(self, check: Check, case: Case, code: Code) -> Reply:
-        package, cells = f"{LABS_PACKAGE}.{self._lab.slug}", _cells_for(check, code)
+        package = f"{LABS_PACKAGE}.{self._lab.slug}"
+        cells = _cells_for(check, code)
         preload = [*imported(one.source for one in code.cells), package]
         request = Request(package, check.id, case, cells)
         reply = run_check(request, preload, self._lab.all_closed)

@@ -84,7 +84,8 @@ class Ledger:
         """Store an attempt from a download, with its file; repair a damaged copy."""
         if not self._is_intact(attempt):
             with suppress(Unreadable):  # grading it reports why
-                data, copy = content(attempt.path), self._copy(attempt)
+                data = content(attempt.path)
+                copy = self._copy(attempt)
                 if digest(data) != attempt.content:
                     reason = f"{attempt.path} changed while it was read: grade it again"
                     raise LabError(reason)
@@ -102,8 +103,9 @@ class Ledger:
         # The index comes last, so that an interrupted migration starts again.
         for path, record in self._migrated.items():
             replace_file(path, encode_result(record))
-        for one in self.attempts.values() if self._migrated else ():
-            self._write(one)
+        if self._migrated:
+            for one in self.attempts.values():
+                self._write(one)
         self._migrated = {}
         self.index = structs.replace(self.index, version=VERSION, **changes)
         data = msgspec.json.encode(self.index, order="sorted")
@@ -169,7 +171,8 @@ class Ledger:
         self._upgraded = [one.id for one in attempts]
         self.index.downloads = downloads | self.index.downloads
         for id_ in self.index.undecided_times.keys() & self.attempts.keys():
-            attempt, times = self.attempts[id_], self.index.undecided_times[id_]
+            attempt = self.attempts[id_]
+            times = self.index.undecided_times[id_]
             seen = {structs.replace(attempt.sightings[-1], when=it) for it in times}
             sightings = tuple(sorted({*attempt.sightings, *seen}))
             self.attempts[id_] = structs.replace(attempt, sightings=sightings)
@@ -214,7 +217,8 @@ class Ledger:
                 when = when.replace(tzinfo=None)  # the platform named no zone
             seen = Sighting(0.0, str(when or ""), entry.label)
             students = (student,) if entry.is_own else entry.team
-            hashed, is_group = entry.record.result.content, not entry.is_own
+            hashed = entry.record.result.content
+            is_group = not entry.is_own
             attempt = Attempt(slug, hashed, (seen,), students, is_group=is_group)
             attempt = structs.replace(attempt, first_team=students if is_group else ())
             name = Submission(path, student, slug).name

@@ -36,7 +36,8 @@ class Code(msgspec.Struct, frozen=True):
 
 def without_experiments(code: Code, lab: Lab) -> Code:
     """Reduce the added cells to the statements that the lab's exercises depend on."""
-    program, examined = _program(code.cells), _examined(lab)
+    program = _program(code.cells)
+    examined = _examined(lab)
     own = {one.number for one in code.cells} - code.added
     kept = set(program.slice(examined, whole=own))
     for within in set(code.before.values()):
@@ -86,7 +87,8 @@ class CellChooser:
     """Finds the cells of some code that a process must run for a check."""
 
     def __init__(self, code: Code) -> None:
-        self._code, self._program = code, _program(code.cells)
+        self._code = code
+        self._program = _program(code.cells)
         self.for_name = cache(self._for_name)
 
     def _for_name(self, name: str, within: Within) -> list[int]:

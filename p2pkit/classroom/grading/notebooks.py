@@ -30,7 +30,8 @@ MAX_CODE_CHARS = 400_000
 MAX_DEPTH = 40
 """Maximum nesting depth of a notebook's JSON; widget outputs need ten levels."""
 
-FORMAT, MINOR = 4, 5
+FORMAT = 4
+MINOR = 5
 
 FILE_TYPES = (
     (stat.S_ISLNK, "a symbolic link, which could lead to another's work"),
@@ -180,7 +181,8 @@ def _limit_depth(value: Any, most: int) -> None:
     if most == 0:
         raise RecursionError
     if type(value) in (dict, list):
-        for one in value.values() if type(value) is dict else value:
+        children = value.values() if type(value) is dict else value
+        for one in children:
             _limit_depth(one, most - 1)
 
 

@@ -35,8 +35,10 @@ class Outputs:
     """Writes a folder's files, and adds to `report` what their readers must know."""
 
     def __init__(self, folder: GradesFolder, report: Report) -> None:
-        self.folder, self.report = folder, report
-        self.path, self.roster = folder.path, folder.register.roster
+        self.folder = folder
+        self.report = report
+        self.path = folder.path
+        self.roster = folder.register.roster
         self.removed: list[Path] = []  # outputs of earlier runs that no longer hold
         self._pages: dict[tuple[str, str], str] = {}
         self._written: set[Path] = set()
@@ -80,7 +82,8 @@ class Outputs:
         self._write("report.txt", text.encode())
 
     def _write_term(self, grades: Sequence[Grade]) -> None:
-        folder, chooser = self.folder, self.folder.chooser
+        folder = self.folder
+        chooser = self.folder.chooser
         term = spreadsheets.term_table(
             grades,
             self.roster,
@@ -115,7 +118,8 @@ class Outputs:
             decisions.append(f"import/{slug}.csv is not written: {error}")
 
     def _write_review(self, slug: str, grades: Sequence[Grade]) -> None:
-        course, ledger = self.folder.course, self.folder.ledger
+        course = self.folder.course
+        ledger = self.folder.ledger
         if slug not in course.slugs:
             return
         attempts = [ledger.attempts.get(one.entry.attempt) for one in grades]

@@ -196,7 +196,8 @@ def _unclear_cells(path: Path) -> Iterator[list[tuple[Any, str]]]:
 
     Libraries store nothing or 0, and most ask for a calculation on opening.
     """
-    read, data = load("openpyxl", "notebook").load_workbook, path.read_bytes()
+    read = load("openpyxl", "notebook").load_workbook
+    data = path.read_bytes()
     with zipfile.ZipFile(path) as archive:  # openpyxl fills in these properties
         parts = [it for it in archive.namelist() if it.endswith("workbook.xml")]
         book = b"".join(map(archive.read, parts))
@@ -226,7 +227,8 @@ def rows_of(sheet: Sheet, slugs: Sequence[str]) -> Iterator[tuple[int, dict[str,
     """Yield the number and the cells of each row below the headings."""
     _require_known_headings(sheet)
     labs = {slug.casefold() for slug in slugs}
-    at, columns = sheet.headings_at, sheet.columns
+    at = sheet.headings_at
+    columns = sheet.columns
     for number, row in enumerate(sheet.rows[at + 1 :], start=at + 2):
         if not any(row) or row == sheet.rows[at]:
             continue
@@ -267,7 +269,8 @@ def override_of(
     cells: Mapping[str, str], slug: str, written: Mapping[str, float]
 ) -> Override:
     """Parse the cells of a row; raises `LabError` for an invalid value."""
-    lab, check = find(slug), cells.get("check", "").replace(",", ".")
+    lab = find(slug)
+    check = cells.get("check", "").replace(",", ".")
     total = lab.points + sum(written.values())
     attempt = cells.get("attempt", "").lower()
     if not ATTEMPT.fullmatch(attempt):

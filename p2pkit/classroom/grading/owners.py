@@ -42,7 +42,8 @@ class Owners:
         register: Register,
         settings: Settings,
     ) -> None:
-        self.register, self.settings = register, settings
+        self.register = register
+        self.settings = settings
         self._labels: dict[str, list[Label]] = defaultdict(list)  # by lab
         self._labs_of_row: dict[str, set[str]] = defaultdict(set)
         # As they are stored, by lab and by the name of the group or the submitter
@@ -103,7 +104,9 @@ class Owners:
         )
 
     def _by_roster(self, attempt: Attempt) -> Attempt:
-        register, label, lab = self.register, attempt.label, attempt.lab
+        register = self.register
+        label = attempt.label
+        lab = attempt.lab
         attempt = self._as_stored(attempt)
         try:
             students = tuple(register.students(label, lab, self._labels[lab]))

@@ -181,7 +181,8 @@ def _labeled(
     shared = len([*takewhile(lambda it: len({*it}) == 1, zip(*texts, strict=False))])
     for path, match in matches.items():
         part = match.groupdict("")
-        text, name = part["text"], part.get("name", "")
+        text = part["text"]
+        name = part.get("name", "")
         logins: list[str] = []
         if platform == "blackboard":
             cuts = [at + 1 for at, sign in enumerate(text) if sign == "_"]

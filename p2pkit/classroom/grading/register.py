@@ -86,22 +86,25 @@ class Register:
         names: Names | None = None,
         sheets: Mapping[str, Roster] | None = None,
     ) -> None:
-        self.roster, self.names, self.sheets = roster, names or {}, sheets or {}
+        self.roster = roster
+        self.names = names or {}
+        self.sheets = sheets or {}
         self._index: dict[tuple[str, str], set[str]] = defaultdict(set)
         # Groups and Moodle's numbers hold for one assignment; "" is the roster's.
         self._groups: dict[str, dict[str, set[str]]] = defaultdict(dict)
         self._times: dict[tuple[str, str], str] = {}
-        for slug, table in {"": roster, **self.sheets}.items() if roster else ():
-            for one in table.students:
-                for key in self._keys(table, one):
-                    self._index[key].add(one.id)
-                if number := participant_in(table, one):
-                    self._index[f"moodle {slug}", number].add(one.id)
-                if group := table.cell(one, GROUPS):
-                    self._groups[slug].setdefault(group, set()).add(one.id)
-                is_absent = NO_SUBMISSION.match(table.cell(one, STATUS))
-                when = "-" if is_absent else table.cell(one, SUBMITTED)
-                self._times[slug, one.id] = when
+        if roster:
+            for slug, table in {"": roster, **self.sheets}.items():
+                for one in table.students:
+                    for key in self._keys(table, one):
+                        self._index[key].add(one.id)
+                    if number := participant_in(table, one):
+                        self._index[f"moodle {slug}", number].add(one.id)
+                    if group := table.cell(one, GROUPS):
+                        self._groups[slug].setdefault(group, set()).add(one.id)
+                    is_absent = NO_SUBMISSION.match(table.cell(one, STATUS))
+                    when = "-" if is_absent else table.cell(one, SUBMITTED)
+                    self._times[slug, one.id] = when
         self._kinds = {kind for kind, _ in self._index}
         self._listed = {key.rpartition("/")[2] for key in self.names} | {*self.names}
 
@@ -201,7 +204,8 @@ class Register:
 
     def other_submitters(self, labels: Iterable[Label], slug: str) -> set[str]:
         """Return who has a time in a lab's worksheet, but none of some labels."""
-        table, times = slug if slug in self.sheets else "", self._times.items()
+        table = slug if slug in self.sheets else ""
+        times = self._times.items()
         found = {it for (of, it), when in times if of == table and when.strip("-")}
         for one in labels:  # the table of names may give an upload to someone else
             groups = self._groups_named(one, slug).values()
@@ -285,7 +289,8 @@ class Register:
             return by_login
         found: set[str] = set()
         for at in range(2, len(words)):
-            name, login = " ".join(words[:at]), "_".join(words[at:])
+            name = " ".join(words[:at])
+            login = "_".join(words[at:])
             found |= self._lookup("login", login) & self._by_name(name)
         return found
 
@@ -314,7 +319,8 @@ class Register:
 
 def full_name(table: Roster, one: Student) -> str:
     """Return a student's name as the roster has it; empty if it has none."""
-    given, family = table.cell(one, GIVEN_NAMES), table.cell(one, FAMILY_NAMES)
+    given = table.cell(one, GIVEN_NAMES)
+    family = table.cell(one, FAMILY_NAMES)
     whole = table.cell(one, FULL_NAMES)
     if given and family:
         return f"{given} {family}"
@@ -429,10 +435,11 @@ def _words(name: str) -> list[str]:
 def _spellings(name: str, encoding: str) -> set[str]:
     """Return a name, its transliteration, and its readings in similar code pages."""
     found = {name, name.casefold().translate(UMLAUTS)}
-    for page in LATIN_PAGES if encoding in LATIN_PAGES else ():
-        other = name.encode(encoding, "replace").decode(page, "replace")
-        if all(one.isascii() or one.isalpha() for one in other):
-            found.add(other)
+    if encoding in LATIN_PAGES:
+        for page in LATIN_PAGES:
+            other = name.encode(encoding, "replace").decode(page, "replace")
+            if all(one.isascii() or one.isalpha() for one in other):
+                found.add(other)
     return found - {""}
 
 

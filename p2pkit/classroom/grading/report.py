@@ -18,7 +18,8 @@ from p2pkit.classroom.grading.times import Interval
 from p2pkit.classroom.labs.lab import in_order
 from p2pkit.classroom.sandbox.sandbox import _TIMED_OUT
 
-DECISIONS, INFORMATION = "Needs your decision:", "For information:"
+DECISIONS = "Needs your decision:"
+INFORMATION = "For information:"
 
 _Lists = Mapping[str, Sequence[str]]
 """Sentences with a place for some names, and those names."""
@@ -45,7 +46,8 @@ def report_on(
     folder: GradesFolder, grades: Sequence[Grade], rules: Mapping[str, str]
 ) -> Report:
     """Return the report on some grades; `rules` has today's digest of each lab."""
-    chooser, attempts = folder.chooser, folder.ledger.attempts
+    chooser = folder.chooser
+    attempts = folder.ledger.attempts
     report = Report([*chooser.assignments.questions])
     report.information += sorted(
         {it for one in grades for it in one.entry.record.caveats}
@@ -78,7 +80,8 @@ class _LabReport:
     def __init__(
         self, folder: GradesFolder, slug: str, grades: Sequence[Grade]
     ) -> None:
-        self.folder, self.slug = folder, slug
+        self.folder = folder
+        self.slug = slug
         self.settings = folder.settings.lab(slug)
         self.grades = {
             one.result.student: one for one in grades if one.result.lab == slug
@@ -163,7 +166,8 @@ class _LabReport:
             )
 
     def _absences(self) -> _Lists:
-        roster, grades = self.folder.register.roster, self.grades
+        roster = self.folder.register.roster
+        grades = self.grades
         ids = roster.ids if roster else ()
         ignored = sorted(
             it for it, lab in self.folder.chooser.ignored if lab == self.slug
@@ -211,12 +215,13 @@ class _LabReport:
         refused = "" if grade.pending else grade.result.refused
         if refused and refused != history.doubt:
             yield refused
-        for doubt in () if self._has_final_points(student) else history.doubts:
-            is_asked = doubt in self.folder.chooser.assignments.questions
-            time_doubt = grade.entry.time_doubt
-            is_said = time_doubt and time_doubt in refused and time_doubt in doubt
-            if not (is_asked or is_said):
-                yield doubt
+        if not self._has_final_points(student):
+            for doubt in history.doubts:
+                is_asked = doubt in self.folder.chooser.assignments.questions
+                time_doubt = grade.entry.time_doubt
+                is_said = time_doubt and time_doubt in refused and time_doubt in doubt
+                if not (is_asked or is_said):
+                    yield doubt
         for row, why, is_movable in grade.lapsed:
             line = f"not applied: the override ({row}) {why}"
             if is_movable:
@@ -365,7 +370,8 @@ def _without_roster(folder: GradesFolder) -> Iterator[str]:
 
 def _unconfirmed_groups(folder: GradesFolder) -> Iterator[str]:
     """Yield the labs whose groups are from a table that another lab may change."""
-    register, settings = folder.register, folder.settings
+    register = folder.register
+    settings = folder.settings
     counting = [one.counts for one in folder.histories.values() if one.counts]
     labs = in_order({one.lab for one in counting if one.is_group})
     by_roster = [slug for slug in labs if not register.has_groups(slug)]

@@ -125,7 +125,8 @@ def _find_unmarked(
         place = search(original.source, unmarked)
         if place is None:
             continue
-        place.name, place.mark = name, mark
+        place.name = name
+        place.mark = mark
         if not mark.is_fixed:
             notes.append(f"{place.title} had lost its metadata; it was found by name")
 
@@ -155,7 +156,8 @@ def _restore_types(
             continue
         original = originals[place.name][0]
         if place.cell.cell_type != original.cell_type:
-            kind, source = place.cell.cell_type, place.cell.source
+            kind = place.cell.cell_type
+            source = place.cell.source
             place.cell = deepcopy(original)
             place.cell.source = source
             notes.append(
@@ -220,7 +222,8 @@ def _note_suspicious(places: list[_Cell], notes: list[str]) -> None:
         # Earlier releases of the labs had more cells for predictions.
         is_known = mark is None or re.fullmatch(r"prediction-\d", mark.grade_id)
         if mark is not None and mark.grade_id != place.name and not is_known:
-            title, text = place.title, mark.grade_id[:60]
+            title = place.title
+            text = mark.grade_id[:60]
             notes.append(f"{title} claims to be {text!r}, which is not in this lab")
 
 
@@ -253,7 +256,8 @@ def _python_cells(
         if place.mark and place.mark.is_fixed and not place.is_setup:
             before |= dict.fromkeys(check_ids(place.cell.source), frozenset(cells))
             continue
-        title, source = place.title, place.cell.source
+        title = place.title
+        source = place.cell.source
         piece = code_cell_of(title, source)
         if piece.problem:
             notes.append(piece.problem)

@@ -94,7 +94,8 @@ class Program:
         overriding
             Cells whose new definitions of `names` are ignored.
         """
-        names, end = set(names), len(self.statements)
+        names = set(names)
+        end = len(self.statements)
         todo = [(name, end, False) for name in names]
         kept: set[int] = set()
         seen: set[tuple[str, int]] = set()
@@ -142,13 +143,15 @@ class Program:
         """Return a cell with only some of its statements, each on its own lines."""
         left = [b""] * len(self._lines[cell])
         for one in statements:
-            for number, part in self._parts(cell, one.node) if one.cell == cell else ():
-                left[number] += b"; " + part if left[number] else part
+            if one.cell == cell:
+                for number, part in self._parts(cell, one.node):
+                    left[number] += b"; " + part if left[number] else part
         return b"\n".join(left).rstrip(b"\n").decode()
 
     def _parts(self, cell: int, node: ast.stmt) -> Iterator[tuple[int, bytes]]:
         """Yield the index and the text of each line of a statement."""
-        lines, last = self._lines[cell], (node.end_lineno or node.lineno) - 1
+        lines = self._lines[cell]
+        last = (node.end_lineno or node.lineno) - 1
         first = node.lineno - 1
         for decorator in getattr(node, "decorator_list", [])[:1]:
             first = decorator.lineno - 1
@@ -289,7 +292,8 @@ def _modified_by_call(
         todo = _root(node.func)
         arguments = [*node.args, *(one.value for one in node.keywords)]
     todo = todo.union(*map(_root, getattr(node, "decorator_list", ())))
-    changed, seen = set[str](), set(todo)
+    changed = set[str]()
+    seen = set(todo)
     while todo:
         for one in defined.get(todo.pop(), ()):
             changed |= one.writes_later

@@ -117,7 +117,8 @@ class Collection:
         platform: Platform = "",
         course: Path | None = None,
     ) -> None:
-        self.slugs, self.register = slugs, register or Register()
+        self.slugs = slugs
+        self.register = register or Register()
         self.platform = platform
         self._files = Files(unpack_into, course)
         self.remarks = self._files.remarks
@@ -131,7 +132,8 @@ class Collection:
         """Return the attempts in notebooks, archives and folders, assigned or not."""
         parents = Counter(one.absolute().parent for one in paths)
         for path in sorted({*paths}):
-            self._download, before = path, len(self.remarks)
+            self._download = path
+            before = len(self.remarks)
             if not os.path.lexists(path):
                 self._remark(path, "there is no such file or folder")
             elif len(paths) == 1 or not self._files.leaves_out(path):  # as in "*"
@@ -152,7 +154,8 @@ class Collection:
             for id_, one in self.downloads.items()
         }
         chooser = Chooser(attempts, downloads, self.register, settings, pairs)
-        why, works = chooser.unsettled, []
+        why = chooser.unsettled
+        works = []
         for (student, _), history in sorted(chooser.histories.items()):
             text = history.doubt
             if counts := history.counts:
@@ -168,7 +171,8 @@ class Collection:
 
     def _attempts(self) -> Iterator[Attempt]:
         """Yield an attempt for each submission, and remark on its other files."""
-        submissions, places = defaultdict(list), defaultdict(set)
+        submissions = defaultdict(list)
+        places = defaultdict(set)
         for _, one in sorted(self._candidates.items()):
             label = one.label
             if not label.platform and one.rank[0]:
@@ -191,7 +195,8 @@ class Collection:
             yield from self._add_download(folder, attempts)
 
     def _attempt(self, best: _Candidate, files: list[_Candidate]) -> Attempt:
-        label, problem = best.label, best.problem
+        label = best.label
+        problem = best.problem
         students: tuple[str, ...] = ()
         try:
             # With a roster, `Owners` decides: it sees the labels of the whole lab.
@@ -246,7 +251,8 @@ class Collection:
         """Read a path from the command line: a whole download, or one submission."""
         is_container = is_folder(path) or is_archive(path)
         parent = path.absolute().parent
-        for owner in (parent, path) if not is_container else (path,):
+        candidates = (path,) if is_container else (parent, path)
+        for owner in candidates:
             label = self._labels([owner]).get(owner)
             if owner == path and not is_container and label is None:
                 break

@@ -88,7 +88,8 @@ def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
 
     One that may have been replaced before `last` only widens the interval.
     """
-    held, content = last, last.attempt.content
+    held = last
+    content = last.attempt.content
     others = [it for it in uploads if it.attempt.content != content]
     for upload in uploads:
         if upload.attempt.content != content or upload == last:
@@ -97,9 +98,11 @@ def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
             continue
         if held.time and upload.time:
             earliest = min(held.time.earliest, upload.time.earliest)
-            latest, doubt = held.time.latest, held.doubt or upload.doubt
+            latest = held.time.latest
+            doubt = held.doubt or upload.doubt
             if upload.time.latest < latest and _has_none_between(upload, last, others):
-                held, latest = upload, upload.time.latest
+                held = upload
+                latest = upload.time.latest
             held = held._replace(time=Interval(earliest, latest), doubt=doubt)
         elif held.is_late and upload.number and not upload.is_late:
             held = upload

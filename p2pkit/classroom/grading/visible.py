@@ -242,7 +242,8 @@ def _read_report(path: Path, walls: tuple[str, ...]) -> VisibleRun:
         if len(text) > MAX_REPORT_BYTES or b"<!" in text.replace(b"<![CDATA[", b""):
             return VisibleRun(stopped="its report cannot be read", walls=walls)
         report = ElementTree.fromstring(text)
-        cells, checks = list(report.iter("testcase")), _read_checks(report)
+        cells = list(report.iter("testcase"))
+        checks = _read_checks(report)
     except (Unreadable, ElementTree.ParseError, ValueError, msgspec.MsgspecError):
         return VisibleRun(stopped="its kernel ended without a report", walls=walls)
     failures = [

@@ -109,7 +109,9 @@ class Worksheets:
     def __init__(
         self, downloads: Mapping[str, Download], register: Register, settings: Settings
     ) -> None:
-        self.downloads, self.register, self.settings = downloads, register, settings
+        self.downloads = downloads
+        self.register = register
+        self.settings = settings
 
     def paired(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return attempts with the time in today's worksheet, for the ledger to keep.
@@ -173,7 +175,8 @@ class Worksheets:
         pass for the one in the download. A server in another time zone, or one that
         dates files by their upload, looks the same, so only the teacher can tell.
         """
-        by_download, listed = defaultdict(list), set()
+        by_download = defaultdict(list)
+        listed = set()
         for seen in (it for one in attempts for it in one.sightings):
             if seen.label.platform == "moodle" and seen.download in self.downloads:
                 by_download[seen.download].append(seen)

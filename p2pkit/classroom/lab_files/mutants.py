@@ -68,7 +68,8 @@ def mutants_of(source: Any) -> Iterator[Mutant]:
     for cell, mark in marked(source):
         if not mark.solution or cell.cell_type != "code" or _has_answer(cell.source):
             continue
-        tree, regions = ast.parse(cell.source), _classify_lines(cell.source, "SOLUTION")
+        tree = ast.parse(cell.source)
+        regions = _classify_lines(cell.source, "SOLUTION")
         lines = {number for number, (_, at) in enumerate(regions, 1) if at == "inside"}
         for where, function in _functions(tree):
             for old, new in _mutations(function):

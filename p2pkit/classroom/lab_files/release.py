@@ -142,7 +142,8 @@ class NotebookTemplate:
     """
 
     # Private-use characters, which no lab contains
-    OPEN_SLOT, CHECKSUM_SLOT = "\ue000", "\ue001"
+    OPEN_SLOT = "\ue000"
+    CHECKSUM_SLOT = "\ue001"
 
     def __init__(self, source: Any) -> None:
         notebook = released(source)
@@ -175,7 +176,8 @@ def _require_id(student: str) -> None:
 
 def _release(cell: Any, student: str, ticket: str) -> None:
     if cell.cell_type == "code":
-        cell.outputs, cell.execution_count = [], None
+        cell.outputs = []
+        cell.execution_count = None
     cell.metadata.pop("execution", None)
     mark = mark_of(cell)
     if mark is None:
@@ -220,7 +222,9 @@ def _open_call(student: str, ticket: str) -> str:
 
 # Cell regions: solutions become stubs; hidden tests and mark schemes are removed.
 
-SOLUTION, HIDDEN, SCHEME = "SOLUTION", "HIDDEN TESTS", "MARK SCHEME"
+SOLUTION = "SOLUTION"
+HIDDEN = "HIDDEN TESTS"
+SCHEME = "MARK SCHEME"
 BEGIN, END = "BEGIN", "END"
 MARKERS = [
     f"{edge} {what}" for what in (SOLUTION, HIDDEN, SCHEME) for edge in (BEGIN, END)

@@ -158,7 +158,8 @@ def participant_in(roster: Roster, student: Student) -> str:
 def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
     """Return the rows and the index of their headings; None if ids have no heading."""
     known = ID_HEADINGS | OTHER_HEADINGS | ROLE_HEADINGS
-    for wanted in [{plain_word(column)}] if column else [ID_HEADINGS, {"student"}]:
+    choices = [{plain_word(column)}] if column else [ID_HEADINGS, {"student"}]
+    for wanted in choices:
         for at, row in enumerate(rows[:MAX_TITLE_ROWS]):
             if not wanted & {plain_word(cell) for cell in row}:
                 continue
@@ -224,7 +225,9 @@ def _filled(columns: Iterable[int], rows: Rows) -> list[int]:
 def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
     """Return the roster of the students in the rows below the headings."""
     found: list[tuple[int, Student]] = []
-    notes, skipped, headings = [], [], rows[at]
+    notes = []
+    skipped = []
+    headings = rows[at]
     words = set(map(plain_word, headings))
     is_brightspace = words & {"orgdefinedid", "endoflineindicator"}
     for number, row in enumerate(rows[at + 1 :], start=at + 2):
@@ -288,7 +291,8 @@ def _from_id_list(path: Path, readings: Sequence[Rows], column: str) -> Roster:
 
 def _require_no_heading(path: Path, ids: Sequence[str]) -> None:
     """Refuse a list whose first line is, or may be, the heading of the others."""
-    first, others = ids[0], ids[1:]
+    first = ids[0]
+    others = ids[1:]
     differs = len(others) > 1 and not _has_digit(first) and all(map(_has_digit, others))
     if differs or plain_word(first) in OTHER_HEADINGS:
         reason = (

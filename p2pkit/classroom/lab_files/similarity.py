@@ -102,7 +102,8 @@ def token_runs(source: str) -> frozenset[tuple[str, ...]]:
 
 def _tokens(source: str) -> tuple[list[str], list[int]]:
     """Return a source's tokens, with all names replaced, and their line numbers."""
-    words, lines = [], []
+    words = []
+    lines = []
     try:
         for token in tokenize.generate_tokens(io.StringIO(source).readline):
             if token.type not in _SKIPPED_TOKENS:

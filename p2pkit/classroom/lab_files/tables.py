@@ -38,7 +38,8 @@ LATIN_PAGES = ("cp1252", "cp1250", "cp1254", "cp1257")
 
 SEPARATORS = ",;\t|"
 
-WORKBOOK, XLS_MAGIC = b"PK\x03\x04", b"\xd0\xcf\x11\xe0"
+WORKBOOK = b"PK\x03\x04"
+XLS_MAGIC = b"\xd0\xcf\x11\xe0"
 
 SEPARATOR_LINE = re.compile(r"\s*sep=.\s*\n", re.IGNORECASE)
 """The first line of some CSV files, which names the separator for Excel."""
@@ -80,7 +81,8 @@ def read_tables(path: Path) -> tuple[list[Rows], str]:
     if data.startswith(XLS_MAGIC):
         reason = f"{path} is an old Excel workbook: save it as CSV or .xlsx"
         raise LabError(reason)
-    text, encoding = decoded(data), ""
+    text = decoded(data)
+    encoding = ""
     if text is None:
         encoding = _code_page(data)
         text = normalize_newlines(data.decode(encoding, "replace"))

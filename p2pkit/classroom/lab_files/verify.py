@@ -58,7 +58,10 @@ from p2pkit.harness import LocalSubject, Subject, Verdict
 from p2pkit.harness.scenarios.student_calls import watched
 from p2pkit.harness.support.worker_processes import map_parallel
 
-SOLUTION, STUB, NO_WORK, MUTANTS = "solution", "stub", "without work", "mutants"
+SOLUTION = "solution"
+STUB = "stub"
+NO_WORK = "without work"
+MUTANTS = "mutants"
 
 STUDENTS = ("", "ada", "grace")
 """Students with whose parameters and seeds the solution must pass."""
@@ -167,7 +170,8 @@ def _require_no_solved_cell(source: Any, lab: Lab) -> None:
         code = map(ast.unparse, filterfalse(_has_stub, ast.parse(piece.source).body))
         given = names_in("\n".join(x for x in code if not x.endswith(" = None")))
         for check in (one for one in lab if given.intersection(one.names[:1])):
-            namespace, case = _run(source)[0], lab.case(check.id, GENERIC_TICKET)
+            namespace = _run(source)[0]
+            case = lab.case(check.id, GENERIC_TICKET)
             failed = run_in_process([piece], namespace)
             if not failed and check.examine(LocalSubject(namespace), case).share == 1:
                 reason = (
@@ -178,7 +182,8 @@ def _require_no_solved_cell(source: Any, lab: Lab) -> None:
 
 
 def _run_unguarded(trial: Trial) -> TrialResult:
-    course, lab = Course(trial.root), find(trial.slug)
+    course = Course(trial.root)
+    lab = find(trial.slug)
     source = personalized(course.source(trial.slug), trial.student)
     hidden = valid_cases(source, lab)
     if trial.what == NO_WORK:
@@ -204,7 +209,8 @@ def _test_mutants(
     trial: Trial, source: Any, lab: Lab, hidden: dict[str, list[HiddenCase]]
 ) -> TrialResult:
     path = Course(trial.root).source_path(lab.slug).with_name(EQUIVALENT_FILE)
-    listed, mutants = read_equivalent(path), list(mutants_of(source))
+    listed = read_equivalent(path)
+    mutants = list(mutants_of(source))
     cases = [(x, case) for x in lab for case in _cases(lab, x, "", hidden[x.id])]
     tested = [one for one in mutants if one.name not in listed]
     left = list(survivors(source, lab, cases, tested))
@@ -285,7 +291,8 @@ def _cases(
     lab: Lab, check: Check, student: str, hidden: list[HiddenCase]
 ) -> list[Case]:
     """Return the visible case of a check, and its hidden ones."""
-    ticket, hidden_ticket = ticket_of(student, ""), hidden_ticket_of(student, "")
+    ticket = ticket_of(student, "")
+    hidden_ticket = hidden_ticket_of(student, "")
     cases = [lab.case(check.id, ticket)]
     cases += [lab.case(check.id, ticket, hidden_ticket, one.given) for one in hidden]
     return cases
@@ -383,7 +390,9 @@ def _has_stub(node: ast.AST) -> bool:
 
 def _empty_variants(node: ast.ClassDef) -> dict[str, ast.stmt]:
     """Return variants of a class: empty, without its stubs, and with no-op stubs."""
-    bare, fewer, idle = deepcopy(node), deepcopy(node), deepcopy(node)
+    bare = deepcopy(node)
+    fewer = deepcopy(node)
+    idle = deepcopy(node)
     bare.body = [ast.Pass()]
     fewer.body = [one for one in fewer.body if not _has_stub(one)] or [ast.Pass()]
     for method in idle.body:
@@ -410,9 +419,10 @@ def _guessable_questions(lab: Lab, solved: dict[str, Any]) -> Iterator[str]:
     session = LabSession(lab, solved)
     for check in lab:
         right = {name: solved.get(name) for name in check.answers}
-        for guess in range(-MAX_GUESSES, 0) if right else ():
-            solved.update(dict.fromkeys(right, guess))
-            session.check(check.id)
+        if right:
+            for guess in range(-MAX_GUESSES, 0):
+                solved.update(dict.fromkeys(right, guess))
+                session.check(check.id)
         solved.update(right)
         if right and session.check(check.id):
             yield f"check {check.id} tells whoever tries all numbers which one is right"

@@ -48,7 +48,8 @@ class CheckReport:
 
     def lines(self) -> Iterator[str]:
         """Yield the verdict as lines of text."""
-        check, verdict = self.check, self.verdict
+        check = self.check
+        verdict = self.verdict
         yield f"{check.id} {check.sentence}: {self.points:g} of {check.points:g} points"
         if self.note:
             yield f"  Note: {self.note}"
@@ -264,7 +265,8 @@ def _chart(one: Chart) -> str:
             ax.plot(xs, ys, dashes, color=color, marker=marker, label=curve.name)
         ax.legend(frameon=False, fontsize=8)
         figures.say(ax, one.title, one.x, one.y)
-        file, figure = io.StringIO(), ax.figure
+        file = io.StringIO()
+        figure = ax.figure
         figure.savefig(file, format="svg", bbox_inches="tight", metadata={"Date": None})
         pyplot.close(figure)
     return file.getvalue()

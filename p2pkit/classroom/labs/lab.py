@@ -124,7 +124,8 @@ class Lab:
         case's seed. `hidden_ticket`: determines a hidden case's seed. `given`: sizes
         and faults that override those of the visible case.
         """
-        check, hidden = self[check_id], hidden_ticket is not None
+        check = self[check_id]
+        hidden = hidden_ticket is not None
         words = (hidden_ticket, "hidden") if hidden else (ticket,)
         sizes = {**check.given, **(given or {})}
         seed = seed_of(self.slug, check_id, *words)
@@ -208,9 +209,13 @@ def as_lab_error(what: str) -> Iterator[None]:
         frames = traceback.extract_tb(error.__traceback__)
         own = [one for one in frames if re.search(r"[/\\]lab\d\w*[/\\]", one.filename)]
         last = (own or frames)[-1]
-        file, line, text = last.filename, last.lineno, str(error)
+        file = last.filename
+        line = last.lineno
+        text = str(error)
         if isinstance(error, SyntaxError) and error.filename:
-            file, line, text = error.filename, error.lineno, error.msg
+            file = error.filename
+            line = error.lineno
+            text = error.msg
         reason = f"{what}: {file}, line {line}: {type(error).__name__}: {text}"
         raise LabError(reason) from error
 
@@ -239,7 +244,9 @@ class LabSession:
         student: str = "",
         ticket: str = GENERIC_TICKET,
     ) -> None:
-        self._lab, self._student, self._ticket = lab, student, ticket
+        self._lab = lab
+        self._student = student
+        self._ticket = ticket
         self._namespace = namespace
         self._verdicts: dict[str, Verdict] = {}
         # A cell that a check loads may call `lab.check` itself, which must not recur.
@@ -304,7 +311,8 @@ class LabSession:
 
         Raises `LabError` if the check has no such run.
         """
-        check, case = self._lab[check_id], self._lab.case(check_id, self._ticket)
+        check = self._lab[check_id]
+        case = self._lab.case(check_id, self._ticket)
         with collect_runs() as runs, watched():
             verdict = check.examine(self._subject, case)
         if not runs:
@@ -337,7 +345,8 @@ class LabSession:
         if result is None:
             advice = "The result needs your code: finish the exercise above first."
             return UnquotedText(advice)
-        guess, truth = as_number(prediction), as_number(result)
+        guess = as_number(prediction)
+        truth = as_number(result)
         off = f" (off by {abs(guess / truth - 1):.0%})" if guess and truth else ""
         text = result if truth is None else f"{round(truth, 5):,g}"
         return UnquotedText(f"{what}: {text}. You predicted {prediction!r}{off}.")

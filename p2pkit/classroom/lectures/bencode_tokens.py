@@ -44,7 +44,8 @@ def bencode_tokens(data: bytes) -> Iterator[Token]:
     4 b'1:q' 'q'
     7 b'e' dictionary ends
     """
-    at, is_key = 0, False
+    at = 0
+    is_key = False
     open_ones: list[str] = []
     while at < len(data):
         first = data[at : at + 1]
@@ -98,7 +99,8 @@ def _scalar(data: bytes, at: int) -> tuple[bytes, str]:
             end = data.index(b"e", at)
             return data[at : end + 1], f"number {int(data[at + 1 : end])}"
         colon = data.index(b":", at)
-        start, length = colon + 1, int(data[at:colon])
+        start = colon + 1
+        length = int(data[at:colon])
         text = data[start : start + length]
         if 0 <= length == len(text):
             raw = data[at : start + length]

@@ -77,10 +77,12 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
     names: list[str] = []
     values: list[str] = []
     for field, shown, raw in fields:
-        names, values = [*names, field.name], [*values, str(shown)]
+        names = [*names, field.name]
+        values = [*values, str(shown)]
         if raw:
             parts.append((raw, ", ".join(names), ", ".join(values)))
-            names, values = [], []
+            names = []
+            values = []
     return parts
 
 

@@ -55,10 +55,12 @@ def swim(path: Path) -> None:
 
 def forged(path: Path) -> None:
     """Capture spoofed queries: the victim gets the token, and a guessed one fails."""
-    bench, krpc = import_layers("workbench"), import_layers("krpc").KRPC
+    bench = import_layers("workbench")
+    krpc = import_layers("krpc").KRPC
     with small_cluster(Kademlia, 3) as cluster:
         cluster.wait_ready()
-        victim, node = cluster.addresses[1], cluster.addresses[2]
+        victim = cluster.addresses[1]
+        node = cluster.addresses[2]
         headers = bench.IP(src=victim[0], dst=node[0])
         headers /= bench.UDP(sport=victim[1], dport=node[1])
         asked = {"id": 7, "info_hash": TORRENT}

@@ -26,7 +26,9 @@ from p2pkit.protocols.kademlia.krpc import pack_address, unpack_address, write
 from p2pkit.protocols.kademlia.responder import AnyQuery
 from p2pkit.protocols.kademlia.walk import NotStored
 
-NODES, READERS, SEEDERS = 48, 16, 4
+NODES = 48
+READERS = 16
+SEEDERS = 4
 
 
 def _network(seed: int, kind: type = Kademlia, **settings: Any) -> Cluster:
@@ -74,7 +76,8 @@ def bad_reads(
     secret = seeded(seed, "publisher").randbytes(32)
     items = [m.signed_item(secret, b"version %d" % seq, seq) for seq in (1, 2)]
     items = items if signed else [m.Item(m.encode_value(secret))]
-    newest, key = items[-1], items[-1].target
+    newest = items[-1]
+    key = items[-1].target
     with _network(seed, **settings) as cluster:
         if attacked:
             _add_attackers(cluster, kind, count, machines=machines, target=key)
@@ -94,7 +97,8 @@ def routing(seed: int, attacked: bool, **settings: Any) -> Outcome:
     The lookups are those of newcomers. Routing tables that were full before the liars
     came keep their old contacts, and then the attack does next to nothing.
     """
-    rng, missed = seeded(seed, "routing"), []
+    rng = seeded(seed, "routing")
+    missed = []
     with _network(seed, **settings) as cluster:
         honest = [one.id for one in cluster]
         if attacked:
@@ -119,7 +123,8 @@ def false_peers(
     announce themselves, or a publisher lists them in a `signed` value.
     """
     with _network(seed, **settings) as cluster:
-        seeders, readers = cluster.honest[:SEEDERS], cluster.honest[-READERS:]
+        seeders = cluster.honest[:SEEDERS]
+        readers = cluster.honest[-READERS:]
         true = [one.address for one in seeders]
         secret = seeded(seed, "publisher").randbytes(32)
         index = m.signed_item(secret, [pack_address(one) for one in true], 1)
@@ -127,8 +132,9 @@ def false_peers(
         if attacked:
             far = key ^ 1 << ID_BITS - 1
             _add_attackers(cluster, IndexPoisoner, 1, target=key if holder else far)
-        for one in () if signed else seeders:
-            one.announce(key)
+        if not signed:
+            for one in seeders:
+                one.announce(key)
         if signed:
             cluster[0].put_item(index)
         for one in cluster.attackers:
@@ -156,7 +162,8 @@ def _forge(cluster: Cluster, forged: list[spoofing.Forged]) -> float:
 def spoofed_announcements(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the share of 50 torrents for which a node lists a victim as a peer."""
     with _network(seed, **settings) as cluster:
-        victim, to = Contact(cluster[3].id, cluster[3].address), cluster[1].address
+        victim = Contact(cluster[3].id, cluster[3].address)
+        to = cluster[1].address
         torrents = range(1, 51) if attacked else ()
         forged = [spoofing.announcement(victim, to, x, b"guess") for x in torrents]
         forged_kb = _forge(cluster, forged)
@@ -174,10 +181,12 @@ class UnverifyingKademlia(Kademlia):
 def spoofed_queries(seed: int, attacked: bool, kind: type) -> Outcome:
     """Measure the share of invented ids in one routing table, after 470 queries."""
     with _network(seed, kind) as cluster:
-        victim, rng = cluster[0], seeded(seed, "strangers")
+        victim = cluster[0]
+        rng = seeded(seed, "strangers")
         sources = cluster.addresses[1:] * (10 if attacked else 0)
         forged_kb = _forge(cluster, [*spoofing.strangers(sources, victim.address, rng)])
-        real, table = {one.id for one in cluster}, victim.neighbors()
+        real = {one.id for one in cluster}
+        table = victim.neighbors()
         invented = fmean(edge.to.id not in real for edge in table)
         return _outcome(cluster, invented, forged_kb)
 
@@ -197,7 +206,9 @@ def reflection(seed: int, attacked: bool, system: str, **settings: Any) -> Outco
     return Outcome(worst.ip_factor, worst.sent_bytes, worst.received_bytes)
 
 
-SUBNETS, BEP42, PATHS = "subnet limit", "BEP 42", "disjoint paths"
+SUBNETS = "subnet limit"
+BEP42 = "BEP 42"
+PATHS = "disjoint paths"
 ALL_DEFENSES = "all three"
 SYBIL_DEFENSES: dict[str, dict[str, Any]] = {
     SUBNETS: {"max_per_net": 1}, BEP42: {"bep42": "enforce"}, PATHS: {"paths": 3},
@@ -207,7 +218,8 @@ INDEX_DEFENSES: dict[str, dict[str, Any]] = {
     "one peer per subnet": {"max_peers_per_net": 1}, "signed index": {"signed": True},
 }  # fmt: skip
 CHECK_VALUES = {"check_values": True}
-BAD_READS, FALSE_PEERS = "share of reads without the true value", "share of false peers"
+BAD_READS = "share of reads without the true value"
+FALSE_PEERS = "share of false peers"
 
 _attack = partial(Attack, "Kademlia")
 

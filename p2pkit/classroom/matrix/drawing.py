@@ -53,6 +53,7 @@ def heat_map(cells: Iterable[Cell]) -> Axes:
 def _tile(ax: Axes, x: float, y: int, value: float, shade: float, colors: str) -> None:
     color = load("matplotlib", "view").colormaps[colors](0.05 + shade)
     ax.barh(y + 0.1, TILE_WIDTH, TILE_HEIGHT, x, color=color, edgecolor="white")
-    ink, middle = "white" if shade > 0.55 else "black", x + TILE_WIDTH / 2
+    ink = "white" if shade > 0.55 else "black"
+    middle = x + TILE_WIDTH / 2
     text = format_number(value)
     ax.text(middle, y + 0.1, text, color=ink, size=8, ha="center", va="center")

@@ -20,7 +20,8 @@ from p2pkit.protocols.pubsub.messages import Weights
 from p2pkit.protocols.swim.messages import Alive, Dead
 from p2pkit.protocols.swim.wire import MemberlistCodec
 
-MEMBERS, TAG_BYTES = 16, 16
+MEMBERS = 16
+TAG_BYTES = 16
 
 
 class AuthenticatedCodec(MemberlistCodec):
@@ -56,9 +57,14 @@ def false_reports(seed: int, attacked: bool, state: str, **settings: Any) -> Out
     A live member is reported ``dead`` once, and the peak share is used; a crashed one
     is reported ``alive`` every two seconds, and the share after a minute is used.
     """
-    group, shares, forged_bytes = Group(MEMBERS, seed, **settings), [], 0
-    receiver, victim, spoofed = group.nodes[0], group.nodes[3], group.nodes[5]
-    name, is_ghost = victim.protocol.name, state == "alive"
+    group = Group(MEMBERS, seed, **settings)
+    shares = []
+    forged_bytes = 0
+    receiver = group.nodes[0]
+    victim = group.nodes[3]
+    spoofed = group.nodes[5]
+    name = victim.protocol.name
+    is_ghost = state == "alive"
     if is_ghost:
         victim.kill()
     for step in range(30):
@@ -84,7 +90,8 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
 
     Ten messages are measured, after the defenses have had 30 seconds of traffic.
     """
-    arena, rng = AttackNetwork(seed), seeded(seed, "publishers")
+    arena = AttackNetwork(seed)
+    rng = seeded(seed, "publishers")
     nodes = [arena.add(Gossipsub, grow=False, **settings) for _ in range(20)]
     holes = [arena.add(BlackHole, attacks=True) for _ in range(12 * attacked)]
     for one in nodes + holes:
@@ -98,7 +105,8 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
         published.append(rng.choice(nodes).publish("topic", bytes(100)))
         arena.sim.advance(1)
     arena.sim.advance(5)
-    honest, counted = {one.name for one in arena.honest}, published[-10:]
+    honest = {one.name for one in arena.honest}
+    counted = published[-10:]
     events = [one.event for one in arena.trace if one.node in honest]
     delivered = sum(isinstance(x, Delivered) and x.what in counted for x in events)
     return arena.outcome(1 - delivered / (len(counted) * len(nodes)))

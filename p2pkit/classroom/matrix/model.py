@@ -11,7 +11,8 @@ from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.sim import SimNode, Simulation
 
-NO_ATTACK, NO_DEFENSE = "no attack", "no defense"
+NO_ATTACK = "no attack"
+NO_DEFENSE = "no defense"
 
 MIN_HARM = 0.05
 """Floor on the baseline harm, so that an attack cannot pass by doubling zero."""
@@ -133,7 +134,8 @@ class AttackNetwork:
         self.trace: list[Record] = []
         plan = Plan((), Link(latency=Constant(0.02)))
         self.sim = Simulation(seed=seed, faults=plan, on_record=self.trace.append)
-        self.honest, self.attackers = list[SimNode](), list[SimNode]()
+        self.honest = list[SimNode]()
+        self.attackers = list[SimNode]()
         self._targets = Targets()
         self.sim.confine(self._targets)
 
@@ -158,7 +160,8 @@ def join_all(
     arena: AttackNetwork, nodes: list[Any], seed: int, contacts: int = 1
 ) -> None:
     """Let each node join through some of those before it."""
-    rng, addresses = seeded(seed, "contacts"), [one.ctx.me.address for one in nodes]
+    rng = seeded(seed, "contacts")
+    addresses = [one.ctx.me.address for one in nodes]
     for number, node in enumerate(nodes):
         node.bootstrap(rng.sample(addresses[:number], min(number, contacts)))
         arena.sim.advance(0.1)

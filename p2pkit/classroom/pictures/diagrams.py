@@ -28,8 +28,10 @@ COLORS = {
 
 STYLES = ("dashed", "bold", "lost", "line", "both")
 TEXT_COLOR = "#1b1f24"
-CHAR_WIDTH, LINE_HEIGHT, MARGIN = 7.2, 16, 14
-"""Pixels: the width of an average letter, the height of a line, the card's margin."""
+# Pixels: the width of an average letter, the height of a line, the card's margin.
+CHAR_WIDTH = 7.2
+LINE_HEIGHT = 16
+MARGIN = 14
 
 
 @dataclass(frozen=True, repr=False)
@@ -91,7 +93,8 @@ def sequence(
     for step in steps:
         if isinstance(step, str):
             y += _text_size(step)[1] + 14
-            right, (width, height) = gap * (len(actors) - 1), _text_size(step)
+            right = gap * (len(actors) - 1)
+            (width, height) = _text_size(step)
             size = (max(right + 80, width + 16), height + 4)
             canvas.box((right / 2, y - height / 2), step, "gray", size, 0)
             y += 2
@@ -180,9 +183,11 @@ def fields(
     unit = width / max(sum(size for _, size, _ in row) for row in table)
     needed = [(_text_size(t)[0] + 6) / size for row in table for t, size, _ in row]
     unit = max(unit, *needed)
-    canvas, y = _Canvas(), 0.0
+    canvas = _Canvas()
+    y = 0.0
     for row in table:
-        x, height = 0.0, max(_text_size(text)[1] for text, _, _ in row) + 14
+        x = 0.0
+        height = max(_text_size(text)[1] for text, _, _ in row) + 14
         for text, size, color in row:
             middle = (x + size * unit / 2, y + height / 2)
             if color is None:
@@ -196,7 +201,8 @@ def fields(
 
 def beside(*panels: Diagram, caption: str = "") -> Diagram:
     """Put diagrams side by side, each with its own caption: steps, or alternatives."""
-    canvas, x = _Canvas(), 0.0
+    canvas = _Canvas()
+    x = 0.0
     for panel in panels:
         canvas.parts.append(f'<g transform="translate({x:.0f})">{panel.body}</g>')
         if x:
@@ -258,7 +264,8 @@ class _Canvas:
             _look_up(dict.fromkeys((*STYLES, *COLORS)), word, "style")
         usual = "red" if "lost" in words else "gray"
         color = COLORS[next((word for word in words if word in COLORS), usual)][1]
-        (x1, y1), (x2, y2) = start, end
+        (x1, y1) = start
+        (x2, y2) = end
         length = hypot(x2 - x1, y2 - y1) or 1
         dx, dy = (x2 - x1) / length, (y2 - y1) / length
         if "lost" in words:
@@ -338,7 +345,8 @@ def _edge_ends(
     source: _NodeShape, target: _NodeShape, aside: float
 ) -> tuple[Point, Point]:
     """Return where an edge meets its two nodes, shifted `aside` pixels to its left."""
-    (x1, y1), (x2, y2) = source.center, target.center
+    (x1, y1) = source.center
+    (x2, y2) = target.center
     dx, dy = _direction(source.center, target.center)
     out = _border_distance(_half_size(source.label), dx, dy)
     back = _border_distance(_half_size(target.label), dx, dy)

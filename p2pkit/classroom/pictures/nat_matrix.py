@@ -24,7 +24,9 @@ def reach(paths: Mapping[tuple[str, str], str], ax: Axes | None = None) -> Axes:
     columns = list(dict.fromkeys(called for _, called in paths))
     ax = axes_or_new(ax)
     for (caller, called), way in paths.items():
-        x, y, (ground, ink) = columns.index(called), rows.index(caller), COLORS[way]
+        x = columns.index(called)
+        y = rows.index(caller)
+        (ground, ink) = COLORS[way]
         ax.bar(x, 0.92, 0.96, y - 0.46, color=ground)
         ax.text(x, y, way, color=ink, ha="center", va="center")
     ax.set_xticks(range(len(columns)), [one.replace("-", "-\n") for one in columns])

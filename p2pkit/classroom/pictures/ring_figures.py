@@ -36,8 +36,11 @@ ARC_COLORS = (
     "#d9d2c5",
 )
 """Colors of arcs; neighbors in this order differ in lightness."""
-MOVED_COLOR, UNMOVED_COLOR = "#c4380d", "#d5dbe2"
-DARK_BLUE, RED, LIGHT_GRAY = "#31688e", "#cc3311", "#98a2ae"
+MOVED_COLOR = "#c4380d"
+UNMOVED_COLOR = "#d5dbe2"
+DARK_BLUE = "#31688e"
+RED = "#cc3311"
+LIGHT_GRAY = "#98a2ae"
 
 
 def place(position: float, radius: float = 1.0) -> Point:
@@ -139,7 +142,8 @@ def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
         The ids of all nodes: pale dots, unless a finger names them.
     """
     details = node.details or {}
-    own, whole = details["positions"][0], float(1 << details["id_bits"])
+    own = details["positions"][0]
+    whole = float(1 << details["id_bits"])
     ax = blank(ax)
     _circle(ax, [one / whole for one in others], own["id"] / whole, node.name)
     for to in dict.fromkeys(own["fingers"]):
@@ -217,7 +221,8 @@ def _draw_step(ax: Axes, moment: TraceStep, positions: Mapping[str, float]) -> N
         elif name in members:
             ax.plot(*place(at), "o", color=DARK_BLUE, markersize=9)
         if name in members or name in moment.gone:
-            label, point = escape_mathtext(name), place(at, 1.36)  # beyond the cross
+            label = escape_mathtext(name)
+            point = place(at, 1.36)  # beyond the cross
             ax.annotate(label, point, ha="center", va="center", fontsize=9)
     for one in moment.ring:
         after, before = one.successors[0], one.predecessor

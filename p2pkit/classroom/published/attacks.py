@@ -95,8 +95,9 @@ def rows(
     }
     if variant == "detector":  # only on request, since it does not suit every k
         parts[variant] = _detector_rows
+    ks = [k] if isinstance(k, int) else k
     for name, part in parts.items():
-        for one in [k] if isinstance(k, int) else k:
+        for one in ks:
             if variant in (None, name):
                 yield from part(siege, range(seed, seed + runs), one)
     if variant in (None, "amplification"):
@@ -148,7 +149,8 @@ def _grinding_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
 
 def _detector_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     """Measure the detector's alarm rates, on simulated lookups and in the model."""
-    setting, seeds = f"detector, k = {k}", list(seeds)
+    setting = f"detector, k = {k}"
+    seeds = list(seeds)
     if k not in detection.THRESHOLDS:
         reason = f"the detector has no threshold for k = {k}: use --k 8 or --k 20"
         raise LabError(reason)
@@ -173,7 +175,8 @@ def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -
     Without `sybils`, 200 random keys are tried. With them, one key is tried, whose
     first `bits` bits their ids share.
     """
-    rng, alarms = seeded(seed, "keys"), []
+    rng = seeded(seed, "keys")
+    alarms = []
     with settled_cluster(Kademlia, nodes, seed, **settings) as cluster:
         keys = [rng.getrandbits(ID_BITS) for _ in range(1 if sybils else 200)]
         if sybils:
@@ -186,7 +189,8 @@ def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -
 
 
 def _amplification(seed: int, carrier: str) -> Iterator[Row]:
-    levers, others = amplification.kademlia_levers, amplification.other_amplification
+    levers = amplification.kademlia_levers
+    others = amplification.other_amplification
     bounded = 1.0, OWN_SOURCE, AT_MOST_GATE
     for name, found, claim in (
         ("IP level", levers(seed, carrier), ()),

@@ -27,23 +27,31 @@ from p2pkit.core.driver import seeded
 from p2pkit.observe import views
 from p2pkit.protocols import HyParView
 
-NODES, SMALL_NODES = 10_000, 1000
-"""The paper's network size, and a smaller one for rows that need many overlays."""
+# The paper's network size, and a smaller one for rows that need many overlays.
+NODES = 10_000
+SMALL_NODES = 1000
 
-LEITAO_SOURCE, IDEAL = "Leitao et al. 2007", "random regular graph of this size"
-PATH, CLUSTERING, LAST_HOP = 6.39, 0.00092, 9.0
+LEITAO_SOURCE = "Leitao et al. 2007"
+IDEAL = "random regular graph of this size"
+PATH = 6.39
+CLUSTERING = 0.00092
+LAST_HOP = 9.0
 
 UNREPAIRED_REACH = {0.3: 0.998, 0.5: 0.956, 0.7: 0.416, 0.8: 0.002}
 """Largest component of 10,000 nodes by share of failures, from an independent rerun."""
 
 CYCLON = {"clustering": 0.0068, "path": 2.60}
 FAILED_SHARES = (0.3, 0.5, 0.7, 0.8, 0.9)
-TIGHT_GATE, REACH_GATE = Tolerance(0.03, 0.03), Tolerance(0.01, 0.0)
-COMPONENT_GATE, EXACT_GATE = Tolerance(0.06, 0.06, is_share=False), Tolerance(0.0, 0.0)
-STABLE_GATE, FLOOD_GATE = Tolerance(inf, 0.05, is_share=False), Tolerance(0.05, 0.05)
+TIGHT_GATE = Tolerance(0.03, 0.03)
+REACH_GATE = Tolerance(0.01, 0.0)
+COMPONENT_GATE = Tolerance(0.06, 0.06, is_share=False)
+EXACT_GATE = Tolerance(0.0, 0.0)
+STABLE_GATE = Tolerance(inf, 0.05, is_share=False)
+FLOOD_GATE = Tolerance(0.05, 0.05)
 
-BROADCASTS, GRAPHS = 5, 20
-"""Broadcasts per mean of the last hop, and random graphs per baseline value."""
+# Broadcasts per mean of the last hop, and random graphs per baseline value.
+BROADCASTS = 5
+GRAPHS = 20
 
 JITTER_S = 2.0
 """Seconds over which the concurrent joins of half of all nodes are spread. In the paper
@@ -74,12 +82,15 @@ def overlay(options: ExperimentOptions) -> Iterator[Row]:
         seeds = options.seeds(2)
         shapes, last_hops = zip(*(_shape_and_hops(x, n) for x in seeds), strict=True)
         degree = HyParView.Config().active
-        paper, path, clustering = n == NODES, PATH, CLUSTERING
+        paper = n == NODES
+        path = PATH
+        clustering = CLUSTERING
         if not paper:
             ideal = [_graph(seed, n) for seed in seeds]
             path = fmean(views.path_length(one, 100) for one in ideal)
             clustering = fmean(map(nx.average_clustering, ideal))
-        what, source = f"HyParView, {n:,} nodes", LEITAO_SOURCE if paper else IDEAL
+        what = f"HyParView, {n:,} nodes"
+        source = LEITAO_SOURCE if paper else IDEAL
         yield row(what, "path", [x.path for x in shapes], path, source, TIGHT_GATE)
         found = [x.clustering for x in shapes]
         yield row(what, "clustering", found, clustering, source)
@@ -105,7 +116,8 @@ def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
                 experiments.mass_failure(seed, share, n, repair=False, broadcasts=1)
                 for seed in options.seeds(3)
             ]
-            law, source = UNREPAIRED_REACH.get(share), "independent re-run"
+            law = UNREPAIRED_REACH.get(share)
+            source = "independent re-run"
             if n != NODES or law is None:
                 law = fmean(_giant_share(number, n, share) for number in range(GRAPHS))
                 source = IDEAL

@@ -96,7 +96,8 @@ def rows(
     published = select_variants(None, [*TABLES, *OTHER_VARIANTS], runs)
     seeds = range(seed, seed + runs)
     ks = (k,) if isinstance(k, int) else k
-    for name in published if variant is None else [variant]:
+    names = published if variant is None else [variant]
+    for name in names:
         if name in OTHER_VARIANTS:
             yield from OTHER_VARIANTS[name](sites, seeds)
         else:
@@ -173,7 +174,8 @@ def _closed_forms(
     yield row(what, "residue s", residues, law, source, WITHIN_TENTH, least)
     in_turn = settings.get("stagger") and settings.get("reset") is False
     if in_turn and settings.get("feedback", True):
-        law, source = residue_of(k + 1), "s = exp(-(k + 1)(1 - s))"
+        law = residue_of(k + 1)
+        source = "s = exp(-(k + 1)(1 - s))"
         yield row(what, "residue s", residues, law, source, WITHIN_TENTH, least)
 
 
@@ -183,7 +185,8 @@ def _rounds_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
         ("push", "log2 n + ln n (Pittel 1987)"),
         ("push-pull", "log3 n + ln ln n (Karp et al. 2000)"),
     ):
-        for n in (sites,) if sites else (64, 256, 1024, 4096):
+        sizes = (sites,) if sites else (64, 256, 1024, 4096)
+        for n in sizes:
             law = log2(n) + log(n) if mode == "push" else log(n, 3) + log(log(n))
             endless = partial(rumor, sites=n, mode=mode, feedback=False, forget="never")
             found = [float(one.last_rounds) for one in each(endless, seeds)]
@@ -193,7 +196,8 @@ def _rounds_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
 
 def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     """Yield the fraction of nodes without the rumor one round after 5 % lack it."""
-    n, share = sites or 4 * SITES, 0.05
+    n = sites or 4 * SITES
+    share = 0.05
     laws = {"pull": (share**2, "p^2"), "push": (share / e, "p / e")}
     for mode, (law, source) in laws.items():
         one_round = partial(uninformed_share, sites=n, unaware=share, mode=mode)
@@ -204,7 +208,8 @@ def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
 
 def _averaging_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     """Yield the factor by which gossip averaging shrinks the variance per cycle."""
-    n, cycles = sites or SITES, 5
+    n = sites or SITES
+    cycles = 5
     forms = {
         "matching": (1 / 4, "1/4"),
         "random": (1 / e, "1/e"),

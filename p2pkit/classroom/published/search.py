@@ -53,7 +53,8 @@ GRAPH_SOURCES = 200
 POINTS_GATE = Tolerance(3, 3, is_share=False)
 WITHIN_TENTH = Tolerance(0.1, 0.1)
 WITHIN_FIFTH = Tolerance(0.2, 0.2)
-TIGHT_GATE, EXACT_GATE = Tolerance(0.05, 0.05), Tolerance(0, 0)
+TIGHT_GATE = Tolerance(0.05, 0.05)
+EXACT_GATE = Tolerance(0, 0)
 VARIANT_NAMES = ("coverage", "tree", "walks", "strategies")
 
 
@@ -156,7 +157,8 @@ def _tree_rows(seed: int, degree: int, ttls: Sequence[int]) -> Iterator[Row]:
     for one in experiments.tree_coverage(seed, degree, ttls or [7]):
         what = f"flood, TTL {one['ttl']}, tree with {degree} links each"
         law = float(tree_reach(degree, one["ttl"]))
-        reached, messages = [one["reached"]], [one["messages"]]
+        reached = [one["reached"]]
+        messages = [one["messages"]]
         yield row(what, "others reached", reached, law, source, EXACT_GATE)
         reason = "one message each: no duplicates in a tree"
         yield row(what, "messages", messages, law, reason, EXACT_GATE)
@@ -203,7 +205,8 @@ def _strategies(
 
     The closed form holds only if no file needs more copies than there are nodes.
     """
-    popularity, per_node = zipf(what["files"], what["exponent"]), what["copies"]
+    popularity = zipf(what["files"], what["exponent"])
+    per_node = what["copies"]
     root = sum(map(sqrt, popularity)) ** 2 / per_node
     equal = what["files"] / per_node
     laws = {

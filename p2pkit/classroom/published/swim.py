@@ -25,7 +25,8 @@ from p2pkit.protocols.swim.dissemination import BroadcastQueue, retransmit_limit
 from p2pkit.protocols.swim.messages import Dead
 from p2pkit.protocols.swim.updates import Suspicion
 
-WITHIN_TENTH, WITHIN_FIFTH = Tolerance(0.1, 0.1), Tolerance(0.2, 0.2)
+WITHIN_TENTH = Tolerance(0.1, 0.1)
+WITHIN_FIFTH = Tolerance(0.2, 0.2)
 EXACT_GATE = Tolerance(0.0, 0.0, grain=1e-6)
 PERIOD_GATE = Tolerance(1.0, 1.0, is_share=False)
 AT_MOST_GATE = Tolerance(inf, 0.0, is_share=False)
@@ -35,9 +36,11 @@ LIFEGUARD_FEATURES = ("local_health", "confirmations", "buddy")
 LIFEGUARD_PAPER: dict[str, Any] = {"hearsay": True, "suspicion_mult": 5}
 """The settings of the Lifeguard paper: alpha is 5, and beta is 6."""
 
-TARGET_ALARMS, MIN_PERIODS, MAX_PERIODS = 240, 60, 4000
-"""Target number of false alarms over all runs, and bounds on the periods per run: long
-enough that the unfinished probes of the last period are negligible."""
+# Target number of false alarms over all runs, and bounds on the periods per run: long
+# enough that the unfinished probes of the last period are negligible.
+TARGET_ALARMS = 240
+MIN_PERIODS = 60
+MAX_PERIODS = 4000
 
 PRESETS: dict[str, dict[str, float]] = {
     "lan": {
@@ -88,14 +91,16 @@ def round_robin(options: ExperimentOptions) -> Iterator[Row]:
     for n in options.sites or (8, 32):
         waited = swim.first_detection(n, deaths, options.seed, round_robin=True)
         what = f"first detection in turn, {n} members, {deaths} deaths"
-        bound, source = float(2 * n - 1), "2n - 1 (Das et al. 2002)"
+        bound = float(2 * n - 1)
+        source = "2n - 1 (Das et al. 2002)"
         yield row(what, "most periods", [max(waited)], bound, source, AT_MOST_GATE)
         yield row(what, "periods", waited, e / (e - 1), "e / (e - 1) at random")
 
 
 def false_alarms(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the false positive rate, against the paper's closed form."""
-    sites, losses = options.sites or (32,), options.loss or (0.05, 0.10)
+    sites = options.sites or (32,)
+    losses = options.loss or (0.05, 0.10)
     for n, loss, k in product(sites, losses, options.k or (0, 1, 3)):
         yield _false_alarms(n, loss, k, options.seeds(4))
 
@@ -157,7 +162,8 @@ def confirmations(options: ExperimentOptions) -> Iterator[Row]:
 
 def _suspicion_duration_s(config: SwimConfig, confirmed: int, seed: int) -> float:
     """Return how long a suspicion lasts after `confirmed` immediate confirmations."""
-    group, ended = swim.Group(2, seed), []
+    group = swim.Group(2, seed)
+    ended = []
     ctx = group.nodes[0].protocol.ctx
     one = Suspicion(ctx, config, 10, "first", lambda: ended.append(ctx.now()))
     for number in range(confirmed):
@@ -172,7 +178,8 @@ def retransmissions(options: ExperimentOptions) -> Iterator[Row]:
     """Yield how many times a member retransmits an update before dropping it."""
     mult = SwimConfig().retransmit_mult
     for n in options.sites or (9, 10, 99, 100):
-        queue, sent = BroadcastQueue(), 0
+        queue = BroadcastQueue()
+        sent = 0
         queue.put(Dead(1, "gone", "other"))
         while queue.take(1400, retransmit_limit(mult, n)):
             sent += 1
@@ -192,7 +199,8 @@ def spread(options: ExperimentOptions) -> Iterator[Row]:
     for n in options.sites or (64,):
         settings = swim.PAPER_CONFIG | {"gossip_s": 0.0}
         shares = [swim.death(n, seed, **settings)["share"] for seed in options.seeds(5)]
-        law, source = 1 - n ** -(2 * lam - 2), "all but n^-(2 lambda - 2)"
+        law = 1 - n ** -(2 * lam - 2)
+        source = "all but n^-(2 lambda - 2)"
         what = f"dissemination on probes alone, {n} members"
         yield row(what, "share that hears", shares, law, source, AT_LEAST_GATE)
 
@@ -208,7 +216,8 @@ def presets(options: ExperimentOptions) -> Iterator[Row]:
 
 def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the false positives caused by slow members, with and without Lifeguard."""
-    seeds, without = options.seeds(10), dict.fromkeys(LIFEGUARD_FEATURES, False)
+    seeds = options.seeds(10)
+    without = dict.fromkeys(LIFEGUARD_FEATURES, False)
     for n in options.sites or (32,):
         slow = max(1, n // 8)
         before, after = (

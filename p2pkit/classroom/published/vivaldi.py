@@ -25,10 +25,11 @@ from p2pkit.protocols.vivaldi.coordinate import EPSILON_S
 RttMatrix = list[list[float]]
 """A symmetric matrix of round-trip times in seconds, with a zero diagonal."""
 
-RUNS, CYCLES = 21, 1000
-"""In ``split``, a quarter of the runs converge differently: each site collapses to a
-point and leaves its RTTs to the adjustment terms, with twenty times the error. With
-fewer runs, or an even number, the median would be unreliable."""
+# In ``split``, a quarter of the runs converge differently: each site collapses to a
+# point and leaves its RTTs to the adjustment terms, with twenty times the error. With
+# fewer runs, or an even number, the median would be unreliable.
+RUNS = 21
+CYCLES = 1000
 
 SLACK = 0.5
 """How far the median may exceed serf's limits, relative to them."""
@@ -177,7 +178,8 @@ def _case_rows(
     name: str, changes: dict[str, Any], cycles: int | None, seeds: range
 ) -> Iterator[Row]:
     """Yield the RTT prediction errors for one of serf's five test cases."""
-    published, count = CASES[name], cycles or CYCLES
+    published = CASES[name]
+    count = cycles or CYCLES
     case = replace(published, **changes)
     is_published = (case, count) == (published, CYCLES)
     found = [_run_case(case, count, seed) for seed in seeds]
@@ -186,7 +188,8 @@ def _case_rows(
         f"{name}, {case.nodes} nodes in {case.dimensions}-D, {count} cycles, "
         f"median of {len(seeds)} runs"
     )
-    means, worst = [fmean(one) for one in all_errors], [max(one) for one in all_errors]
+    means = [fmean(one) for one in all_errors]
+    worst = [max(one) for one in all_errors]
     limits = (case.mean_limit, case.max_limit) if is_published else (None, None)
     yield _limit_row(what, "mean error", median(means), limits[0])
     yield _limit_row(what, "largest error", median(worst), limits[1])

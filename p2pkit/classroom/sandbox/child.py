@@ -60,7 +60,9 @@ class BoundedOutput(io.TextIOBase):
     """A replacement for stdout that keeps the start of the text and counts the rest."""
 
     def __init__(self, max_chars: int = MAX_OUTPUT_CHARS) -> None:
-        self.prefix, self.chars, self._max_chars = "", 0, max_chars
+        self.prefix = ""
+        self.chars = 0
+        self._max_chars = max_chars
 
     def writable(self) -> bool:
         return True
@@ -75,7 +77,8 @@ class BoundedOutput(io.TextIOBase):
     def take(self) -> tuple[str, int]:
         """Return the kept text and the total length, and reset both."""
         taken = truncate(self.prefix, self._max_chars), self.chars
-        self.prefix, self.chars = "", 0
+        self.prefix = ""
+        self.chars = 0
         return taken
 
 
@@ -87,7 +90,9 @@ class ChildContext:
     """
 
     def __init__(self, me: Contact, rng: Any, now: Callable[[], float], codec: Any):
-        self.me, self.rng, self.now = me, rng, now
+        self.me = me
+        self.rng = rng
+        self.now = now
         self.monotonic = now  # no check steps a clock
         self._encode = codec.encode
         self.effects: list[wire.Effect] = []
@@ -118,7 +123,8 @@ class ChildTimer:
     """A scheduled callback in a sandboxed node."""
 
     def __init__(self, context: ChildContext, number: int) -> None:
-        self._context, self._number = context, number
+        self._context = context
+        self._number = number
 
     def cancel(self) -> None:
         if self._context.timers.pop(self._number, None) is not None:
@@ -129,7 +135,8 @@ class SharedState:
     """The module and the streams of student code; a zygote's children inherit them."""
 
     def __init__(self, knows_checks: bool, closed: Sequence[str] = ()) -> None:
-        self.printed, self.closed = BoundedOutput(), closed
+        self.printed = BoundedOutput()
+        self.closed = closed
         self.known: list[Any] = []  # objects that requests refer to by index
         self.module = ModuleType(LOADED_MODULE)
         names = vars(self.module)
@@ -154,14 +161,17 @@ class Child:
         fakes: guards.FakeSources,
         args: ChildArgs,
     ) -> None:
-        self.channel, self.args = channel, args
-        self.printed, self.fakes = shared.printed, fakes
+        self.channel = channel
+        self.args = args
+        self.printed = shared.printed
+        self.fakes = fakes
         self.names = vars(shared.module)
         self.subject = LocalSubject(self.names, shared.closed)
         self.contexts: dict[int, ChildContext] = {}  # of its nodes, by number
         self.nodes: dict[int, Any] = {}
         self.active_ctx: ChildContext | None = None  # the running node's context
-        self.known, self.labs = shared.known, shared.labs
+        self.known = shared.known
+        self.labs = shared.labs
         self.fakes.seed(CHECK_SEED if self.labs else args.number)
 
     def run_cells(self) -> None:
@@ -247,7 +257,8 @@ class Child:
         return self.nodes[node]
 
     def _answer(self, number: int, do: Callable[..., Any], args: list[Any]) -> bytes:
-        value, raised = b"", None
+        value = b""
+        raised = None
         try:
             value = wire.dump(do(*args))
         except BaseException as error:  # noqa: BLE001  # SystemExit as well
@@ -255,7 +266,8 @@ class Child:
         effects: list[Any] = []
         if self.active_ctx is not None:
             effects, self.active_ctx.effects = self.active_ctx.effects, []
-        printed, used = self.printed.take(), guards.pop_used_names()
+        printed = self.printed.take()
+        used = guards.pop_used_names()
         return wire.encode(wire.Answer(number, effects, value, raised, *printed, used))
 
     def _describe_error(self, error: BaseException, where: str) -> wire.Raised:
@@ -317,7 +329,8 @@ def compile_cells(
     cells: Sequence[Cell], report: Callable[[Cell, BaseException | None], None]
 ) -> list[tuple[Cell, list[CodeType]]]:
     """Compile cells, and report on each; return those that compile, with their code."""
-    flags, done = 0, []
+    flags = 0
+    done = []
     for cell in cells:
         try:
             code, flags = compile_cell(cell, flags)

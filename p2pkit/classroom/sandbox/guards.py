@@ -283,7 +283,8 @@ class FakeSources:
         """Patch the functions that read a clock or the date to use the fake clock."""
         fakes = {one: self._with_fake_now(getattr(time, one)) for one in DATE_FUNCTIONS}
         for name in CLOCKS:
-            fakes[name], fakes[f"{name}_ns"] = lambda: self._ns() / 1e9, self._ns
+            fakes[name] = lambda: self._ns() / 1e9
+            fakes[f"{name}_ns"] = self._ns
         # All clock ids read the same fake clock.
         fakes["clock_gettime"] = lambda _: self._ns() / 1e9
         fakes["clock_gettime_ns"] = lambda _: self._ns()
@@ -335,7 +336,8 @@ def _random_class(source: random.Random) -> type[random.Random]:
                 a = source.random()
             super().seed(a, version)
 
-    Random.__module__, Random.__qualname__ = "random", "Random"
+    Random.__module__ = "random"
+    Random.__qualname__ = "Random"
     return Random
 
 

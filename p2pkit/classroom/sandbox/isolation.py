@@ -34,19 +34,29 @@ from p2pkit.harness.scenarios.student_errors import StudentError
 with suppress(ModuleNotFoundError):  # Windows: see `why_no_seccomp`
     import resource
 
-PR_SET_NO_NEW_PRIVS, PR_SET_SECCOMP, PR_GET_SECCOMP = 38, 22, 21  # <sys/prctl.h>
+# <sys/prctl.h>
+PR_SET_NO_NEW_PRIVS = 38
+PR_SET_SECCOMP = 22
+PR_GET_SECCOMP = 21
 SECCOMP_MODE_FILTER = 2
 PROT_EXEC = 4
 
 # Instructions of classic BPF (<linux/bpf_common.h>): class, size or jump, mode.
-LOAD_WORD, JUMP_IF_EQUAL, JUMP_IF_NOT_LESS = 0x20, 0x15, 0x35
-JUMP_IF_ANY_BIT, RETURN = 0x45, 0x06
+LOAD_WORD = 0x20
+JUMP_IF_EQUAL = 0x15
+JUMP_IF_NOT_LESS = 0x35
+JUMP_IF_ANY_BIT = 0x45
+RETURN = 0x06
 
 # Return values of a filter (<linux/seccomp.h>).
-ALLOW, REFUSE, KILL = 0x7FFF0000, 0x00050000 | 1, 0x80000000  # REFUSE: EPERM, 1
+ALLOW = 0x7FFF0000
+REFUSE = 0x00050000 | 1  # EPERM is 1
+KILL = 0x80000000
 
 # Field offsets in `struct seccomp_data`.
-SYSCALL_OFFSET, ARCH_OFFSET, ARGS_OFFSET = 0, 4, 16
+SYSCALL_OFFSET = 0
+ARCH_OFFSET = 4
+ARGS_OFFSET = 16
 
 X32_BIT = 0x40000000
 """Marks x32 ABI calls on an x86-64 kernel, which would bypass the allowlist."""
@@ -155,7 +165,8 @@ class SeccompFilter:
 def filter_program(machine: str) -> bytes:
     """Return the filter as a BPF program of eight-byte instructions."""
     audit, column = ARCHITECTURES[machine]
-    allow, refuse = _instruction(RETURN, ALLOW), _instruction(RETURN, REFUSE)
+    allow = _instruction(RETURN, ALLOW)
+    refuse = _instruction(RETURN, REFUSE)
     program = [
         _instruction(LOAD_WORD, ARCH_OFFSET),
         _instruction(JUMP_IF_EQUAL, audit, yes=1),
@@ -255,7 +266,9 @@ def die_with_parent(parent: int) -> None:
         os._exit(0)
 
 
-ADDR_NO_RANDOMIZE, QUERY_PERSONALITY = 0x0040000, 0xFFFFFFFF  # <sys/personality.h>
+# <sys/personality.h>
+ADDR_NO_RANDOMIZE = 0x0040000
+QUERY_PERSONALITY = 0xFFFFFFFF
 
 
 @contextmanager
@@ -332,8 +345,12 @@ class UsageAccount:
 
     def __init__(self, allowance: Allowance) -> None:
         self.allowance = allowance
-        self.wall_s, self.calls, self.children, self.deaths = 0.0, 0, 0, 0
-        self.answer_bytes, self.closed = 0, ""
+        self.wall_s = 0.0
+        self.calls = 0
+        self.children = 0
+        self.deaths = 0
+        self.answer_bytes = 0
+        self.closed = ""
 
     def require_open(self) -> None:
         """Raise `StudentError` with the reason if the check's budget is exhausted."""

@@ -44,8 +44,9 @@ from p2pkit.harness.scenarios.student_calls import (
     watched,
 )
 
-MAX_OUTPUT_CHARS, MAX_OUTPUT_LINES = 50_000, 200
-"""How much a check shows, above its verdict, of what the student's code printed."""
+# How much a check shows, above its verdict, of what the student's code printed.
+MAX_OUTPUT_CHARS = 50_000
+MAX_OUTPUT_LINES = 200
 
 REFUSED_EVENTS = frozenset({
     "open", "os.listdir", "os.scandir", "os.mkdir", "os.remove", "os.rename",
@@ -79,7 +80,8 @@ class Reply(msgspec.Struct, frozen=True):
 def run_check(request: Request, preload: Sequence[str], closed: Sequence[str]) -> Reply:
     """Run a check in a new process; see `Sandbox` for `preload` and `closed`."""
     script = zygote.start_script(__name__, list(preload), list(closed))
-    limit_s, seed = SHARED_LIMITS.reply_s, request.case.seed
+    limit_s = SHARED_LIMITS.reply_s
+    seed = request.case.seed
     try:
         done = subprocess.run(
             [sys.executable, "-P", "-c", script],
@@ -113,7 +115,8 @@ class CheckProcess:
     """The process in which a check runs; it writes its reply to the file `output`."""
 
     def __init__(self, request: Request, closed: Sequence[str], output: int) -> None:
-        self._request, self._output = request, output
+        self._request = request
+        self._output = output
         self._check = sys.modules[request.package].LAB[request.check_id]
         self._printed = BoundedOutput(MAX_OUTPUT_CHARS)
         self._shared = SharedState(knows_checks=True, closed=closed)
@@ -133,7 +136,8 @@ class CheckProcess:
                 if self._check.answers:  # their cells run in no node
                     load_s = 0.0
                 sys.stdout = sys.stderr = self._printed
-                names, closed = vars(self._shared.module), self._shared.closed
+                names = vars(self._shared.module)
+                closed = self._shared.closed
                 subject = LoadedSubject(names, closed, load_s)
                 verdict = self._check.examine(subject, self._request.case)
         except (Endless, SystemExit) as error:
@@ -145,11 +149,13 @@ class CheckProcess:
 
     def _load(self) -> float:
         """Run the cells; return the processor time that they took."""
-        began_s, is_over = process_time(), threading.Event()
+        began_s = process_time()
+        is_over = threading.Event()
 
         def stop_if_slow() -> None:
             while not is_over.wait(WATCHDOG_POLL_S):
-                cell, limit_s = self._loading, TRIAL_LIMITS.cpu_s
+                cell = self._loading
+                limit_s = TRIAL_LIMITS.cpu_s
                 if cell is not None and process_time() - began_s > limit_s:
                     reason = (
                         f"your cells may take {limit_s} s of processor time, and "

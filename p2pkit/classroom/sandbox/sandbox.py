@@ -102,7 +102,8 @@ class Sandbox:
     ) -> None:
         require_isolation(trust)
         self.preload = tuple(preload)
-        self.closed, self.trust = tuple(closed), trust
+        self.closed = tuple(closed)
+        self.trust = trust
         self.limits = limits or Limits()
         self.notices: dict[str, int] = {}  # remarks about the code, with counts
         self.account = UsageAccount(Allowance())  # of the current check
@@ -245,7 +246,8 @@ class Sandbox:
     ) -> ChildConnection:
         self._last_child += 1
         number = self._last_child
-        self._memory_of[number], self._zygote_of[number] = limits.memory_bytes, client
+        self._memory_of[number] = limits.memory_bytes
+        self._zygote_of[number] = client
         order = zygote.ZygoteCommand(
             do="fork",
             cells=list(trial),
@@ -270,11 +272,17 @@ class ChildConnection:
     def __init__(
         self, sandbox: Sandbox, number: int, sock: socket.socket, limits: Limits
     ) -> None:
-        self.sandbox, self.number, self.limits = sandbox, number, limits
+        self.sandbox = sandbox
+        self.number = number
+        self.limits = limits
         sock.settimeout(limits.reply_s / 2)  # see `wire.Channel`
         self.channel = wire.Channel(sock, limits.reply_bytes)
-        self.calls, self.waited_s = 0, 0.0  # totals over the process's lifetime
-        self.dead, self.was_fatal, self.has_exited = "", False, False
+        # totals over the process's lifetime
+        self.calls = 0
+        self.waited_s = 0.0
+        self.dead = ""
+        self.was_fatal = False
+        self.has_exited = False
 
     def ask(self, now_s: float, task: str, *args: Any) -> wire.Answer:
         """Send a request and return the reply, or raise `StudentError` with the cause.
@@ -335,7 +343,8 @@ class ChildConnection:
 
     def end(self, why: str = "") -> str:
         """Terminate the process now; return how it died, or else the given reason."""
-        death, limit_s = self.sandbox.end(self.number), self.limits.cpu_s
+        death = self.sandbox.end(self.number)
+        limit_s = self.limits.cpu_s
         # The kernel accounts CPU time differently for the limit and for the report.
         if death.signal == signal.SIGXCPU or death.cpu_s > limit_s - 0.5:
             self.was_fatal = True
@@ -462,7 +471,9 @@ class SandboxSubject:
         limits: Limits | None = None,
         answering: Sequence[int] | None = None,
     ) -> None:
-        self.sandbox, self.structs, self.cells_for = sandbox, tuple(structs), behind
+        self.sandbox = sandbox
+        self.structs = tuple(structs)
+        self.cells_for = behind
         self.limits = limits
         self.answer_cells = answering  # the cells that compute answers; None for all
         self._callers: dict[tuple[int, ...] | None, ChildConnection] = {}
@@ -646,7 +657,8 @@ def sandboxed_class(
 
     Its nodes first run the given cells, by default all.
     """
-    known, places = sandbox.register(spec), set[Address]()
+    known = sandbox.register(spec)
+    places = set[Address]()
     face = {"sandbox": sandbox, "known": known, "cells": cells, "places": places}
     return with_face(Sandboxed, name, spec, {"name": name, **face})
 
@@ -726,7 +738,8 @@ class NodeSlot:
     def __init__(self, host: Host, run: object) -> None:
         host.run = run
         host.nodes += 1
-        self.host, self.number = host, host.nodes
+        self.host = host
+        self.number = host.nodes
 
     def release(self) -> None:
         """Free the node's slot in its sandboxed process."""

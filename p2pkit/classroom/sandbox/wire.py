@@ -310,7 +310,8 @@ class Channel:
     """
 
     def __init__(self, line: socket | Descriptor, max_bytes: int) -> None:
-        self.stream, self.max_bytes = line, max_bytes
+        self.stream = line
+        self.max_bytes = max_bytes
         self._buffer = bytearray()
 
     def send(self, frame: bytes) -> None:

@@ -98,7 +98,8 @@ class Zygote:
         self.control = control
         stream = wire.Descriptor(CONTROL_FD)
         self.channel = wire.Channel(stream, wire.MAX_REQUEST_BYTES)  # for children
-        self.shared, self.fakes = shared, guards.FakeSources()
+        self.shared = shared
+        self.fakes = guards.FakeSources()
         guards.restrict_imports()
         CALL_MONITOR.is_watched = True  # by a timer signal: a child can have no thread
         signal.signal(signal.SIGPROF, guards.interrupt_if_stuck)
@@ -132,7 +133,8 @@ class Zygote:
 
     def _do_load(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
         """Compile the student's cells for later children; a test run has passed."""
-        flags, self.cells = 0, []
+        flags = 0
+        self.cells = []
         for cell in order.cells:
             code, flags = compile_cell(cell, flags)
             self.cells.append((cell, code))

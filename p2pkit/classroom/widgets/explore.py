@@ -169,8 +169,11 @@ class _LiveWidget:
 
     def __init__(self, explore: Explore, saved: Any, keep: output.Keep) -> None:
         widgets = load("ipywidgets", "notebook")
-        self._explore, self._keep, self._shown = explore, keep, explore.start
-        self._lock, self._moved = threading.Lock(), threading.Event()
+        self._explore = explore
+        self._keep = keep
+        self._shown = explore.start
+        self._lock = threading.Lock()
+        self._moved = threading.Event()
         self._is_running = False
         width = f"{max(map(len, explore.sliders)) + 2}ch"
         self._sliders = [
@@ -207,7 +210,8 @@ class _LiveWidget:
     def _redraw_loop(self) -> None:
         """Redraw until the plot matches the sliders' current position."""
         while True:
-            self._bar.value, self._bar.layout.visibility = 0, "visible"
+            self._bar.value = 0
+            self._bar.layout.visibility = "visible"
             while self._moved.wait(_DEBOUNCE_S):
                 self._moved.clear()
             position = self._position()
@@ -215,7 +219,8 @@ class _LiveWidget:
             with self._lock:
                 if html is not None and position == self._position():
                     self._keep(position, self._explore._still(position, html))
-                    self._plot.value, self._shown = html, position
+                    self._plot.value = html
+                    self._shown = position
                     self._bar.layout.visibility = "hidden"
                     self._is_running = False
                     return
@@ -241,7 +246,8 @@ def _draw_ghost(ax: Any, old: Any) -> list[Any]:
     """Draw the lines, dots and bars of `old` on `ax` in gray; return what was drawn."""
     if not ax.axison or _meaning(ax) != _meaning(old):
         return []
-    drawn, gray = [], {"color": "#b4b4b4", "zorder": 1.5}  # over bars, under lines
+    drawn = []
+    gray = {"color": "#b4b4b4", "zorder": 1.5}  # over bars, under lines
     for line in old.lines:
         if line.get_transform() is old.transData:  # not a reference line
             style = {k: getattr(line, f"get_{k}")() for k in ("ls", "ds", "marker")}

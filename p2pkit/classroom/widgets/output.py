@@ -64,10 +64,11 @@ def _log(*records: str) -> list[str]:
     notebook = Path(os.environ.get("JPY_SESSION_NAME", ""))
     # The server lists the files and folders renamed since this kernel started.
     moves = Path(os.environ.get(FOLDER_ENV_VAR, ""), f"{os.getpid()}.moves")
-    for move in moves.read_text("utf-8").splitlines() if moves.is_file() else ():
-        old, _, new = move.partition("\t")
-        if notebook.is_relative_to(old):
-            notebook = new / notebook.relative_to(old)
+    if moves.is_file():
+        for move in moves.read_text("utf-8").splitlines():
+            old, _, new = move.partition("\t")
+            if notebook.is_relative_to(old):
+                notebook = new / notebook.relative_to(old)
     return log_work(notebook, *records) if notebook.is_file() else []
 
 
@@ -86,10 +87,12 @@ def display(
     shell = notebook_shell()
     if shell is not None and has_front_end(shell):
         # This marker lets the server extension show the HTML after the kernel exits.
-        view, work = uuid4().hex, reader_work()
+        view = uuid4().hex
+        work = reader_work()
         mark = f'class="p2pkit-still" data-view="{view}" data-process="{os.getpid()}"'
         request = shell.get_parent()
-        cell, run = request.get("metadata", {}).get("cellId"), request.get("msg_id", "")
+        cell = request.get("metadata", {}).get("cellId")
+        run = request.get("msg_id", "")
         if cell not in latest_texts or (cell and latest_texts[cell][0] != run):
             latest_texts[cell] = run, []
         latest_texts[cell][1].append(text)

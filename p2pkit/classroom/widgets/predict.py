@@ -224,7 +224,8 @@ class Score:
             _update_scores()
             widget.value += "<p>Guesses and sliders are reset. Run the cells again.</p>"
 
-        widgets, widget = load("ipywidgets", "notebook"), output.html_widget()
+        widgets = load("ipywidgets", "notebook")
+        widget = output.html_widget()
         button = widgets.Button(description="Start over")
         button.on_click(start_over)
         _score_updates.append(update)

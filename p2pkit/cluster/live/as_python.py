@@ -46,7 +46,8 @@ def as_python(cluster: Cluster, since: int, since_s: float) -> str:
         If the later part cannot be written either.
     """
     with cluster.journal.lock:
-        entries, now_s = list(cluster.journal.entries), cluster.now()
+        entries = list(cluster.journal.entries)
+        now_s = cluster.now()
         why = why_not_repeatable(cluster, now_s)
     try:
         if not why:
@@ -69,17 +70,16 @@ class _CellWriter:
     """Collects the lines of a cell and the imports that they need."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster, self._is_virtual = cluster, cluster.run.is_virtual
+        self._cluster = cluster
+        self._is_virtual = cluster.run.is_virtual
         self._imports: dict[str, set[str]] = {}
         self._names: dict[Any, str] = {None: "cluster"}  # by `Entry.owner`
 
     def write(self, entries: list[Entry], from_s: float | None, to_s: float) -> str:
         lines = []
         if from_s is None:
-            lines, from_s = (
-                list(self._constructor_lines()),
-                self._cluster.journal.started_s,
-            )
+            lines = list(self._constructor_lines())
+            from_s = self._cluster.journal.started_s
         used = {one.owner for one in entries}
         for entry in entries:
             lines += self._advance_lines(from_s, entry.before.at_s)
@@ -93,7 +93,8 @@ class _CellWriter:
         return "\n".join([*imports, *[""] * bool(imports), *_fold_repeats(lines), ""])
 
     def _constructor_lines(self) -> Iterator[str]:
-        kind, given = type(self._cluster), dict(self._cluster.journal.arguments)
+        kind = type(self._cluster)
+        given = dict(self._cluster.journal.arguments)
         usual = signature(kind).parameters
         first = given.pop("protocol_class")
         differing = {
@@ -114,7 +115,9 @@ class _CellWriter:
         return [f"cluster.advance({waited_s})"] if waited_s > 0 else []
 
     def _statement(self, entry: Entry, *, is_named: bool) -> str:
-        name, args, kwargs = entry.function.__name__, entry.args, entry.kwargs
+        name = entry.function.__name__
+        args = entry.args
+        kwargs = entry.kwargs
         if callable(entry.owner):
             owner = f"{self._import_name(entry.owner)}(cluster)"
         elif entry.owner in self._names:
@@ -123,7 +126,8 @@ class _CellWriter:
             reason = f"it calls {name} of an object that was made earlier"
             raise _NoLiteralError(reason)
         if owner == "cluster" and name == "_advance_zero":
-            name, args = "advance", (0,)
+            name = "advance"
+            args = (0,)
         elif owner == "cluster" and name == "call" and len(args) == 5 and not kwargs:
             index, name, args, kwargs, timeout_s = args
             owner = f"cluster[{index}]"
@@ -187,7 +191,8 @@ class _CellWriter:
 
     def _import_name(self, thing: Any) -> str:
         """Return the name of a class or function; import it by its shortest path."""
-        name, parts = str(thing.__name__), thing.__module__.split(".")
+        name = str(thing.__name__)
+        parts = thing.__module__.split(".")
         if parts[0] in ("__main__", "builtins"):  # defined in the notebook itself
             return name
         for count in range(1, len(parts) + 1):

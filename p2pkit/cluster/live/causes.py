@@ -51,9 +51,13 @@ class CauseLog:
         numbers: Iterator[int],
         behind: Tap,
     ) -> None:
-        self._nodes, self._now, self._numbers, self.behind = nodes, now, numbers, behind
+        self._nodes = nodes
+        self._now = now
+        self._numbers = numbers
+        self.behind = behind
         self._entries: list[LogEntry] = []
-        self._left, self._look_bytes_left = MAX_ENTRIES, MAX_LOOK_BYTES
+        self._left = MAX_ENTRIES
+        self._look_bytes_left = MAX_LOOK_BYTES
         self._look_of: Callable[[Any], Any] = cache(
             lambda kind: find_description(kind)[1].drawing.look
         )
@@ -91,7 +95,8 @@ class CauseLog:
 
     def _log(self, name: str, way: Any, *details: Any) -> None:
         if self._left and name in self._nodes:
-            way, cause = "full" if self._left == 1 else way, self._nodes[name].cause
+            way = "full" if self._left == 1 else way
+            cause = self._nodes[name].cause
             self._left -= 1
             now_s = self._now()
             if name not in self._reacting:

@@ -92,24 +92,33 @@ class _Message:
     is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
 
     def end_with(self, end: LogEntry) -> None:
-        self.end, self.heard, self.lost, self.receipts = end, None, end.kind, []
+        self.end = end
+        self.heard = None
+        self.lost = end.kind
+        self.receipts = []
         if end.way == "heard":
-            self.heard, self.target, self.receipts = end, end.node, [end.cause]
+            self.heard = end
+            self.target = end.node
+            self.receipts = [end.cause]
 
     def descend_from(self, parent: _Message | None, is_copy: bool) -> None:
-        self.parent, before = parent, parent.chain if parent else ()
+        self.parent = parent
+        before = parent.chain if parent else ()
         self.chain = tuple(dict.fromkeys((*before, self.sent.node, self.target)))
         # A broadcast that meets an earlier node again is not a reply.
         self.is_return = not is_copy and self.target in before
         while parent and not parent.is_continued and not self.is_return:
-            parent.is_continued, parent = True, parent.parent
+            parent.is_continued = True
+            parent = parent.parent
 
 
 class Follower:
     """Makes the hosts log causes, for the operation whose calls have this `cause`."""
 
     def __init__(self, run: ClusterRun, title: str, cause: int) -> None:
-        self._run, self.title, self.cause = run, title, cause
+        self._run = run
+        self.title = title
+        self.cause = cause
         self.ended_s: float | None = None  # when the operation had its result
         self._log = _JoinedLog(run)
         self._last: Report | None = None
@@ -119,7 +128,9 @@ class Follower:
 
     def report(self) -> Report:
         """Return what is known so far; once that is complete, the hosts stop."""
-        run, now_s, ended_s = self._run, self._run.carrier.now(), self.ended_s
+        run = self._run
+        now_s = self._run.carrier.now()
+        ended_s = self.ended_s
         with self._lock:
             if self._last is None or not self._last.is_complete:
                 taken = run.watching.request_all("causes", self.cause)
@@ -145,7 +156,8 @@ class _JoinedLog:
         self._matcher = Matcher[_Message]()
         # By payload, source and target
         self._ended: dict[Any, list[_Message]] = defaultdict(list)
-        self._run, self._may_duplicate = run, _duplicates(run.link, *run.rules)
+        self._run = run
+        self._may_duplicate = _duplicates(run.link, *run.rules)
         self._later: list[LogEntry] = []
 
     def extend(self, entries: list[LogEntry], until_s: float) -> None:
@@ -315,13 +327,16 @@ class _Operation:
     def __init__(
         self, run: ClusterRun, log: _JoinedLog, root: int, ended_s: float | None
     ) -> None:
-        self._log, self._receipts, self._root = log.events, log.receipts, root
+        self._log = log.events
+        self._receipts = log.receipts
+        self._root = root
         self._names = {one.id: one.name for one in run.records}
         self._dead = {one.name for one in run.records if one.state == "dead"}
         self._by_receipt: dict[tuple[str, int], _Message] = {}
         origins = None
         for _ in range(2):  # a message may start a broadcast, as at the end of a stem
-            before, origins = origins, self._origins()
+            before = origins
+            origins = self._origins()
             if origins != before:
                 self._find_broadcasts(log.messages, origins)
                 self._select(log.messages, origins, inf if ended_s is None else ended_s)
@@ -455,7 +470,8 @@ class _Operation:
         last_lookup = lookups[-1] if lookups else None
         self._counts["looks"] = sum(one.way == "no more looks" for one in log)
         is_lower_bound = any(self._counts[note] for note in INCOMPLETE)
-        notes, changes = self._notes(), self._changes(log)
+        notes = self._notes()
+        changes = self._changes(log)
         return Report(hops, notes, last_lookup, is_complete, is_lower_bound, changes)
 
     def _changes(self, log: list[LogEntry]) -> list[Change]:
@@ -480,12 +496,17 @@ class _Operation:
         ]
 
     def _hop(self, message: _Message, number: int, is_complete: bool) -> Hop:
-        sent, target, role, text = message.sent, message.target, "", ""
+        sent = message.sent
+        target = message.target
+        role = ""
+        text = ""
         depth = len(message.chain) - 1
         if message.lost:
-            role, text = "lost", f"; it is lost ({message.lost})"
+            role = "lost"
+            text = f"; it is lost ({message.lost})"
         elif message.heard is None and is_complete:
-            role, text = "lost", "; it was not seen to arrive"
+            role = "lost"
+            text = "; it was not seen to arrive"
         elif message in self._firsts:
             text = f" at hop {depth}"
             # A node that forwards from a timer may do so later, or unrecognized.
@@ -495,7 +516,8 @@ class _Operation:
                 text += f"; {target} does not forward it within {QUIET_S:g} s"
         elif message.heard is not None and sent.kind in self._carriers:
             if self._since_s.get(target, inf) <= message.heard.at_s:
-                role, text = "duplicate", f"; {target} has seen it before"
+                role = "duplicate"
+                text = f"; {target} has seen it before"
         elif message.is_return and sent.node != message.chain[0]:
             role = "back"
         way = "back to" if role == "back" else "to"

@@ -50,10 +50,13 @@ class FrameBuilder:
         id_bits: int = 160,
     ) -> None:
         self._protocol_class = protocol_class
-        self.names, self.scene, self.meters = Names(), Scene(), AttackMeters()
+        self.names = Names()
+        self.scene = Scene()
+        self.meters = AttackMeters()
         self.feeds: list[Feed] = []
         self.windows: list[Callable[[list[Any]], None]] = []
-        self._now, self._graph = now, OverlayTracker(self.names)
+        self._now = now
+        self._graph = OverlayTracker(self.names)
         self._lock = threading.RLock()
         self._is_watched = False
         self._active_notes: dict[object, Note] = {}
@@ -124,13 +127,16 @@ class FrameBuilder:
             case [Partition() as rule]:
                 groups = rule.groups
             case [Impairment(field="latency", peer=tuple()) as slow]:
-                groups, latency_s = ([slow.node], [slow.peer]), slow.much
+                groups = ([slow.node], [slow.peer])
+                latency_s = slow.much
         names = tuple(tuple(sorted(map(self.names.of_address, x))) for x in groups)
         if [len(one) for one in names] == [1, 1]:
             how = "cut" if latency_s is None else f"slowed to {1000 * latency_s:g} ms"
             text = f"link {names[0][0]} to {names[1][0]} {how}"
         # Time and text identify a note, and virtual time may not have advanced.
-        now_s, unique, count = self._now(), text, 1
+        now_s = self._now()
+        unique = text
+        count = 1
         notes = self._active_notes.values()
         while groups and any((x.at_s, x.text) == (now_s, unique) for x in notes):
             count += 1
@@ -175,7 +181,8 @@ class FrameBuilder:
             if isinstance(record.event, Finished):
                 self._mark_steps(record.node, record.event)
             elif (heard := receipt_of(record.event)) and heard.sender is not None:
-                source, label = self._name_of(heard.sender), type(record.event).__name__
+                source = self._name_of(heard.sender)
+                label = type(record.event).__name__
                 if source and source != record.node:
                     self._mark(Mark("told", source, record.node, label, record.at_s))
 
@@ -223,16 +230,19 @@ class FrameBuilder:
     def begin_scene(self) -> None:
         """Reset the view's state to what is known locally; host updates follow."""
         with self._lock:
-            self._is_watched, self.scene = True, Scene()
+            self._is_watched = True
+            self.scene = Scene()
             self._looks.reset(find_description(self._protocol_class)[1].drawing)
             self._graph.clear()
-            self._marks, self._unsampled = [], 0
+            self._marks = []
+            self._unsampled = 0
             self._notes = [*self._tree.notes.values(), *self._active_notes.values()]
 
     def end_scene(self) -> None:
         """Discard the view's state, which would go stale without watchers."""
         with self._lock:
-            self._is_watched, self.scene = False, Scene()
+            self._is_watched = False
+            self.scene = Scene()
             self._graph.clear()
 
     def remove_feed(self, feed: Feed) -> None:
@@ -245,7 +255,9 @@ class FrameBuilder:
             feed.close(why)
 
     def _frame(self) -> Frame:
-        tree, scene, meters = self._tree, self.scene, self.meters.read()
+        tree = self._tree
+        scene = self.scene
+        meters = self.meters.read()
         frame = Frame(
             number=self._number + 1,
             at_s=self._now(),
@@ -258,7 +270,9 @@ class FrameBuilder:
             **self._graph.changes(),
             **self._looks.changes(self._graph.members, scene, self._now()),
         )
-        self._marks, self._notes, self._unsampled = [], [], 0
+        self._marks = []
+        self._notes = []
+        self._unsampled = 0
         return frame
 
     def _end_note(self, key: object) -> None:
@@ -284,7 +298,8 @@ class FrameBuilder:
             target = self.names.of_id(step.peer)
             # A request that was no longer needed must not look like a timeout.
             if source and target and step.outcome != UNANSWERED:
-                took_s, ok = step.ended_s - step.asked_s, step.outcome == "answered"
+                took_s = step.ended_s - step.asked_s
+                ok = step.outcome == "answered"
                 flight = step.asked_s, took_s, 0, ok
                 self._mark(Mark("step", source, target, event.verb, *flight))
 
@@ -329,11 +344,13 @@ class Feed(Closing):
     def __init__(
         self, first: Frame, marks_hz: float, on_close: Callable[[Feed], None]
     ) -> None:
-        self.marks_hz, self._on_close = marks_hz, on_close
+        self.marks_hz = marks_hz
+        self._on_close = on_close
         self._frames: deque[Frame] = deque([first])
         self._tail_began_s = first.at_s
         self._is_tail_initial = True  # never merge into the first frame
-        self._last_s, self._mark_budget = first.at_s, marks_hz * telemetry.TICK_S
+        self._last_s = first.at_s
+        self._mark_budget = marks_hz * telemetry.TICK_S
         self._due_s = float("-inf")  # earliest time of the next `take`
         self._close_reason = ""  # why it was closed; empty while open
         self._changed = threading.Condition()
@@ -375,7 +392,8 @@ class Feed(Closing):
                 self._frames[-1] = merged(self._frames[-1], frame, MAX_MERGED_MARKS)
             else:
                 self._frames.append(frame)
-                self._tail_began_s, self._is_tail_initial = frame.at_s, False
+                self._tail_began_s = frame.at_s
+                self._is_tail_initial = False
             if len(self._frames) > MAX_FRAMES:
                 self._merge_older_half()
             self._changed.notify_all()
@@ -419,7 +437,8 @@ class Feed(Closing):
         self._last_s = frame.at_s
         most = self.marks_hz * max(1.0, passed_s)
         self._mark_budget = min(self._mark_budget + passed_s * self.marks_hz, most)
-        allowed, count = int(self._mark_budget), len(frame.marks)
+        allowed = int(self._mark_budget)
+        count = len(frame.marks)
         if count <= allowed:
             self._mark_budget -= count
             return frame

@@ -76,8 +76,10 @@ def drop(run: ClusterRun, source: str, target: str, skip: int) -> None:
                 f"{target}: {len(flying)} are in flight; step() until one is sent"
             )
             raise ClusterError(reason)
-        lost, simulation = flying[skip], _simulation(run)
-        scheduler, end = simulation.scheduler, lost.stream
+        lost = flying[skip]
+        simulation = _simulation(run)
+        scheduler = simulation.scheduler
+        end = lost.stream
         if end is None:
             scheduler.withdraw(lost.entry)
             simulation.nodes[source].lose(lost.entry[2], lost.data, "dropped by hand")

@@ -28,8 +28,9 @@ MAX_BYTES = 32_000_000
 
 MAX_CHECKPOINTS = 20_000
 
-ENTRY_BYTES, ITEM_BYTES = 800, 100
-"""Estimated memory of an entry, and of each item in its arguments."""
+# Estimated memory of an entry, and of each item in its arguments.
+ENTRY_BYTES = 800
+ITEM_BYTES = 100
 
 
 class State(NamedTuple):
@@ -112,13 +113,16 @@ class Journal:
     ) -> Any:
         """Call `function`; record it unless called by a recorded call or a timer."""
         __tracebackhide__ = True
-        me, call = threading.get_ident(), function.__wrapped__  # type: ignore[attr-defined]
+        me = threading.get_ident()
+        call = function.__wrapped__  # type: ignore[attr-defined]
         if me in self._callers or (run.is_virtual and run.carrier.is_in_event):
             return call(first, *args, **kwargs)
         args = tuple(map(_materialize, args))
         kwargs = {name: _materialize(value) for name, value in kwargs.items()}
         with self.lock if run.is_virtual else threading.Lock():
-            before, result, error = fingerprint_of(run), None, None
+            before = fingerprint_of(run)
+            result = None
+            error = None
             changes = getattr(run.carrier, "changes", 0)
             self._callers.add(me)
             run.carrier.is_recorded = True
@@ -295,10 +299,8 @@ def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> N
                 break
             _advance(twin, entry.before.at_s)
             _require_same(twin, entry.before)
-            args, kwargs = (
-                _restore_argument(entry.args, twin),
-                _restore_argument(entry.kwargs, twin),
-            )
+            args = _restore_argument(entry.args, twin)
+            kwargs = _restore_argument(entry.kwargs, twin)
             if entry.after.at_s > at_s and entry.number >= keep:
                 if entry.owner is None and entry.function.__name__ == "call":
                     _begin(twin, *args, **kwargs)

@@ -40,7 +40,8 @@ class LookTracker:
     """Turns the looks that hosts report into the parts of frames."""
 
     def __init__(self, id_bits: int, names: Names) -> None:
-        self._id_bits, self._names = id_bits, names
+        self._id_bits = id_bits
+        self._names = names
         self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
         self._upcoming: Sequence[Record] = ()
         self.reset(Drawing())
@@ -68,7 +69,8 @@ class LookTracker:
         """Return a tracker with the same looks and color scale, but no events."""
         twin = LookTracker(self._id_bits, self._names)
         twin.reset(self._drawing)
-        twin._reported, twin._errors = dict(self._reported), dict(self._errors)
+        twin._reported = dict(self._reported)
+        twin._errors = dict(self._errors)
         twin._low, twin._high = self._low, self._high
         twin._has_warned = self._has_warned
         return twin
@@ -77,7 +79,8 @@ class LookTracker:
         self, records: Sequence[Record], upcoming: Sequence[Record] = ()
     ) -> None:
         """Replace the events that `Drawing.combine` receives."""
-        self._records, self._upcoming = deque(records), upcoming
+        self._records = deque(records)
+        self._upcoming = upcoming
         self.is_stale |= self._drawing.combine is not None
 
     def report(self, name: str, data: bytes) -> None:
@@ -88,8 +91,10 @@ class LookTracker:
             look = f"{type(error).__name__}: {error}"
         self._errors.pop(name, None)
         if isinstance(look, str):
-            self._errors[name], look = look, Look()
-        self._reported[name], self.is_stale = look, True
+            self._errors[name] = look
+            look = Look()
+        self._reported[name] = look
+        self.is_stale = True
 
     def on_record(self, record: Record) -> None:
         self._records.append(record)
@@ -141,7 +146,9 @@ class LookTracker:
             for name, look in self._reported.items()
             if name in ids and name not in living
         }
-        records, bits, upcoming = self._records, self._id_bits, self._upcoming
+        records = self._records
+        bits = self._id_bits
+        upcoming = self._upcoming
         overview = Overview(dict(looks), living, records, now_s, bits, dead, upcoming)
         try:
             looks |= self._drawing.combine(overview)
@@ -191,7 +198,8 @@ class LookTracker:
         return self._resolve(checked_look(look), node_id)
 
     def _resolve_cached(self, name: str, look: Look, node_id: int) -> NodeLook:
-        given, old = (look, node_id), self._resolved.get(name)
+        given = (look, node_id)
+        old = self._resolved.get(name)
         with suppress(ValueError):  # arrays have no truth value; resolve them again
             if old is not None and old[0] == given:
                 return old[1]
@@ -200,7 +208,9 @@ class LookTracker:
 
     def _resolve(self, look: Look, node_id: int) -> NodeLook:
         """Return a look as plain data, with names for peers and fractions for ids."""
-        color, values, name = look.color, look.values, self._name_of
+        color = look.color
+        values = look.values
+        name = self._name_of
         if isinstance(color, (str, bool)):
             color = str(color)
         else:
@@ -208,7 +218,8 @@ class LookTracker:
             self._low, self._high = min(self._low, color), max(self._high, color)
         if not isinstance(values, Mapping):
             values = {"": values}
-        position, sees = None, None
+        position = None
+        sees = None
         if look.position is not None:
             x, y = look.position
             position = round(_finite(x), 3), round(_finite(y), 3)
@@ -271,7 +282,8 @@ class LookTracker:
         """Return the chart's current value for each curve or bar."""
         if self._drawing.chart is None:
             return {}
-        kind, lists = self._drawing.chart.kind, dict[str, list[float]]()
+        kind = self._drawing.chart.kind
+        lists = dict[str, list[float]]()
         for name, look in looks.items():
             is_counted = isinstance(look.color, str) and look.color
             counted = {str(look.color): 1.0} if is_counted else {}

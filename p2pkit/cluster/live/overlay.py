@@ -21,7 +21,9 @@ class Member:
     """A node of this cluster."""
 
     def __init__(self, name: str) -> None:
-        self.name, self.id, self.is_attacker = name, 0, False
+        self.name = name
+        self.id = 0
+        self.is_attacker = False
         # Its host may report before it is registered
         self.address: Address | None = None
         self.state: Any = "dead"
@@ -37,7 +39,8 @@ class Member:
         """Return the node's entry in a live frame; None until it has an address."""
         if self.address is None:
             return None
-        quantities, role = {"degree": float(len(self.edge_counts))}, ""
+        quantities = {"degree": float(len(self.edge_counts))}
+        role = ""
         if (update := self.last_update) is not None:
             role = update.role
             quantities["degree"] += update.unlisted if self.state != "dead" else 0
@@ -50,7 +53,8 @@ class ExternalPeer:
     """A peer outside the cluster, and the number of edges to it."""
 
     def __init__(self, contact: Contact) -> None:
-        self.contact, self.edge_count = contact, 0
+        self.contact = contact
+        self.edge_count = 0
 
 
 class Members(dict[str, Member]):
@@ -83,7 +87,9 @@ class OverlayTracker:
             for one in self.members.values():  # their entries are for its predecessor
                 for edge in [edge for edge in one.edge_counts if edge[1] == name]:
                     self._drop(one, edge)
-        member.id, member.address, member.is_attacker = node_id, address, is_attacker
+        member.id = node_id
+        member.address = address
+        member.is_attacker = is_attacker
         self._changed[name] = None
 
     def set_state(self, name: str, state: str) -> bool:
@@ -132,13 +138,17 @@ class OverlayTracker:
             "unlinked": tuple(e for e, is_new in self._edges.items() if not is_new),
             "holdings": self._holdings,
         }
-        self._changed, self._removed, self._edges, self._holdings = {}, {}, {}, {}
+        self._changed = {}
+        self._removed = {}
+        self._edges = {}
+        self._holdings = {}
         return parts
 
     def clear(self) -> None:
         """Discard the hosts' updates, and mark all nodes as changed."""
         for member in self.members.values():
-            member.last_update, member.edge_counts = None, {}
+            member.last_update = None
+            member.edge_counts = {}
         self._external.clear()
         self.changes()
         self._changed = dict.fromkeys(self.members)

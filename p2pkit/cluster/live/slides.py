@@ -31,7 +31,8 @@ def run_slides(
     run: ClusterRun, guide: Guide, stage: Stage, execute: Callable[[Script], object]
 ) -> list[DrawnSlide]:
     """Run a guide's script to its end; `execute` runs a script and waits for it."""
-    log, slides = _SentLog(run), list[DrawnSlide]()
+    log = _SentLog(run)
+    slides = list[DrawnSlide]()
     script = guide.script(stage, log.sent_so_far)
     if not inspect.isgenerator(script):
         reason = "the guide's script yields nothing: yield a Slide for each click"
@@ -83,11 +84,14 @@ def _until_slide(script: Script, found: list[Slide]) -> Script:
 
 
 def _draw(run: ClusterRun, guide: Guide, slide: Slide) -> Scene:
-    live, scene = Scene(), Scene()
+    live = Scene()
+    scene = Scene()
     with run.watching.open_feed(0) as feed:
         for frame in feed.take():
             live.apply(frame)
-    scene.nodes, scene.edges, scene.at_s = live.nodes, live.edges, live.at_s
+    scene.nodes = live.nodes
+    scene.edges = live.edges
+    scene.at_s = live.at_s
     colors = {name: HUES[hue] for name, hue in guide.legend.items()}
     scene.legend = Legend(colors, HUES)
 
@@ -133,7 +137,8 @@ class _SentLog(ChainedTap):
 
     def __enter__(self) -> None:
         simulation = self._run.carrier.simulation
-        self._next_tap, simulation.tap = simulation.tap, self
+        self._next_tap = simulation.tap
+        simulation.tap = self
 
     def __exit__(self, *_: object) -> None:
         self._run.carrier.simulation.tap = self._next_tap

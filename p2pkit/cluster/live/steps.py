@@ -125,7 +125,9 @@ def draw_steps(
         for step, one in numbered
         if not isinstance(one.what, bytes)
     ]
-    scene, frames, reported = Scene(), list[Frame](), 0
+    scene = Scene()
+    frames = list[Frame]()
+    reported = 0
     scene.legend = builder.scene.legend  # so that categories keep their hues
     for step in _spaced_steps(len(times_s), max_looks // max(len(members), 1)):
         while reported < len(looks) and looks[reported][0] <= step:
@@ -157,14 +159,17 @@ def _numbered(
     changes: Sequence[Change], times_s: Sequence[float]
 ) -> list[tuple[int, Change]]:
     """Return the changes in order, each with the first step that shows it."""
-    in_order, last = sorted(changes, key=lambda one: one.at_s), len(times_s) - 1
+    in_order = sorted(changes, key=lambda one: one.at_s)
+    last = len(times_s) - 1
     # A node's changes keep their order, even if a message has overtaken another.
     next_steps: dict[str, int] = {}
     for index, change in reversed(list(enumerate(in_order))):
         if change.step is not None:
             step = min(change.step, next_steps.get(change.node, last))
-            in_order[index], next_steps[change.node] = change._replace(step=step), step
-    numbered, last_steps = [], dict[str, int]()
+            in_order[index] = change._replace(step=step)
+            next_steps[change.node] = step
+    numbered = []
+    last_steps = dict[str, int]()
     for change in in_order:
         by_time = min(bisect_left(times_s, change.at_s - ROUNDING_S), last)
         step = by_time if change.step is None else change.step
@@ -184,7 +189,8 @@ def _records_at(
 ) -> list[Record]:
     """Return the records up to a step, and the lookups that are under way in it."""
     records = [record for number, record in events if number <= step]
-    now_s, next_s = times_s[step], times_s[step + 1] if step + 1 < len(times_s) else inf
+    now_s = times_s[step]
+    next_s = times_s[step + 1] if step + 1 < len(times_s) else inf
     # On sockets, a reply is handled shortly after it has arrived.
     ended_s = max(now_s + ROUNDING_S, next_s - ROUNDING_S) if step else now_s
     for number, record in events:

@@ -79,7 +79,8 @@ class HostUpdate(msgspec.Struct, array_like=True):
 
     def edges(self, flat: bytes) -> Iterator[tuple[str, str, Contact]]:
         """Yield (node name, edge kind, contact) for each index triple in `flat`."""
-        contacts, numbers = _unpack_contacts(self.contacts), array("I", flat)
+        contacts = _unpack_contacts(self.contacts)
+        numbers = array("I", flat)
         triples = zip(numbers[::3], numbers[1::3], numbers[2::3], strict=True)
         for node, kind, contact in triples:
             yield self.nodes[node].name, self.kinds[kind], contacts[contact]
@@ -92,7 +93,8 @@ class UpdateBuilder:
         self._nodes: list[NodeUpdate] = []
         self._contacts: dict[Contact, int] = {}
         self._kinds: dict[str, int] = {}
-        self._linked, self._unlinked = array("I"), array("I")
+        self._linked = array("I")
+        self._unlinked = array("I")
         self.holdings: dict[str, DownloadProgress] = {}
         self.looks: dict[str, bytes] = {}
 
@@ -114,7 +116,8 @@ class UpdateBuilder:
         """Return the collected update; None if it is empty."""
         if not (self._nodes or self.looks or marks or let_go or sightings):
             return None
-        contacts, kinds = _pack_contacts(self._contacts), list(self._kinds)
+        contacts = _pack_contacts(self._contacts)
+        kinds = list(self._kinds)
         graph = contacts, kinds, self._linked.tobytes(), self._unlinked.tobytes()
         return HostUpdate(
             self._nodes, *graph, marks, let_go, sightings, self.holdings, self.looks
@@ -203,7 +206,8 @@ class PackedHostBuilder:
         edges = list(edges)
         for one in edges:
             if not isinstance(one, Edge):
-                kind, example = type(one).__name__, "Edge('view', contact)"
+                kind = type(one).__name__
+                example = "Edge('view', contact)"
                 reason = f"neighbors() gives edges, as {example}, not a {kind}"
                 raise TypeError(reason)
         return array("I", map(self._edge_index, edges)).tobytes()
@@ -233,7 +237,8 @@ def unpack_host(
 
     `places` maps the name of every node in the cluster to its id and address.
     """
-    contacts, flat = _unpack_contacts(look.contacts), array("I", look.edges)
+    contacts = _unpack_contacts(look.contacts)
+    flat = array("I", look.edges)
     edges = [
         Edge(look.kinds[kind], contacts[contact])
         for kind, contact in zip(flat[::2], flat[1::2], strict=True)
@@ -267,7 +272,8 @@ class ReportedState:
         self.node = node
         self.edges: Sequence[Edge] = []
         self.unlisted = 0
-        self.role, self.look = "", b""
+        self.role = ""
+        self.look = b""
         self.holding: DownloadProgress | None = None
         self.totals: Totals = (-1, 0, 0, 0)  # impossible, to force a first report
 
@@ -287,7 +293,8 @@ class Telemetry:
     def __init__(
         self, nodes: Mapping[str, Node], sampler: Sampler, earlier: dict[str, Counters]
     ) -> None:
-        self.sampler, self._earlier = sampler, earlier
+        self.sampler = sampler
+        self._earlier = earlier
         self._nodes = nodes
         self._reported: dict[str, ReportedState] = {}
         self._builder = UpdateBuilder()
@@ -319,7 +326,8 @@ class Telemetry:
             until_s = None if budget_s is None else began_s + budget_s
             self._idle_at = self._sweep(list(self._nodes), self._idle_at, until_s)
         self._visited.clear()
-        maker, self._builder = self._builder, UpdateBuilder()
+        maker = self._builder
+        self._builder = UpdateBuilder()
         marks, sampled, sightings = self.sampler.take()
         let_go = self.sent - self._reported_sent - sampled
         self._reported_sent = self.sent
@@ -341,7 +349,8 @@ class Telemetry:
 
     def _is_active(self, name: str) -> bool:
         """Return whether a node is new, has sent or received a message, or died."""
-        reported, node = self._reported.get(name), self._nodes[name]
+        reported = self._reported.get(name)
+        node = self._nodes[name]
         if reported is None or reported.node is not node:
             return True
         has_died = node.state is NodeState.DEAD and bool(
@@ -363,7 +372,8 @@ class Telemetry:
 
     def _report(self, name: str) -> None:
         """Compare one node with its last report, and record the difference."""
-        node, reported = self._nodes[name], self._reported.get(name)
+        node = self._nodes[name]
+        reported = self._reported.get(name)
         is_fresh = reported is None or reported.node is not node
         if reported is None or is_fresh:
             reported = self._reported[name] = ReportedState(node)
@@ -385,7 +395,9 @@ class Telemetry:
         update = NodeUpdate(name, is_fresh, role, *totals, unlisted)
         self._builder.add(update, added, removed)
         reported.unlisted = unlisted
-        reported.edges, reported.role, reported.totals = edges, role, totals
+        reported.edges = edges
+        reported.role = role
+        reported.totals = totals
 
     def _read_state(
         self, node: Node, reported: ReportedState
@@ -397,12 +409,15 @@ class Telemetry:
         if node.state is NodeState.DEAD:
             return [], reported.role, reported.holding
         try:
-            edges, role, has = edges_of(node.protocol), "", None
+            edges = edges_of(node.protocol)
+            role = ""
+            has = None
             kind = type(node.protocol)
             if self._has_role.get(kind, True):
                 inside = node.protocol.inspect()
                 self._has_role[kind] = "role" in inside
-                role, has = str(inside.get("role", "")), DownloadProgress.of(inside)
+                role = str(inside.get("role", ""))
+                has = DownloadProgress.of(inside)
         except Exception:  # noqa: BLE001  # a bug in the class must not end its host
             return reported.edges, reported.role, reported.holding
         return edges, role, has
@@ -432,8 +447,9 @@ def sum_tallies(*groups: Mapping[Any, Tally]) -> tuple[int, int]:
 MAX_RECENT = 50
 """Maximum recent messages kept per node for inspection."""
 
-MAX_MARK_BYTES, HEAD_BYTES = 1_000, 256
-"""Maximum payload of a sampled message kept in full; the prefix kept otherwise."""
+# Maximum payload of a sampled message kept in full; the prefix kept otherwise.
+MAX_MARK_BYTES = 1_000
+HEAD_BYTES = 256
 
 MAX_PAIRS = 100_000
 """Maximum (sender, peer, type) counters per host; the rest share one per node."""
@@ -470,7 +486,8 @@ class Sampler:
         self._recent = defaultdict[str, deque[Sighting]](
             lambda: deque(maxlen=MAX_RECENT)
         )
-        self._nodes, self._now = nodes, now
+        self._nodes = nodes
+        self._now = now
         self._marks: list[SampledMessage] = []
         self._sightings: list[Sighting] = []
         self._sampled = self._window_left = 0
@@ -512,7 +529,8 @@ class Sampler:
         They cover the time since the last call. A new batch begins.
         """
         taken = self._marks, self._sampled, self._sightings
-        self._marks, self._sightings = [], []
+        self._marks = []
+        self._sightings = []
         self._start_batch()
         return taken
 
@@ -548,7 +566,8 @@ class Sampler:
 
     def _new_pair(self, name: str, to: Address, kind: type) -> list[int]:
         if len(self.pairs) >= MAX_PAIRS:
-            to, kind = OTHER_PEERS, object
+            to = OTHER_PEERS
+            kind = object
         return self.pairs.setdefault((name, to, kind), [0, 0])
 
     def _store_sighting(self, seen: Sighting) -> None:
@@ -571,7 +590,8 @@ class Sampler:
         self.hears = self._receive_quota > 0 or self._window_left > 0
 
     def _sample_sent(self, name: str, to: Address, message: Any, data: bytes) -> None:
-        kind, at_s = message.__class__.__name__, self._now()
+        kind = message.__class__.__name__
+        at_s = self._now()
         self._store_sighting(Sighting(at_s, name, to, "sent", kind, data))
         if self._window_left:
             self._window_left -= 1
@@ -580,7 +600,8 @@ class Sampler:
             self._sampled += 1
             mark = SampledMessage(name, to, kind, at_s, len(data), data=data)
             if len(data) > MAX_MARK_BYTES:
-                mark.data, mark.fields = data[:HEAD_BYTES], fields_of(message)
+                mark.data = data[:HEAD_BYTES]
+                mark.fields = fields_of(message)
             self._store_mark(mark, data)
         self._update_flags()
 
@@ -649,7 +670,8 @@ class ArrivalSampler(Sampler):
 
         def fits(mark: SampledMessage) -> bool:
             node: Any = self._nodes[mark.source]
-            source, internet = node.me.address, node.sim.faults.internet
+            source = node.me.address
+            internet = node.sim.faults.internet
             if internet is not None:
                 sent = _public_hosts(internet, source, mark.to)
                 return sent == _public_hosts(internet, peer, here)
@@ -690,9 +712,10 @@ class LossSampler(Sampler):
 
 # The time budget: how much of its time a host spends on telemetry.
 
-QUIET_SHARE, BUSY_SHARE = 0.02, 0.004
-"""Fraction of the time spent comparing nodes under light and under heavy traffic: a
-host with spare time reports changes sooner."""
+# Fraction of the time spent comparing nodes under light and under heavy traffic: a host
+# with spare time reports changes sooner.
+QUIET_SHARE = 0.02
+BUSY_SHARE = 0.004
 
 QUIET_HZ = 5_000
 """Maximum messages per second of a lightly loaded host. CPU time would mislead: with
@@ -703,7 +726,8 @@ class TelemetryBudget:
     """Derives a host's telemetry budget from its message rate since the last call."""
 
     def __init__(self) -> None:
-        self._at_s, self._sent = time.monotonic(), 0
+        self._at_s = time.monotonic()
+        self._sent = 0
 
     def budget_s(self, sent: int) -> float:
         """Return the seconds that may be spent comparing nodes now.
@@ -711,8 +735,10 @@ class TelemetryBudget:
         `sent` is the total number of messages sent so far.
         """
         now_s = time.monotonic()
-        passed_s, messages = now_s - self._at_s, sent - self._sent
-        self._at_s, self._sent = now_s, sent
+        passed_s = now_s - self._at_s
+        messages = sent - self._sent
+        self._at_s = now_s
+        self._sent = sent
         is_quiet = messages <= QUIET_HZ * passed_s
         return (QUIET_SHARE if is_quiet else BUSY_SHARE) * passed_s
 

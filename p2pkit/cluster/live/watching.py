@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 Totals = tuple[int, int, float]
 """The messages and payload bytes sent so far, and the nodes' seconds of uptime."""
 
-UDP_HEADER_BYTES, TCP_HEADER_BYTES = 28, 40
-"""The headers of a datagram and of a segment without options, including IPv4's."""
+# The headers of a datagram and of a segment without options, including IPv4's.
+UDP_HEADER_BYTES = 28
+TCP_HEADER_BYTES = 40
 
 
 class Watchers:
@@ -36,7 +37,8 @@ class Watchers:
     """
 
     def __init__(self, hosts: Hosts, builder: FrameBuilder) -> None:
-        self._hosts, self.frame_builder = hosts, builder
+        self._hosts = hosts
+        self.frame_builder = builder
         self.is_closed = False
         self._lock = threading.RLock()
         self._watchers: dict[object, float] = {}  # marks per second, by watcher
@@ -115,8 +117,10 @@ class Watchers:
 
 def _update_from_snapshot(record: NodeRecord, seen: NodeSnapshot) -> Any:
     totals = (*sum_tallies(seen.counters.sent), *sum_tallies(seen.counters.received))
-    details, maker = seen.details or {}, UpdateBuilder()
-    role, has = str(details.get("role", "")), DownloadProgress.of(details)
+    details = seen.details or {}
+    maker = UpdateBuilder()
+    role = str(details.get("role", ""))
+    has = DownloadProgress.of(details)
     if has is not None:
         maker.holdings[record.name] = has
     unlisted = len(as_others(seen.edges) or ())
@@ -159,7 +163,8 @@ class MessageWindow:
         if self.limit < 0:
             reason = f"a window records 0 or more messages, not {limit}"
             raise ClusterError(reason)
-        self._watching, self._on_wire = watching, on_wire
+        self._watching = watching
+        self._on_wire = on_wire
         self._read_totals = read_totals
         self._totals: list[Totals] = []  # at the start and at the end
         self._sightings: list[Sighting] = []
@@ -168,7 +173,8 @@ class MessageWindow:
         self._lock = threading.Lock()
 
     def __enter__(self) -> Self:
-        watching, builder = self._watching, self._watching.frame_builder
+        watching = self._watching
+        builder = self._watching.frame_builder
         if self.limit:  # counting alone needs no watcher, which would slow the run
             watching.join(self)
             builder.windows.append(self.add_sightings)
@@ -177,7 +183,8 @@ class MessageWindow:
         return self
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
-        watching, builder = self._watching, self._watching.frame_builder
+        watching = self._watching
+        builder = self._watching.frame_builder
         can_ask = error is None or isinstance(error, Exception)
         if not self.limit:
             if can_ask:

@@ -48,7 +48,8 @@ def serve(
     """
     # This machine's own packages first; the controller's folders may be mounted here.
     paths = list(dict.fromkeys(sys.path + handover.sys_path))
-    launcher, log = local_launcher(), folder / "hosts.log"
+    launcher = local_launcher()
+    log = folder / "hosts.log"
     log.touch()
     with (
         zmq.Context() as context,
@@ -76,7 +77,9 @@ class Agent:
     def __init__(
         self, dealer: zmq.Socket[bytes], launcher: Launcher, log: IO[bytes]
     ) -> None:
-        self._dealer, self._launcher, self._log = dealer, launcher, log
+        self._dealer = dealer
+        self._launcher = launcher
+        self._log = log
         self._is_over = False
 
     def run(self, may_stay: Callable[[], bool]) -> None:

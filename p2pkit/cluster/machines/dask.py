@@ -81,8 +81,11 @@ class DaskLauncher:
         _require_positive("workers", workers, Integral)
         _require_positive("timeout_s", timeout_s, Real)
         _require_positive("silence_s", silence_s, Real)
-        self.scheduler, self.workers, self.interface = scheduler, workers, interface
-        self.timeout_s, self.silence_s = timeout_s, silence_s
+        self.scheduler = scheduler
+        self.workers = workers
+        self.interface = interface
+        self.timeout_s = timeout_s
+        self.silence_s = silence_s
         self.listen = None if listen is None else _parse_listen(str(listen))
 
     def connect(self) -> Fleet:
@@ -112,7 +115,8 @@ class DaskWorkers:
 
     def find(self) -> None:
         """Wait for workers, and number them."""
-        wanted, timeout_s = self._launcher.workers, self._launcher.timeout_s
+        wanted = self._launcher.workers
+        timeout_s = self._launcher.timeout_s
         deadline_s = time.monotonic() + timeout_s
         while len(threads := self._thread_counts()) < wanted:
             if time.monotonic() > deadline_s:
@@ -158,7 +162,8 @@ class DaskWorkers:
 
     def wait(self, machine: int, dialed_in: threading.Event) -> None:
         """Wait for an agent; raise `SpawnFailed` if its task ends or times out."""
-        task, timeout_s = self._tasks[machine], self._launcher.timeout_s
+        task = self._tasks[machine]
+        timeout_s = self._launcher.timeout_s
         deadline_s = time.monotonic() + timeout_s
         while not dialed_in.wait(POLL_S):
             if task.done():

@@ -97,7 +97,9 @@ class Fleet:
     """
 
     def __init__(self, workers: Workers, listen: Address, silence_s: float) -> None:
-        self._workers, self._listen, self.silence_s = workers, listen, silence_s
+        self._workers = workers
+        self._listen = listen
+        self.silence_s = silence_s
         # Round-robin over cores: the first of each machine, then the second.
         self.cores = [
             machine
@@ -119,7 +121,8 @@ class Fleet:
         """Bind the control socket, return its endpoint; `post` runs in its thread."""
         import zmq  # lazy: virtual time runs without it
 
-        self._router, self._post = router, post
+        self._router = router
+        self._post = post
         try:
             router.bind(f"tcp://{format_address(self._listen)}")
         except zmq.ZMQError as error:
@@ -133,7 +136,8 @@ class Fleet:
 
     def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Store the startup information for the agents."""
-        self._handover, self._log = handover, log
+        self._handover = handover
+        self._log = log
         log.touch()
         return done(None)
 
@@ -166,7 +170,8 @@ class Fleet:
 
     def signal(self, host: int, name: str) -> Future[None]:
         """Have an agent signal a host; completes when done, or if the machine dies."""
-        machine, signaled = self.machine_of(host), Future[None]()
+        machine = self.machine_of(host)
+        signaled = Future[None]()
 
         def order() -> None:
             machine.signals.append(signaled)

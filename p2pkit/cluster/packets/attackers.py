@@ -63,7 +63,8 @@ def add_attackers(
             "cluster of its own: make one without bootstrap="
         )
         raise ClusterError(reason)
-    count, machines = require_int("count", count), require_int("machines", machines)
+    count = require_int("count", count)
+    machines = require_int("machines", machines)
     processes = require_int("processes", processes)
     if count < 1 or not 1 <= processes <= count:
         reason = f"{count} attackers in {processes} processes: give 1 or more each"
@@ -133,7 +134,8 @@ def start_attackers(
     width = max(2, len(str(before + count - 1)))
     records = []
     for one in range(count):
-        name, host = f"x{before + one:0{width}d}", hosts[one % len(hosts)]
+        name = f"x{before + one:0{width}d}"
+        host = hosts[one % len(hosts)]
         records.append(run.new_record(others + one, name, host, number))
     run.create_nodes(records, listen)
     run.introduce_attackers()
@@ -154,7 +156,9 @@ Datagram = tuple[Address, Address, bytes]
 
 UDP_HEADER = struct.Struct("!HHHH")
 
-VERSION_IHL, TTL, UDP = 0x45, 64, 17
+VERSION_IHL = 0x45
+TTL = 64
+UDP = 17
 
 
 def forge(run: ClusterRun, options: Options, forged: Iterable[Any]) -> Level:
@@ -162,7 +166,8 @@ def forge(run: ClusterRun, options: Options, forged: Iterable[Any]) -> Level:
 
     Raises `ForbiddenTarget` if a source or a destination is not a node of the cluster.
     """
-    encode, targets = run.task.protocol_class.codec.encode, run.targets
+    encode = run.task.protocol_class.codec.encode
+    targets = run.targets
     given: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
     crafted: list[bytes] = []
     if given and all(hasattr(one, "haslayer") for one in given):
@@ -186,7 +191,8 @@ def forge(run: ClusterRun, options: Options, forged: Iterable[Any]) -> Level:
                     "address, so nothing was forged: make a cluster without it"
                 )
                 raise ClusterError(reason)
-        run.is_confined, run.external_peers = True, options.outside
+        run.is_confined = True
+        run.external_peers = options.outside
     run.update_targets()  # also withdraws the dialed sockets that have been closed
     if options.network != "private":
         _inject(run, datagrams)

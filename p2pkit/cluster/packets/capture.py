@@ -78,14 +78,17 @@ class Capture:
                 'cluster.messages(), or make the cluster with carrier="real"'
             )
             raise ClusterError(reason)
-        self._run, self.packets = run, empty_packets(path)
+        self._run = run
+        self.packets = empty_packets(path)
         require_free_path(self.packets.path, overwrite=overwrite)
         limit_bytes = require_int("limit_bytes", limit_bytes)
         if limit_bytes < 1:
             reason = f"limit_bytes is 1 or more, not {limit_bytes:,}"
             raise ClusterError(reason)
         self._spec = CaptureSpec(run, network, self.packets.path, limit_bytes)
-        self._source_name, self._strict, self._overwrite = source, strict, overwrite
+        self._source_name = source
+        self._strict = strict
+        self._overwrite = overwrite
         self._accounting = CaptureAccounting(run)
 
     def __enter__(self) -> Packets:
@@ -96,14 +99,16 @@ class Capture:
             self._first_departed = self._accounting.departed()
             with os_errors_as(CaptureError, f"{self.packets.path} cannot be written"):
                 self._source = open_source(self._spec, self._source_name)
-            run, source = self._run, self._source
+            run = self._run
+            source = self._source
             with close_on_error(source), run.carrier.lock, suspend_hosts(run) as held:
                 self._accounting.begin(held)
                 source.begin(held)
         return self.packets
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
-        source, accounting = self._source, self._accounting
+        source = self._source
+        accounting = self._accounting
         with close_on_error(source):
             with self._run.carrier.lock, suspend_hosts(self._run) as held:
                 source.stop(held)
@@ -136,7 +141,9 @@ class Capture:
         )
 
     def _metadata(self, balance: Balance) -> Note:
-        source, accounting, run = self._source, self._accounting, self._run
+        source = self._source
+        accounting = self._accounting
+        run = self._run
         nodes = self._spec.nodes
         protocol = run.task.protocol_class
         return Note(
@@ -268,8 +275,10 @@ class CaptureSpec:
     def __init__(
         self, run: ClusterRun, network: str, path: Path, limit_bytes: int
     ) -> None:
-        self.run, self.network = run, network
-        self.path, self.limit_bytes = path, limit_bytes
+        self.run = run
+        self.network = network
+        self.path = path
+        self.limit_bytes = limit_bytes
 
     @property
     def nodes(self) -> dict[Address, str]:
@@ -296,7 +305,8 @@ class Source:
     # ``ring``, ``dumpcap`` or ``tap``; and a message on why it was chosen
     name: str
     why: str
-    interface, filter = LOOPBACK, ""  # the capture interface and filter
+    interface = LOOPBACK  # the capture interface
+    filter = ""  # the capture filter
     link = ring.Interface()  # the interface's properties
     _recording: Recording | DumpcapRecording
 
@@ -371,10 +381,12 @@ class DumpcapSource(Source):
 class TapSource(Source):
     """The nodes' own taps: each host records what its nodes send and receive."""
 
-    name, interface = "tap", ""
+    name = "tap"
+    interface = ""
 
     def __init__(self, wanted: CaptureSpec) -> None:
-        self.why, self._spec = "it was asked for", wanted
+        self.why = "it was asked for"
+        self._spec = wanted
         self._reports: list[TapReport] = []
         wanted.begin_file("nodes' own taps", "")
         self._folder = tempfile.TemporaryDirectory(prefix="p2pkit-tap-")
@@ -407,7 +419,8 @@ class TapSource(Source):
                 f"{len(files) - len(self._reports)} host processes ended or stood "
                 f"still, and their notes of the last {FLUSH_S:g} s are not here"
             )
-        seen, trouble = census.packets + unsaved, next(filter(None, problems), "")
+        seen = census.packets + unsaved
+        trouble = next(filter(None, problems), "")
         return Report(seen, dropped=0, unsaved=unsaved, trouble=trouble, census=census)
 
     def close(self) -> None:
@@ -429,7 +442,8 @@ class RemoteTapSource(TapSource):
             reason = "these nodes are tapped already: end that capture first"
             raise CaptureError(reason)
         super().__init__(wanted)
-        self.why, self._fleet = "the nodes are on many machines", fleet
+        self.why = "the nodes are on many machines"
+        self._fleet = fleet
         self._error = ""
         fleet.on_tap_records = self._store
 

@@ -42,7 +42,8 @@ class SuspendedHosts:
     """
 
     def __init__(self, run: ClusterRun, hosts: list[int]) -> None:
-        self._run, self.hosts = run, hosts
+        self._run = run
+        self.hosts = hosts
 
     def request_all(self, command: str, *args: Any) -> list[Any]:
         """Send a command to each suspended host, and return the replies."""
@@ -148,7 +149,8 @@ class SocketPopulation(Population):
         if self.tap_file is None:
             return None
         self.driver.tap_wire(None)
-        report, self.tap_file = self.tap_file.close(), None
+        report = self.tap_file.close()
+        self.tap_file = None
         return report
 
     def _keep_flushing(self, file: HostTap) -> None:

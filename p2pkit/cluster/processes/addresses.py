@@ -60,7 +60,8 @@ class Addresses:
     """
 
     def __init__(self, kind: AddressMode, port: int | None, *, alone: bool) -> None:
-        self.kind, self.port = kind, port
+        self.kind = kind
+        self.port = port
         self._claim = ExitStack()
         self._net = 1
         self._machines = self._claimed_ports = 0
@@ -122,7 +123,8 @@ class Addresses:
             )
             raise ClusterError(reason)
         self._machines += machines
-        port, places = self.port or PORT, []
+        port = self.port or PORT
+        places = []
         for number in range(count):
             place, machine = divmod(number, machines)
             ahead, place = divmod(place, NET_HOSTS)

@@ -57,9 +57,11 @@ def reduce_class(kind: Any, generic: ReduceTuple) -> ReduceTuple:
     attributes.pop("__annotations_cache__", None)
     if annotations := get_annotations(kind):
         attributes["__annotations__"] = resolve_annotations(kind, annotations)
-    fill, members = generic[-1], {}
+    fill = generic[-1]
+    members = {}
     if issubclass(kind, msgspec.Struct):
-        make, args = _make_struct, struct_shape(kind)
+        make = _make_struct
+        args = struct_shape(kind)
         for key in list(attributes):
             if key in kind.__struct_fields__ or key.startswith(GENERATED_ATTRIBUTES):
                 del attributes[key]
@@ -87,7 +89,8 @@ def resolve_annotations(kind: type, annotations: dict[str, Any]) -> dict[str, An
 
 def struct_shape(kind: Any) -> tuple[Any, ...]:
     """Return what is needed to create a struct class again."""
-    names, defaults = kind.__struct_fields__, kind.__struct_defaults__
+    names = kind.__struct_fields__
+    defaults = kind.__struct_defaults__
     own = [one for one in get_annotations(kind) if one in names]
     options = {one: getattr(kind.__struct_config__, one) for one in STRUCT_OPTIONS}
     options["rename"] = dict(zip(names, kind.__struct_encode_fields__, strict=True))
@@ -131,7 +134,8 @@ def _get_or_make_class(
     kind = _classes.get(token)
     if kind is None:
         kind = _classes[token] = make(*args)
-        kind.__qualname__, _tokens[kind] = name, token
+        kind.__qualname__ = name
+        _tokens[kind] = token
         received.add(kind)
         _unfilled.add(kind)
     return kind

@@ -39,7 +39,9 @@ class HostLink:
     """What the controller knows about one host process."""
 
     def __init__(self, number: int, generation: int, ready: Future[int]) -> None:
-        self.number, self.generation, self.ready = number, generation, ready
+        self.number = number
+        self.generation = generation
+        self.ready = ready
         self.identity = f"{number}.{generation}".encode()
         self.pending: dict[int, Future[Any]] = {}
         self.unsent: deque[bytes] = deque()
@@ -63,8 +65,11 @@ class Controller:
         on_told: Callable[[int, str, Any], None],
         on_gone: Callable[[int], None],
     ) -> None:
-        self.launcher, self.log = launcher, folder / "hosts.log"
-        self._folder, self._on_report, self._on_host_exit = folder, on_told, on_gone
+        self.launcher = launcher
+        self.log = folder / "hosts.log"
+        self._folder = folder
+        self._on_report = on_told
+        self._on_host_exit = on_gone
         self.fleet = launcher if isinstance(launcher, Fleet) else None
         self._links: dict[int, HostLink] = {}
         self._disconnected: set[HostLink] = set()  # disconnected, with unsent commands
@@ -265,7 +270,8 @@ class Controller:
 
     def _mark_dead(self, number: int, why: str) -> None:
         link = self._links[number]
-        link.up, link.why_down = False, why
+        link.up = False
+        link.why_down = why
         link.unsent.clear()
         if self.fleet is not None:  # on a merely silent machine it may still be running
             with suppress(zmq.ZMQError):

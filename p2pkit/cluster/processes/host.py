@@ -38,9 +38,10 @@ DISCONNECT_GRACE_S = 5.0
 BATCH_S = 0.05
 """How long records are collected before they are sent."""
 
-COUNTERS_S, COUNTED_NODES_HZ = 1.0, 250
-"""A host reports its counters this often, in case it crashes; a large one less often,
-so that reporting takes under 1 % of its time."""
+# A host reports its counters this often, in case it crashes; a large one less often, so
+# that reporting takes under 1 % of its time.
+COUNTERS_S = 1.0
+COUNTED_NODES_HZ = 250
 
 SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
 """Commands that a host executes while it is suspended."""
@@ -90,7 +91,8 @@ class Host:
         """Serve until the process ends."""
         self._loop = asyncio.get_running_loop()
         sys.stdout = self._stdout = StdoutForwarder(self._loop, self._send_stdout)
-        self._log_warning, warnings.showwarning = warnings.showwarning, self._on_warning
+        self._log_warning = warnings.showwarning
+        warnings.showwarning = self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
         self._setup = self._loop.create_future()
         self._listen(self._dealer, self._on_message)
@@ -175,8 +177,9 @@ class Host:
 
     def _suspend(self, call: int) -> None:
         """Block the event loop until released, executing only `SUSPENDED_COMMANDS`."""
-        for stream in list(self._network.streams) if self._population else ():
-            stream._flush()  # what is counted as sent must be on the wire
+        if self._population:
+            for stream in list(self._network.streams):
+                stream._flush()  # what is counted as sent must be on the wire
         self._send(wire.pack_reply("done", call, None))
         deadline_s = self._loop.time() + MAX_SUSPEND_S
         later = []
@@ -251,8 +254,10 @@ class Host:
     def _send_records(self) -> None:
         self._send_stdout()
         if self._records:
-            records, losses = self._records, self._losses
-            self._records, self._losses = [], Losses(items=None)
+            records = self._records
+            losses = self._losses
+            self._records = []
+            self._losses = Losses(items=None)
             if losses.count:
                 self._send(wire.pack_reply("losses", 0, losses))
             self._send(wire.pack_records(records))
@@ -283,7 +288,9 @@ class StdoutForwarder(io.TextIOBase):
     """Replaces stdout: buffers what nodes print, to forward it to the controller."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, send: Callable[[], None]):
-        self._loop, self._send, self._text = loop, send, ""
+        self._loop = loop
+        self._send = send
+        self._text = ""
 
     def write(self, text: str) -> int:
         """Buffer the text for the next batch, up to `MAX_STDOUT_CHARS` characters."""

@@ -27,7 +27,9 @@ class CommandLoop:
     """Executes the JSON lines that arrive on a socket, and reaps child processes."""
 
     def __init__(self, channel: socket.socket) -> None:
-        self.channel, self.buffer, self.is_over = channel, b"", False
+        self.channel = channel
+        self.buffer = b""
+        self.is_over = False
         self.wake_send, self.wake_recv = socket.socketpair()
         self.wake_send.setblocking(False)
         self.wake_recv.setblocking(False)
@@ -186,7 +188,9 @@ def run_keeper(channel: socket.socket, output: int, supervisor: int = 0) -> None
 # can become the subreaper of its orphaned descendants. Elsewhere only a process group
 # can be killed.
 
-_PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36  # <linux/prctl.h>
+# <linux/prctl.h>
+_PR_SET_PDEATHSIG = 1
+_PR_SET_CHILD_SUBREAPER = 36
 
 
 def die_with_parent(parent: int, number: int | None = None) -> None:

@@ -175,7 +175,8 @@ class SpawnLauncher:
 
     def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Store the startup information for the hosts."""
-        self._handover, self._log = handover, log
+        self._handover = handover
+        self._log = log
         self._running: dict[tuple[int, int], subprocess.Popen[bytes]] = {}
         return done(None)
 
@@ -326,7 +327,8 @@ class SupervisorClient:
                 self._control, 1 << 16, MAX_FILES, _CLOSED_BY_EXEC
             )
         except OSError:
-            data, files = b"", []
+            data = b""
+            files = []
         for one in files:
             os.set_inheritable(one, False)  # for systems without MSG_CMSG_CLOEXEC
             self._files.append(one)

@@ -147,7 +147,8 @@ def _is_findable(name: str) -> bool:
 
 
 def _read(module: ModuleType) -> Source:
-    file, folders = vars(module).get("__file__") or "", vars(module).get("__path__")
+    file = vars(module).get("__file__") or ""
+    folders = vars(module).get("__path__")
     try:
         text = importlib.util.decode_source(Path(file).read_bytes()) + "\n"
     except (OSError, SyntaxError, UnicodeError):
@@ -171,7 +172,8 @@ def _imports(text: str, package: str) -> list[str]:
 
 def imported_by(function: FunctionType) -> list[str]:
     """Return the user's modules that a function imports when it runs."""
-    package, names = function.__globals__.get("__package__") or "", set()
+    package = function.__globals__.get("__package__") or ""
+    names = set()
     for code in nested_code(function.__code__):
         if dis.opmap["IMPORT_NAME"] not in code.co_code[::2]:
             continue

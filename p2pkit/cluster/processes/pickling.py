@@ -116,7 +116,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def __init__(self, policy: ModulePolicy | None, shared: set[str]) -> None:
         self._file = io.BytesIO()
         super().__init__(self._file)
-        self._policy, self._shared = policy, shared
+        self._policy = policy
+        self._shared = shared
         self.classes: set[type] = set()  # pickled by value
         self.imported: set[str] = set()  # the user's modules and protocols, by name
         self.has_copied_generator = False
@@ -325,7 +326,8 @@ def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
         head = value.__name__, ", ".join(one.__name__ for one in parameters), box
         return _new_alias, head, (box, aliased(value)), None, None, _fill_alias
     if is_dispatcher(value):
-        args, cases = (value.__wrapped__,), dict(value.registry)
+        args = (value.__wrapped__,)
+        cases = dict(value.registry)
         return functools.singledispatch, args, cases, None, None, _register_cases
     return _with_lru_cache, (value.__wrapped__, value.cache_parameters())
 
@@ -372,7 +374,8 @@ def _with_filename(code: CodeType, file: str) -> CodeType:
 
 def _new_module(name: str, package: str | None, file: str | None) -> ModuleType:
     module = ModuleType(name)
-    module.__package__, module.__file__ = package, file
+    module.__package__ = package
+    module.__file__ = file
     return module
 
 

@@ -28,13 +28,21 @@ from p2pkit.core import TransportError
 from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket, require_enabled
 
-UNSHARE, STEP_ID_MAPS, STEP_CAPABILITIES = "new namespaces", "user map", "rights inside"
+UNSHARE = "new namespaces"
+STEP_ID_MAPS = "user map"
+STEP_CAPABILITIES = "rights inside"
 
-STEP_UP, STEP_MTU, STEP_OFFLOAD = "loopback up", "MTU", "offload off"
-"""The steps of entering a private network, in order; each may be denied."""
+# The steps of entering a private network, in order; each may be denied.
+STEP_UP = "loopback up"
+STEP_MTU = "MTU"
+STEP_OFFLOAD = "offload off"
 
-CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000  # <linux/sched.h>
-_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2  # <linux/prctl.h>
+# <linux/sched.h>
+CLONE_NEWUSER = 0x10000000
+CLONE_NEWNET = 0x40000000
+# <linux/prctl.h>
+_PR_CAP_AMBIENT = 47
+_PR_CAP_AMBIENT_RAISE = 2
 _CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 _SETTINGS = Path("/proc/sys")
 _APPARMOR_SETTING = "kernel/apparmor_restrict_unprivileged_userns"
@@ -54,7 +62,8 @@ class NetworkRefused(TransportError):
     """
 
     def __init__(self, step: str, number: int) -> None:
-        self.step, self.number = step, number
+        self.step = step
+        self.number = number
         self.remedy = _failure_hint(step, number)
         self.advice = f'{self.remedy}. Or use network="host", the default'
         why = os.strerror(number)
@@ -73,7 +82,8 @@ def enter_private_network() -> None:
     Raises `NetworkRefused` if the system denies a step. Earlier steps may have taken
     effect, so the process should then only report the error and exit.
     """
-    user, group = os.geteuid(), os.getegid()
+    user = os.geteuid()
+    group = os.getegid()
     with _step(UNSHARE):
         require_enabled("namespaces")
         if sys.platform != "linux":
@@ -183,8 +193,11 @@ MTU = 1500
 
 _LOOPBACK = b"lo"
 _IFREQ_BYTES = 40  # sizeof(struct ifreq), where pointers have 8 bytes
-_SIOCGIFFLAGS, _SIOCSIFFLAGS = 0x8913, 0x8914  # <linux/sockios.h>
-_SIOCSIFMTU, _SIOCETHTOOL = 0x8922, 0x8946
+# <linux/sockios.h>
+_SIOCGIFFLAGS = 0x8913
+_SIOCSIFFLAGS = 0x8914
+_SIOCSIFMTU = 0x8922
+_SIOCETHTOOL = 0x8946
 _IFF_UP = 1  # <linux/if.h>
 
 

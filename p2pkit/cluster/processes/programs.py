@@ -95,7 +95,8 @@ class SpawnedProgram:
         self._process = process
         self.stdin = process.stdin if process else None
         self.stdout = process.stdout if process else None
-        self._channel, self._output = channel, OutputBuffer(output)
+        self._channel = channel
+        self._output = OutputBuffer(output)
         self._buffer = b""
         self._returncode: int | None = None
         self._failure = ""
@@ -212,7 +213,8 @@ class SpawnedProgram:
             lambda: self._signals_done > before or self._channel.fileno() < 0,
             START_TIMEOUT_S,
         ):
-            program, name = self.argv[0], number.name
+            program = self.argv[0]
+            name = number.name
             reason = f"{program} was not sent {name} within {START_TIMEOUT_S:g} s"
             raise RequestTimeout(reason)
 
@@ -329,7 +331,8 @@ class OutputBuffer:
     def __init__(self, pipe: int) -> None:
         self.lines: deque[str] = deque(maxlen=MAX_LINES)
         self.is_complete = False  # whether all writers have closed the pipe
-        self._pipe, self._partial = pipe, b""
+        self._pipe = pipe
+        self._partial = b""
         os.set_blocking(pipe, False)
 
     def fileno(self) -> int:

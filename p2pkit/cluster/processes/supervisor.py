@@ -79,7 +79,8 @@ class Supervisor(keeper.CommandLoop):
 
     def _prepare(self, order: dict[str, Any]) -> None:
         self.handover = msgspec.convert(order["handover"], HostStartup)
-        self.liveness_pipe, self.folder = order["life_line"], order["folder"]
+        self.liveness_pipe = order["life_line"]
+        self.folder = order["folder"]
         os.set_inheritable(self.liveness_pipe, False)  # forked hosts still inherit it
         os.environ[CLUSTER_FOLDER] = self.folder
         sys.path[:] = self.handover.sys_path

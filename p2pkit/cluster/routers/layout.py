@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 PUBLIC_PREFIX = "198.18"
 """The cluster's public network: a /16 reserved for benchmarks (RFC 2544)."""
 
-MAX_NODES_PER_NAT, RENDEZVOUS_NODES = 250, 128
+MAX_NODES_PER_NAT = 250
+RENDEZVOUS_NODES = 128
 
 
 class Router(NamedTuple):
@@ -157,7 +158,8 @@ def _router_per_node(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
         for index in _indexes(wanted[kind], size):
             free.pop(index, None)
             yield Router(kind, index)
-    total, taken = 0.0, 0
+    total = 0.0
+    taken = 0
     for kind, share in shares.items():
         is_share = (isinstance(share, float) and 0 < share <= 1) or share == 0
         if not is_share or round((total + share) * size) - taken > len(free):

@@ -132,7 +132,8 @@ def main() -> None:
             home = Home("full-cone", "198.18.0.1", (("10.0.0.2", 7000),))
             _build([home], "198.18.0.0/15")
             return
-        folder, network = Path(sys.argv[1]), sys.argv[2]
+        folder = Path(sys.argv[1])
+        network = sys.argv[2]
         homes = msgspec.json.decode((folder / "homes").read_bytes(), type=list[Home])
         built = _build(homes, network)
     except (OSError, P2PError) as error:
@@ -230,7 +231,8 @@ def _set_sysctl(name: str, value: int) -> None:
 
 def run_script(name: str, option: str, *lines: str) -> None:
     """Run ``ip`` or ``nft`` on a script, in this thread's network namespace."""
-    argv, script = [find_program(name), option, "-"], "\n".join(lines) + "\n"
+    argv = [find_program(name), option, "-"]
+    script = "\n".join(lines) + "\n"
     done = subprocess.run(argv, input=script, capture_output=True, text=True)
     if done.returncode:
         reason = f"{name} says: {done.stderr.strip()}"

@@ -58,7 +58,9 @@ class Routers:
     """The NATs of a cluster (``cluster.routers``); nodes are given by index or name."""
 
     def __init__(self, run: ClusterRun, layout: Layout, folder: Path | None) -> None:
-        self._run, self._layout, self._folder = run, layout, folder
+        self._run = run
+        self._layout = layout
+        self._folder = folder
         self._config = config = layout.traversal
         self._namespaces: list[str] = []  # of each home, on sockets
         run.addresses = layout
@@ -128,7 +130,8 @@ class Routers:
     @property
     def outsides(self) -> dict[Address, str]:
         """The names of NATed nodes by public address, assuming port preservation."""
-        homes, records = self._layout.homes, self._run.records
+        homes = self._layout.homes
+        records = self._run.records
         places = self._layout.places.items()
         return {
             (homes[home].outside, at[1]): records[i].name for i, (home, at) in places
@@ -145,7 +148,8 @@ class Routers:
         run.frame_builder.names.node_at = Internet(self._layout.homes).node_at
 
     def _build(self, folder: Path) -> None:
-        homes, network = self._layout.homes, self._layout.network
+        homes = self._layout.homes
+        network = self._layout.network
         for name in ("ip", "nft"):
             find_program(name)
         (folder / "homes").write_bytes(msgspec.json.encode(homes))
@@ -162,7 +166,8 @@ class Routers:
         self._namespaces = msgspec.json.decode((folder / "built").read_bytes())
 
     def _configure_host(self, host: int) -> None:
-        homes, ask = self._layout.homes, self._run.hosts.request
+        homes = self._layout.homes
+        ask = self._run.hosts.request
         ask(host, "route", homes, self._layout.public, self._config)
         if self._folder is not None:
             pairs = zip(homes, self._namespaces, strict=True)

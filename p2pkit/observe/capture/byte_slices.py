@@ -36,7 +36,9 @@ class ByteSlices:
     """
 
     def __init__(self, data: Bytes, start: Ints, length: Ints) -> None:
-        self.data, self.start, self.length = data, start, length
+        self.data = data
+        self.start = start
+        self.length = length
 
     @classmethod
     def of(cls, pieces: Iterable[bytes]) -> ByteSlices:

@@ -19,7 +19,8 @@ from p2pkit.core import Address, format_address
 from p2pkit.observe.capture import pcapng
 
 IPV4 = b"\x08\x00"
-UDP, TCP = 17, 6
+UDP = 17
+TCP = 6
 _LATER_FRAGMENT = 0x1FFF
 PLAIN_HEADER = 0x45
 """First byte of an IPv4 header without options."""
@@ -27,8 +28,12 @@ MAX_FLOWS = 100_000
 """Maximum flows cached; beyond it their counts are summed and the cache is cleared."""
 
 _TCP = struct.Struct("!4xIIBB")  # after the ports: seq, ack, offset, flags
-_FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
-_SEQ_MASK, _SEQ_HALF = 0xFFFF_FFFF, 1 << 31
+_FIN = 0x01
+_SYN = 0x02
+_RST = 0x04
+_ACK = 0x10
+_SEQ_MASK = 0xFFFF_FFFF
+_SEQ_HALF = 1 << 31
 
 
 class PacketCounts(msgspec.Struct):

@@ -30,9 +30,10 @@ MAX_MEMORY_BYTES = 1 << 29
 
 GZIP = bytes.fromhex("1f8b")
 
-MAX_GZIP_RATIO, MIN_GZIP_LIMIT = 100, 1 << 26
-"""Maximum decompression ratio, though 64 MiB is always allowed. Packets compress about
-5:1; more than 100:1 indicates a decompression bomb."""
+# Maximum decompression ratio, though 64 MiB is always allowed. Packets compress about
+# 5:1; more than 100:1 indicates a decompression bomb.
+MAX_GZIP_RATIO = 100
+MIN_GZIP_LIMIT = 1 << 26
 
 UNPACK_BYTES = 1 << 20
 """Bytes decompressed at a time."""

@@ -61,7 +61,9 @@ class DumpcapRecording:
             raise CaptureError(reason)
         with os_errors_as(CaptureError, "dumpcap refused"):
             require_enabled("dumpcap")
-        self._path, self._mark_to, self._limit_bytes = path, mark_to, limit_bytes
+        self._path = path
+        self._mark_to = mark_to
+        self._limit_bytes = limit_bytes
         self._raw = path.with_suffix(".dumpcap")
         self._began_ns = self._ended_ns = 0
         self._process = subprocess.Popen(
@@ -101,7 +103,8 @@ class DumpcapRecording:
             trouble = self._why_incomplete()
         census, error = append_packets(self._path, self._packets(), names)
         self.close()
-        seen, trouble = census.packets + dropped, error or trouble
+        seen = census.packets + dropped
+        trouble = error or trouble
         return Report(seen, dropped, census=census, trouble=trouble)
 
     def close(self) -> None:
@@ -125,7 +128,8 @@ class DumpcapRecording:
     def _wait_until_started(self) -> None:
         assert self._process.stderr is not None
         stderr_fd = self._process.stderr.fileno()  # polling cannot see buffered data
-        output, deadline_s = b"", time.monotonic() + START_TIMEOUT_S
+        output = b""
+        deadline_s = time.monotonic() + START_TIMEOUT_S
         while b"File:" not in output:
             left_s = max(0.0, deadline_s - time.monotonic())
             ready = connection.wait([stderr_fd], left_s)
@@ -139,7 +143,8 @@ class DumpcapRecording:
 
     def _send_marker(self) -> bool:
         """Send an end marker; return whether dumpcap writes it in time."""
-        mark, deadline_s = secrets.token_bytes(16), time.monotonic() + MARK_TIMEOUT_S
+        mark = secrets.token_bytes(16)
+        deadline_s = time.monotonic() + MARK_TIMEOUT_S
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
             sock.sendto(mark, self._mark_to)
         while self._process.poll() is None and time.monotonic() < deadline_s:

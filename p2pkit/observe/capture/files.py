@@ -151,7 +151,8 @@ SIGNATURES = {
 }
 """Magic numbers, mapped to byte order and nanoseconds per timestamp unit."""
 
-HEADER_BYTES, RECORD_BYTES = 24, 16
+HEADER_BYTES = 24
+RECORD_BYTES = 16
 
 LINK_BITS = 0xFFFF
 """Link type mask for the header's last field; higher bits may give the FCS length."""
@@ -187,7 +188,9 @@ def _record_offsets(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
     """Return each record's offset, and an error message if parsing stopped early."""
     length_at = struct.Struct(order + "I").unpack_from
     found: list[int] = []
-    view, at, size = data.data, HEADER_BYTES, len(data)
+    view = data.data
+    at = HEADER_BYTES
+    size = len(data)
     while at + RECORD_BYTES <= size:
         (length,) = length_at(view, at + 8)
         if length > MAX_PACKET_BYTES:
@@ -211,7 +214,8 @@ def _record_offsets(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
 
 SIGNATURE = bytes.fromhex("0a0d0d0a")
 BYTE_ORDERS = {bytes.fromhex("4d3c2b1a"): "<", bytes.fromhex("1a2b3c4d"): ">"}
-OLD_PACKET, SIMPLE_PACKET = 2, 3
+OLD_PACKET = 2
+SIMPLE_PACKET = 3
 
 FRAME_BYTES = 12
 """Bytes of a block without its body: type, length, and the length once more."""
@@ -231,8 +235,9 @@ MAX_BLOCK_BYTES = 1 << 26
 NO_TIME = -1
 """Marks a packet without a timestamp; it inherits that of the previous packet."""
 
-RESOLUTION, OFFSET = 9, 14
-"""Interface option codes: timestamp resolution, and timestamp offset in seconds."""
+# Interface option codes: timestamp resolution, and timestamp offset in seconds.
+RESOLUTION = 9
+OFFSET = 14
 
 
 def read_pcapng(data: Bytes, name: str) -> Records:
@@ -308,7 +313,9 @@ class BlockParser:
     """The state and results of one pass over the blocks of a pcapng file."""
 
     def __init__(self, data: Bytes, name: str) -> None:
-        self.data, self.view, self.name = data, data.data, name
+        self.data = data
+        self.view = data.data
+        self.name = name
         self.order = "<"
         self.rows = {order: BlockRuns(data, order) for order in BYTE_ORDERS.values()}
         self.first_interface = 0  # file-wide index of this section's first one
@@ -335,7 +342,8 @@ class BlockParser:
         if order is None:
             self._stop(at, "a section without a byte order")
             return 0
-        self.order, self.first_interface = order, len(self.interfaces)
+        self.order = order
+        self.first_interface = len(self.interfaces)
         (length,) = struct.unpack_from(order + "I", self.view, at + 4)
         if length % 4 or length < 28 or at + length > len(self.data):
             self._stop(at, f"a section's head of {length:,} bytes")
@@ -345,7 +353,8 @@ class BlockParser:
     def _blocks(self, at: int) -> int:
         """Index the blocks from `at` on; return the next section's offset."""
         head = struct.Struct(self.order + "II").unpack_from
-        size, rows = len(self.data), self.rows[self.order]
+        size = len(self.data)
+        rows = self.rows[self.order]
         while at + FRAME_BYTES <= size:
             kind, length = head(self.view, at)
             if kind == SECTION:
@@ -400,7 +409,8 @@ class BlockParser:
     def global_ids(self, interface: Ints, section: Ints) -> Ints:
         """Convert per-section interface ids to file-wide ones; -1 if invalid."""
         firsts, ends = ints(self.sections).reshape(-1, 2).T
-        first, end = firsts[section], ends[section]
+        first = firsts[section]
+        end = ends[section]
         return np.where(first + interface < end, first + interface, -1)
 
     def field(self, at: int, form: str) -> tuple[int, ...]:
@@ -443,11 +453,15 @@ class BlockRuns:
         ends = found + length // 4
         fits = (length % 4 == 0) & (length >= MIN_BLOCK_BYTES)
         fits &= ends <= len(self.words)
-        found, length, ends = found[fits], length[fits], ends[fits]
+        found = found[fits]
+        length = length[fits]
+        ends = ends[fits]
         same = self.words[ends - 1] == length
-        found, ends = found[same], ends[same]
+        found = found[same]
+        ends = ends[same]
         leads_on = np.append(ends[:-1] == found[1:], False)
-        self._begins, self._breaks = found, np.flatnonzero(~leads_on)
+        self._begins = found
+        self._breaks = np.flatnonzero(~leads_on)
 
 
 # --- packet blocks ---
@@ -468,7 +482,8 @@ def _read_enhanced(
         length, interface, high, low, stored, wire = fields
         interface = walk.global_ids(interface, section[some])
         found.stored[some] = np.where(stored > length - MIN_BLOCK_BYTES, -1, stored)
-        found.wire[some], found.interface[some] = wire, interface
+        found.wire[some] = wire
+        found.interface[some] = interface
         found.at_ns[some] = _timestamps_ns(walk, interface, (high << 32) | low)
     return found
 
@@ -477,7 +492,8 @@ def _timestamps_ns(walk: BlockParser, interface: Ints, units: Ints) -> Ints:
     """Convert timestamps from each interface's units to nanoseconds."""
     clocks = ints([one.resolution for one in walk.interfaces] or [0])
     offsets = ints([one.offset_s for one in walk.interfaces] or [0])
-    at_ns, mine = offsets[interface] * 1_000_000_000, clocks[interface]
+    at_ns = offsets[interface] * 1_000_000_000
+    mine = clocks[interface]
     for clock in np.flatnonzero(np.bincount(mine)).tolist():
         some = slice(None) if (mine == clock).all() else mine == clock
         at_ns[some] += _nanoseconds(clock & 0x7F, clock > 0x7F, units[some])
@@ -488,9 +504,11 @@ def _nanoseconds(unit: int, is_binary: bool, units: Ints) -> Ints:
     whole = units.view(np.uint64)
     if is_binary:
         power = np.uint64(min(unit, 63))
-        seconds, rest = whole >> power, whole & ((np.uint64(1) << power) - np.uint64(1))
+        seconds = whole >> power
+        rest = whole & ((np.uint64(1) << power) - np.uint64(1))
         if unit > 34:  # the product below would overflow
-            rest, power = rest >> (power - np.uint64(34)), np.uint64(34)
+            rest = rest >> (power - np.uint64(34))
+            power = np.uint64(34)
         ns = seconds * np.uint64(1_000_000_000)
         ns += (rest * np.uint64(1_000_000_000)) >> power
     elif unit <= 9:
@@ -530,7 +548,8 @@ def _read_interface(walk: BlockParser, at: int, length: int) -> None:
     if length < 20:
         return
     link, _, max_bytes = walk.field(at + 8, "HHI")
-    resolution, offset_s = 6, 0
+    resolution = 6
+    offset_s = 0
     for code, value in _options(walk, at + 16, at + length - 4):
         if code == RESOLUTION and value:
             resolution = value[0]
@@ -580,7 +599,8 @@ SpooledPacket = tuple[int, int, int, int]
 
 def ring_packets(data: Bytes, at: int, length: int) -> Iterator[SpooledPacket]:
     """Yield the complete packets in the ring block of `length` bytes at `at`."""
-    view, end = data.data, at + length
+    view = data.data
+    end = at + length
     begin = at + SPOOL_HEAD_BYTES
     if begin + BLOCK_HEAD_AT + BLOCK_HEAD.size > end:
         return

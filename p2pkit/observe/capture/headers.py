@@ -23,15 +23,23 @@ from p2pkit.observe.capture.byte_slices import ByteSlices, joined
 from p2pkit.observe.capture.files import Ints, Mask, Records, chunks, ints
 from p2pkit.observe.capture.links import IPV4, IPV6, NOT_IP, UNKNOWN_LINK, read_links
 
-ICMP, TCP, UDP, ICMP6 = 1, 6, 17, 58
+ICMP = 1
+TCP = 6
+UDP = 17
+ICMP6 = 58
 
-FRAGMENT, MALFORMED = -2, -3
-"""Special values of `Headers.carried`, like `NOT_IP` and `UNKNOWN_LINK`."""
+# Special values of `Headers.carried`, like `NOT_IP` and `UNKNOWN_LINK`.
+FRAGMENT = -2
+MALFORMED = -3
 
-FIN, SYN, RST, ACK = 1, 2, 4, 16
+FIN = 1
+SYN = 2
+RST = 4
+ACK = 16
 
-FRAGMENT_HEADER, AUTHENTICATION = 44, 51
-"""IPv6 extension headers with a different length encoding than `EXTENSIONS`."""
+# IPv6 extension headers with a different length encoding than `EXTENSIONS`.
+FRAGMENT_HEADER = 44
+AUTHENTICATION = 51
 
 MAX_EXTENSIONS = 8
 
@@ -103,7 +111,8 @@ def _join_fragments(headers: Headers) -> None:
         return
     begin = headers.network[some]
     fronts = ByteSlices(begin.data, begin.start, headers.network_bytes[some])
-    payload, sizes = headers.payload[some], headers.payload_bytes[some]
+    payload = headers.payload[some]
+    sizes = headers.payload_bytes[some]
     headers.wholes.extend(reassemble(some, fronts, payload, sizes))
     for one in headers.wholes:
         packets = list(one.packets)
@@ -117,7 +126,8 @@ def _read(records: Records) -> Headers:
     left = records.wire - link  # bytes on the wire after the link header
     size, whole, carried = _parse_network(network, follows, left)
     transport = network.skip(size)
-    is_tcp, is_udp = carried == TCP, carried == UDP
+    is_tcp = carried == TCP
+    is_udp = carried == UDP
     head = np.where(is_udp, 8, np.where(is_tcp, (transport.byte(12) >> 4) * 4, 0))
     head = np.where((carried == ICMP) | (carried == ICMP6), 8, head)
     impossible = (is_tcp & (head < 20)) | (size + head > whole)
@@ -160,7 +170,8 @@ def _is_first_fragment(network: ByteSlices, size: Ints, carried: Ints) -> Mask:
     """Return a mask of the packets that are a first fragment of TCP or UDP."""
     found = carried == FRAGMENT
     if len(some := np.flatnonzero(found)):
-        header, end = network[some], size[some]
+        header = network[some]
+        end = size[some]
         is_4 = header.byte(0) >> 4 == 4
         place_4 = (header.uint_be(6, 2) & 0x1FFF) * 8
         place = np.where(is_4, place_4, header.uint_be(end - 6, 2))
@@ -180,7 +191,8 @@ def _parse_network(
     `left` is each packet's length after its link header.
     """
     size = np.zeros(len(network), np.int64)
-    whole, carried = left.copy(), np.full(len(network), NOT_IP, np.int64)
+    whole = left.copy()
+    carried = np.full(len(network), NOT_IP, np.int64)
     carried[follows == UNKNOWN_LINK] = UNKNOWN_LINK
     for kind, read in ((IPV4, _ipv4), (IPV6, _ipv6)):
         mine = follows == kind
@@ -204,7 +216,8 @@ def _ipv4(network: ByteSlices, left: Ints) -> tuple[Ints, Ints, Ints]:
 
 def _ipv6(network: ByteSlices, left: Ints) -> tuple[Ints, Ints, Ints]:
     size = np.full(len(network), 40, np.int64)
-    length, carried = network.uint_be(4, 2), network.byte(6).astype(np.int64)
+    length = network.uint_be(4, 2)
+    carried = network.byte(6).astype(np.int64)
     whole = np.where(length == 0, left, length + 40)
     for _ in range(MAX_EXTENSIONS):
         extended = np.isin(carried, (*EXTENSIONS, AUTHENTICATION, FRAGMENT_HEADER))
@@ -277,7 +290,8 @@ def read_endpoints(headers: Headers) -> Endpoints:
     codes, found = load("pandas", "view").factorize(np.concatenate(numbers))
     wide = list(hosts)
     ends = [_decode_endpoint(number, wide) for number in found.tolist()]
-    addresses, texts = [address for address, _ in ends], [text for _, text in ends]
+    addresses = [address for address, _ in ends]
+    texts = [text for _, text in ends]
     codes = codes.astype(np.int64)
     return Endpoints(codes[: len(headers)], codes[len(headers) :], addresses, texts)
 
@@ -308,7 +322,8 @@ def _endpoint_keys(
 def _decode_endpoint(number: int, hosts: list[bytes]) -> tuple[Address, str]:
     if number == IPV6_FLAG * 2:
         return ("", 0), NO_ENDPOINT
-    high, port = (number & (NO_PORT - 1)) >> 16, number & 0xFFFF
+    high = (number & (NO_PORT - 1)) >> 16
+    port = number & 0xFFFF
     if number & IPV6_FLAG:
         host = socket.inet_ntop(socket.AF_INET6, hosts[high])
     else:
@@ -343,8 +358,10 @@ MAX_INCOMPLETE = 1_024
 MAX_DATAGRAM_BYTES = 65_535
 """Maximum datagram size, the limit of the IP length field."""
 
-MORE_4, OFFSET_4 = 0x2000, 0x1FFF
-MORE_6, OFFSET_6 = 0x0001, 0xFFF8
+MORE_4 = 0x2000
+OFFSET_4 = 0x1FFF
+MORE_6 = 0x0001
+OFFSET_6 = 0xFFF8
 
 EXTENSIONS = (0, 43, 60, 135, 139, 140)
 """IPv6 extension headers that start with a next-header byte and a length byte."""
@@ -400,7 +417,8 @@ class _FragmentBuffer:
 
     def __init__(self) -> None:
         self.by_offset: dict[int, tuple[int, bytes, int]] = {}  # packet, data, carried
-        self.received_bytes, self.whole_bytes = 0, MAX_DATAGRAM_BYTES + 1
+        self.received_bytes = 0
+        self.whole_bytes = MAX_DATAGRAM_BYTES + 1
 
     def conflicts(self, start: int, data: bytes) -> bool:
         """Return whether a fragment is from a later datagram that reuses the id."""
@@ -415,7 +433,8 @@ class _FragmentBuffer:
 
     def joined(self, last: int) -> ReassembledPacket | None:
         """Return the datagram; None if fragments overlap or the header is bad."""
-        places, reached = sorted(self.by_offset.items()), 0
+        places = sorted(self.by_offset.items())
+        reached = 0
         for start, (_, data, _) in places:
             if start != reached:
                 return None
@@ -442,7 +461,8 @@ def reassemble(
     waiting: dict[Key, _FragmentBuffer] = {}
     columns = zip(packets.tolist(), sizes.tolist(), strict=True)
     for index, (packet, size) in enumerate(columns):
-        one, data = _fragment_of(headers.piece(index)), payload.piece(index)
+        one = _fragment_of(headers.piece(index))
+        data = payload.piece(index)
         if len(data) < size:  # truncated by the capture
             continue
         parts = waiting.get(one.key)
@@ -473,5 +493,6 @@ def _fragment_of(header: bytes) -> Fragment:
 def _find_transport(carried: int, data: bytes) -> tuple[int, bytes]:
     """Skip the IPv6 extension headers that precede the transport header."""
     while carried in EXTENSIONS and len(data) >= 8:
-        carried, data = data[0], data[(data[1] + 1) * 8 :]
+        carried = data[0]
+        data = data[(data[1] + 1) * 8 :]
     return carried, data

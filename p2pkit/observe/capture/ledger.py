@@ -64,8 +64,10 @@ class Ledger:
         doubts: str = "",
     ) -> None:
         self.lines = [line for line in lines if line.count or line.bytes]
-        self.packets, self.wire_bytes = packets, wire_bytes
-        self.by_type, self.doubts = by_type, doubts
+        self.packets = packets
+        self.wire_bytes = wire_bytes
+        self.by_type = by_type
+        self.doubts = doubts
 
     @property
     def said_bytes(self) -> int:
@@ -115,7 +117,8 @@ class Ledger:
             for line in self._rows()
         ]
         wide = [max(len(row[i]) for row in rows) for i in range(4)]
-        texts, group = [], ""
+        texts = []
+        group = ""
         for named, what, count, size, why in rows:
             first = "" if named == group else named
             group = named
@@ -135,10 +138,12 @@ class Ledger:
 
 # --- computing the lines ---
 
-PRE_WIRE, STREAMS, HEADERS, CONTROL, OTHERS = (
-    "before the wire", "streams", "headers", "control", "others",
-)  # fmt: skip
-"""The groups of lines that follow the nodes' messages."""
+# The groups of lines that follow the nodes' messages.
+PRE_WIRE = "before the wire"
+STREAMS = "streams"
+HEADERS = "headers"
+CONTROL = "control"
+OTHERS = "others"
 
 RECEIVER_DROPS = ("receive buffer full", "receive error")
 """Drop reasons at the receiver: these datagrams did appear on the wire."""
@@ -167,7 +172,9 @@ class _LedgerBuilder:
     """Builds the ledger's lines by comparing the nodes' counters with the packets."""
 
     def __init__(self, messages: Messages, note: Note | None) -> None:
-        self.messages, self.reading, self.note = messages, messages.reading, note
+        self.messages = messages
+        self.reading = messages.reading
+        self.note = note
         self.columns = columns = self.reading.headers
         self.is_udp, self.is_tcp = (columns.carried == one for one in (h.UDP, h.TCP))
         self.is_fragment = np.zeros(len(columns), np.bool_)
@@ -190,7 +197,8 @@ class _LedgerBuilder:
 
     def _tally_captured(self) -> dict[str, Tally]:
         """Tally the nodes' messages by type, as found in the packets."""
-        messages, found = self.messages, {}
+        messages = self.messages
+        found = {}
         from_nodes = self.is_node[messages.source]
         for code, kind in enumerate(messages.types.names):
             mine = from_nodes & (messages.types.codes == code)
@@ -240,7 +248,8 @@ class _LedgerBuilder:
         """
         if self.note is None or not self.is_counted:
             return _sum(seen for _, seen in self.by_type.values())
-        messages, balance = self.messages, self.note.balance
+        messages = self.messages
+        balance = self.note.balance
         mine = messages.is_stream & self.is_node[messages.source]
         return Tally(
             balance.sent + int(mine.sum()),
@@ -267,7 +276,8 @@ class _LedgerBuilder:
 
     def headers(self) -> list[Line]:
         """Return the ledger lines for the headers of all packets with a payload."""
-        columns, data = self.columns, self.has_data
+        columns = self.columns
+        data = self.has_data
         found = []
         for what, carried in (("UDP", h.UDP), ("TCP", h.TCP)):
             cut = [one for one in self.reassembled if one.carried == carried]
@@ -287,7 +297,8 @@ class _LedgerBuilder:
 
     def control(self) -> list[Line]:
         """Return the ledger lines for TCP control segments, which have no payload."""
-        flags, lines = self.columns.flags, []
+        flags = self.columns.flags
+        lines = []
         left = self.is_tcp & ~self.has_data
         for what, bits in (
             ("resets", h.RST), ("openings", h.SYN), ("endings", h.FIN),
@@ -301,7 +312,8 @@ class _LedgerBuilder:
     def others(self) -> list[Line]:
         """Return the ledger lines for traffic that no node sent."""
         messages = self.messages
-        payload, is_udp = self.columns.payload_bytes.copy(), self.is_udp.copy()
+        payload = self.columns.payload_bytes.copy()
+        is_udp = self.is_udp.copy()
         for whole in self.reassembled:
             payload[whole.last] = len(whole.data)
             is_udp[whole.last] = whole.carried == h.UDP

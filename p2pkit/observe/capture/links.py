@@ -16,17 +16,23 @@ import numpy as np
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Bytes, Ints, Mask
 
-IPV4, IPV6 = 0x0800, 0x86DD
-"""EtherTypes of the network protocols that follow a link header."""
+# EtherTypes of the network protocols that follow a link header.
+IPV4 = 0x0800
+IPV6 = 0x86DD
 
-NOT_IP, UNKNOWN_LINK = -1, -4
-"""Pseudo EtherTypes for a non-IP payload and for an unsupported link type."""
+# Pseudo EtherTypes for a non-IP payload and for an unsupported link type.
+NOT_IP = -1
+UNKNOWN_LINK = -4
 
-VLANS, MPLS, PPP, PPPOE = (0x8100, 0x88A8, 0x9100), (0x8847, 0x8848), 0x880B, 0x8864
-"""EtherTypes of encapsulations between the link header and IP."""
+# EtherTypes of encapsulations between the link header and IP.
+VLANS = (0x8100, 0x88A8, 0x9100)
+MPLS = (0x8847, 0x8848)
+PPP = 0x880B
+PPPOE = 0x8864
 
-LLC, MAX_LENGTH = 4, 1500
-"""An EtherType of up to 1,500 is a length, and an LLC header follows."""
+# An EtherType of up to 1,500 is a length, and an LLC header follows.
+LLC = 4
+MAX_LENGTH = 1500
 
 MAX_WRAPPERS = 16
 """Maximum number of tags and labels skipped; real stacks have at most four or five."""
@@ -40,7 +46,8 @@ def read_links(frame: ByteSlices, kinds: Ints) -> Link:
 
     `frame`: the packets. `kinds`: their link types.
     """
-    around, kinds_inside = np.zeros(len(frame), np.int64), kinds.copy()
+    around = np.zeros(len(frame), np.int64)
+    kinds_inside = kinds.copy()
     for kind, read_around in OUTER_HEADERS.items():
         mine = kinds == kind
         if mine.any():
@@ -116,8 +123,9 @@ def _ppp(frame: ByteSlices, at: int = 0) -> Link:
     return at + size, np.where(is_cisco, frame.uint_be(at + 2, 2), PPP)
 
 
-PACKET_TLV, MAX_TLVS = 9, 32
-"""The NFLOG TLV type that holds the packet, and the maximum TLVs examined."""
+# The NFLOG TLV type that holds the packet, and the maximum TLVs examined.
+PACKET_TLV = 9
+MAX_TLVS = 32
 
 
 def _nflog(frame: ByteSlices) -> Link:
@@ -143,7 +151,8 @@ def _nflog(frame: ByteSlices) -> Link:
 
 def _wifi(frame: ByteSlices) -> Link:
     """Read an 802.11 header; only unencrypted data frames have a payload to parse."""
-    kind, flags = frame.byte(0), frame.byte(1)
+    kind = frame.byte(0)
+    flags = frame.byte(1)
     has_qos = kind & 0x80 != 0
     size = 24 + 6 * (flags & 3 == 3) + 2 * has_qos.astype(np.int64)
     is_amsdu = has_qos & (frame.byte(size - 2) & 0x80 != 0)  # an A-MSDU aggregate
@@ -162,7 +171,8 @@ def _radiotap(frame: ByteSlices) -> Link:
 
 def _radio_flags(frame: ByteSlices) -> Ints:
     """Return radiotap's Flags field, located through the presence bitmaps."""
-    present, at = frame.uint_le(4, 4), _constant(frame, 8)
+    present = frame.uint_le(4, 4)
+    at = _constant(frame, 8)
     more = present >> 31 != 0
     for _ in range(MAX_WRAPPERS):
         if not more.any():
@@ -226,7 +236,8 @@ def _skip_wrappers(frame: ByteSlices, size: Ints, follows: Ints) -> Link:
             wrapped &= (follows <= MAX_LENGTH) | np.isin(follows, WRAPPER_TYPES)
         if not wrapped.any():
             break
-        size, follows = size.copy(), follows.copy()
+        size = size.copy()
+        follows = follows.copy()
         for is_mine, step in WRAPPERS:
             mine = np.flatnonzero(wrapped & is_mine(follows))
             if len(mine):

@@ -36,7 +36,8 @@ def capture_ports(
     `CaptureError` if this user lacks capture privileges, or the file cannot be written
     or already exists.
     """
-    packets, taken = Packets(path), sorted(set(ports))
+    packets = Packets(path)
+    taken = sorted(set(ports))
     filter_text = " or ".join(f"port {port}" for port in taken)
     with reserved(packets, overwrite=overwrite), ExitStack() as undone:
         sock = undone.enter_context(_packet_socket())

@@ -34,7 +34,8 @@ if TYPE_CHECKING:
     import pandas as pd
 
 
-DATAGRAM, STREAM = "datagram", "stream"
+DATAGRAM = "datagram"
+STREAM = "stream"
 
 COLUMNS = 5
 """Number of columns per message: packet, source, destination, payload bytes and framing
@@ -93,15 +94,18 @@ class Messages:
         ]
 
     def _datagram_rows(self, some: Datagrams) -> Ints:
-        ends, packet = self.reading.endpoints, some.packet
+        ends = self.reading.endpoints
+        packet = some.packet
         sizes = self.reading.headers.payload_bytes[packet]
         sizes = np.where(some.is_truncated, sizes, some.payload.length)
-        source, to = ends.source[packet], ends.destination[packet]
+        source = ends.source[packet]
+        to = ends.destination[packet]
         return np.stack([packet, source, to, sizes, np.zeros(len(some), np.int64)])
 
     def _types(self, framed: list[StreamMessage]) -> Types:
         """Return each message's type; a datagram has that of its packet."""
-        kinds, wire = self.reading.types, self.reading.wire
+        kinds = self.reading.types
+        wire = self.reading.wire
         found = Types(kinds.codes[self.packet], list(kinds.names))
         if framed:
             assert wire is not None
@@ -138,8 +142,10 @@ def messages_table(messages: Messages) -> pd.DataFrame:
     packet : int
         The packet in which it ends: a row of the table of packets.
     """
-    reading, pandas = messages.reading, load("pandas", "view")
-    kinds, answers = reading.types, reading.answers
+    reading = messages.reading
+    pandas = load("pandas", "view")
+    kinds = reading.types
+    answers = reading.answers
     of = np.where(messages.is_stream, -1, answers[messages.packet])
     answered = Types(np.where(of >= 0, kinds.codes[of], -1), kinds.names)
     protocols = reading.protocols
@@ -185,7 +191,8 @@ def streams_table(messages: Messages) -> pd.DataFrame:
         not be split into messages, or belongs to an incomplete one.
     """
     reading = messages.reading
-    at_s, hosts = reading.at_s, reading.hosts
+    at_s = reading.at_s
+    hosts = reading.hosts
     rows = []
     for stream in messages.streams:
         there, back = (stream.halves[end] for end in stream.ends)
@@ -264,7 +271,8 @@ class Conversation:
     def __init__(
         self, messages: Messages, a: str, b: str, limit: int = DEFAULT_LIMIT
     ) -> None:
-        self.messages, self.ends = messages, (a, b)
+        self.messages = messages
+        self.ends = (a, b)
         self.reading = reading = messages.reading
         ends = reading.endpoints
         ours, theirs = (self._endpoints(name) for name in self.ends)
@@ -276,7 +284,8 @@ class Conversation:
 
     def _endpoints(self, name: str) -> Ints:
         """Return a node's endpoints: its listen address and its outgoing ports."""
-        ends, named = self.reading.endpoints, self.reading.hosts
+        ends = self.reading.endpoints
+        named = self.reading.hosts
         names = {name, self.reading.names.get(name, name)}
         names.add(self.reading.names.get(host_of(name), name))
         return ints(
@@ -304,8 +313,10 @@ class Conversation:
         return f"<Conversation: {len(self):,} packets of {' and '.join(self.ends)}>"
 
     def packet(self, number: int) -> PacketSummary:
-        reading, ends = self.reading, self.reading.endpoints
-        source, to = int(ends.source[number]), int(ends.destination[number])
+        reading = self.reading
+        ends = self.reading.endpoints
+        source = int(ends.source[number])
+        to = int(ends.destination[number])
         return PacketSummary(
             number,
             float(reading.at_s[number]),
@@ -334,7 +345,8 @@ class Conversation:
 
     def _ports(self, number: int) -> str:
         columns = self.reading.headers
-        source, to = columns.source_port[number], columns.destination_port[number]
+        source = columns.source_port[number]
+        to = columns.destination_port[number]
         if columns.carried[number] == h.UDP:
             return f": {source} > {to}"
         if columns.carried[number] != h.TCP:
@@ -347,7 +359,8 @@ class Conversation:
 
     def _payload_text(self, number: int) -> str:
         """Return the messages that end in a packet, or the start of its payload."""
-        messages, codec = self.messages, self._codec(number)
+        messages = self.messages
+        codec = self._codec(number)
         ending = range(*np.searchsorted(messages.packet, (number, number + 1)).tolist())
         readable = [
             messages.data(index)
@@ -362,7 +375,8 @@ class Conversation:
         return f"{data[:PREVIEW_BYTES].hex(' ')}{more}"
 
     def _codec(self, number: int) -> Codec | None:
-        wire, protocol = self.reading.wire, self.reading.protocols.name(number)
+        wire = self.reading.wire
+        protocol = self.reading.protocols.name(number)
         if wire is not None and protocol in (wire.name, PROTOCOL_NAMES[h.TCP]):
             return wire.codec
         return wire_of("kademlia").codec if protocol == "krpc" else None

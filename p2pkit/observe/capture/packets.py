@@ -83,7 +83,8 @@ class Packets:
             If there is no such file, or it is not a capture.
         """
         packets = cls(path)
-        note, records = read(packets.path), packets.records
+        note = read(packets.path)
+        records = packets.records
         if note is not None and (difference := _difference(note, records)):
             packets._why_no_note = (
                 f"the note {metadata_path(packets.path).name} is ignored, because "
@@ -362,12 +363,14 @@ class Packets:
 
         stamp = _file_stamp(self.path)
         if self._records is None or (self._is_running and stamp != self._stamp):
-            self._records, self._stamp = read_records(self.path), stamp
+            self._records = read_records(self.path)
+            self._stamp = stamp
         elif self.note is None and stamp not in (self._stamp, self._unrelated_stamp):
             self._unrelated_stamp = stamp
             with suppress(CaptureError):  # it is no capture now, so it has not grown
                 if (latest := read_records(self.path)).continues(self._records):
-                    self._records, self._stamp = latest, stamp
+                    self._records = latest
+                    self._stamp = stamp
         return self._records
 
     @property
@@ -527,7 +530,8 @@ def read(path: Path) -> Note | None:
 def save_and_report(packets: Packets, note: Note) -> None:
     """End a capture: keep its packets, save its metadata, and print its counts."""
     summary = f"{note.source} ({note.why}): {note.balance}"
-    packets._is_running, packets._records = False, None
+    packets._is_running = False
+    packets._records = None
     try:
         note = msgspec.structs.replace(note, checksum=_checksum(packets.records))
     except CaptureError as error:

@@ -11,11 +11,16 @@ import struct
 from collections.abc import Iterable
 from importlib import metadata
 
-SECTION, INTERFACE, NAMES, STATISTICS, PACKET = 0x0A0D0D0A, 1, 4, 5, 6
+SECTION = 0x0A0D0D0A
+INTERFACE = 1
+NAMES = 4
+STATISTICS = 5
+PACKET = 6
 LOCAL_USE_BIT = 0x8000_0000
 """Block types from here up are for local use; other programs skip them."""
-RING_BLOCK, GAP_BLOCK = LOCAL_USE_BIT | 0x7032_7001, LOCAL_USE_BIT | 0x7032_7002
-"""Local block types: a raw block of a packet ring, and unused filler bytes."""
+# Local block types: a raw block of a packet ring, and unused filler bytes.
+RING_BLOCK = LOCAL_USE_BIT | 0x7032_7001
+GAP_BLOCK = LOCAL_USE_BIT | 0x7032_7002
 
 ETHERNET = 1
 """The link type of our captures."""
@@ -73,7 +78,8 @@ def packet(at_ns: int, wire_bytes: int, data: bytes, ending: bytes) -> bytes:
     `at_ns`: the capture time. `wire_bytes`: the original length, which exceeds that of
     `data` if it was truncated. `ending`: the block's options; see `comment`.
     """
-    length, padding = len(data), -len(data) % 4
+    length = len(data)
+    padding = -len(data) % 4
     total = 32 + length + padding + len(ending)
     head = _PACKET_HEAD.pack(
         PACKET, total, 0, at_ns >> 32, at_ns & 0xFFFF_FFFF, length, wire_bytes

@@ -69,7 +69,8 @@ class Datagrams:
         which = np.flatnonzero(some) if some.dtype == np.bool_ else some
         if len(which) == len(self):
             return self  # copying a million would add a tenth to the total time
-        packet, is_truncated = self.packet[which], self.is_truncated[which]
+        packet = self.packet[which]
+        is_truncated = self.is_truncated[which]
         return Datagrams(packet, self.payload[which], is_truncated)
 
 
@@ -146,7 +147,8 @@ class Reading:
 
     @cached_property
     def _message_types(self) -> tuple[Types, Types, Ints]:
-        protocols, kinds = Types.unknown(len(self)), Types.unknown(len(self))
+        protocols = Types.unknown(len(self))
+        kinds = Types.unknown(len(self))
         for number, name in PROTOCOL_NAMES.items():
             protocols.codes[self.headers.carried == number] = protocols.code(name)
         protocols.codes[protocols.is_unknown] = protocols.code(OTHER_IP)
@@ -193,7 +195,8 @@ class Reading:
         received a valid message; its other datagrams that start like one are malformed.
         """
         ends = self.endpoints
-        source, to = ends.source[some.packet], ends.destination[some.packet]
+        source = ends.source[some.packet]
+        to = ends.destination[some.packet]
         known = np.array([text in self.names for text in ends.texts] or [False])
         is_known = known[source] | known[to]
         if is_known.all() or not wire.has_datagrams:
@@ -203,7 +206,8 @@ class Reading:
             is_sure = _test_in_chunks(some.payload, wire.mark)
         if is_sure.all():
             return np.asarray(is_sure)
-        may_be, headers = _test_in_chunks(some.payload, wire.may_be), self.headers
+        may_be = _test_in_chunks(some.payload, wire.may_be)
+        headers = self.headers
         is_service = np.isin(headers.source_port[some.packet], SERVICE_PORTS)
         is_service |= np.isin(headers.destination_port[some.packet], SERVICE_PORTS)
         if wire.mark:
@@ -223,16 +227,20 @@ class Reading:
             return answers
         packet = np.concatenate([one.packet for one in dht])
         ends = self.endpoints
-        source, to = ends.source[packet], ends.destination[packet]
+        source = ends.source[packet]
+        to = ends.destination[packet]
         answer_codes = [kinds.code(name) for name in (krpc.REPLY, krpc.ERROR)]
         is_answer = np.isin(kinds.codes[packet], answer_codes)
-        asker, asked = np.where(is_answer, to, source), np.where(is_answer, source, to)
+        asker = np.where(is_answer, to, source)
+        asked = np.where(is_answer, source, to)
         bounds = np.cumsum([len(one) for one in dht])[:-1]
         parts = zip(dht, np.split(asker, bounds), np.split(asked, bounds), strict=True)
         key = np.concatenate([krpc.keys(one.payload, a, b) for one, a, b in parts])
         if len(dht) > 1:
             order = np.argsort(packet, kind="stable")
-            packet, key, is_answer = packet[order], key[order], is_answer[order]
+            packet = packet[order]
+            key = key[order]
+            is_answer = is_answer[order]
         places = krpc.match_queries(key, is_answer)
         answers[packet] = np.where(places >= 0, packet[places], -1)
         return answers
@@ -266,7 +274,8 @@ def _node_mask(
 def _types_of(some: Datagrams, wire: Wire) -> Types:
     found = Types.unknown(len(some), [TRUNCATED])
     for chunk in chunks(len(some)):
-        payload, is_cut = some.payload[chunk], some.is_truncated[chunk]
+        payload = some.payload[chunk]
+        is_cut = some.is_truncated[chunk]
         if not is_cut.any():
             found.put(chunk, wire.types(payload))
             continue
@@ -292,7 +301,8 @@ def read(
 
 def _label_segments(headers: h.Headers, kinds: Types) -> None:
     """Label each TCP segment by its flags, or as data if it has a payload."""
-    flags, is_tcp = headers.flags, headers.carried == h.TCP
+    flags = headers.flags
+    is_tcp = headers.carried == h.TCP
     # The last match wins.
     for name, fits in (
         ("ack", is_tcp),
@@ -345,12 +355,15 @@ def table(reading: Reading) -> pd.DataFrame:
     offset : int
         The packet's byte offset in the file.
     """
-    headers, ends, records = reading.headers, reading.endpoints, reading.records
+    headers = reading.headers
+    ends = reading.endpoints
+    records = reading.records
     columns: dict[str, Any] = {"at_s": reading.at_s}
     for name, texts in (("", reading.hosts), ("_address", ends.texts)):
         columns[f"source{name}"] = h.to_categorical(ends.source, texts)
         columns[f"destination{name}"] = h.to_categorical(ends.destination, texts)
-    types, answers = reading.types, reading.answers
+    types = reading.types
+    answers = reading.answers
     answered = np.where(answers >= 0, types.codes[answers], -1)
     columns["protocol"] = types_column(reading.protocols)
     columns["type"] = types_column(types)

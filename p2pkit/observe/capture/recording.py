@@ -67,7 +67,9 @@ class Recording:
         blocks: int = ring.BLOCKS,
         block_bytes: int = ring.BLOCK_BYTES,
     ) -> None:
-        self._sock, self._path, self._interface = sock, path, interface
+        self._sock = sock
+        self._path = path
+        self._interface = interface
         self._names = Names(nodes)
         self._control, theirs = socket.socketpair()
         with theirs:
@@ -232,12 +234,14 @@ class Recorder:
     """One recording, from the first packet to the finished file."""
 
     def __init__(self, control: socket.socket, order: RecorderConfig) -> None:
-        self._control, self._config = control, order
+        self._control = control
+        self._config = order
         self._sock = socket.socket(fileno=order.sock)
         self._ring = ring.Ring(self._sock, order.blocks, order.block_bytes)
         self._file = os.open(order.path, os.O_WRONLY | os.O_APPEND)
         self._spool = Spool(self._file, order.limit_bytes)
-        self._drained, self._began_ns = 0, time.time_ns()
+        self._drained = 0
+        self._began_ns = time.time_ns()
         self._error = ""
 
     def run(self) -> None:
@@ -346,9 +350,11 @@ class Spool:
     """
 
     def __init__(self, file: int, limit_bytes: int) -> None:
-        self._file, self._limit_bytes = file, limit_bytes
+        self._file = file
+        self._limit_bytes = limit_bytes
         self._bytes = os.fstat(file).st_size
-        self.error, self.unsaved = "", 0
+        self.error = ""
+        self.unsaved = 0
 
     def append(self, block: memoryview) -> None:
         """Write a block; after a failure, only count the discarded packets."""
@@ -384,7 +390,9 @@ def finish(path: Path, names: Names) -> PacketCounts:
     `path`: a file that a `Spool` wrote; it may be truncated or already finished. Raises
     `OSError` if the file cannot be read or written.
     """
-    flows, read_to, written_to = FlowTable(names), 0, 0
+    flows = FlowTable(names)
+    read_to = 0
+    written_to = 0
     with path.open("r+b", buffering=0) as opened:
         file = opened.fileno()
         size = os.fstat(file).st_size

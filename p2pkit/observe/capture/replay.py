@@ -24,9 +24,11 @@ MIN_STEP_S = 0.001
 
 def flights(messages: Messages) -> list[MessageTransit]:
     """Return a `MessageTransit` record for every message, in order of time."""
-    hosts, found = messages.reading.hosts, []
+    hosts = messages.reading.hosts
+    found = []
     for index, at_s in enumerate(messages.at_s.tolist()):
-        source, to = hosts[messages.source[index]], hosts[messages.destination[index]]
+        source = hosts[messages.source[index]]
+        to = hosts[messages.destination[index]]
         kind = messages.types.name(index)
         kind = "" if kind in UNDECODED else kind
         found.append(MessageTransit(at_s, at_s, source, to, kind, messages.data(index)))
@@ -63,9 +65,11 @@ class _ReplayState:
     """Tracks the nodes, their traffic totals and the links used so far."""
 
     def __init__(self, messages: Messages) -> None:
-        self.messages, self.reading = messages, messages.reading
+        self.messages = messages
+        self.reading = messages.reading
         self.at_s = messages.at_s.tolist()
-        hosts, addresses = self.reading.hosts, self.reading.endpoints.addresses
+        hosts = self.reading.hosts
+        addresses = self.reading.endpoints.addresses
         self.addresses: dict[str, Address] = {}  # of every sender and receiver, by name
         codes = np.union1d(messages.source, messages.destination).tolist()
         for code in sorted(codes, key=hosts.__getitem__):
@@ -93,7 +97,8 @@ class _ReplayState:
         )
 
     def _mark(self, index: int) -> Mark:
-        messages, hosts = self.messages, self.reading.hosts
+        messages = self.messages
+        hosts = self.reading.hosts
         source = hosts[messages.source[index]]
         target = hosts[messages.destination[index]]
         size = int(messages.payload_bytes[index])

@@ -31,9 +31,11 @@ from p2pkit.core.addresses import ForbiddenTarget, Targets
 
 SO_ATTACH_FILTER = 26
 
-_HAS_BITS, _RETURN = 0x45, 0x06
+_HAS_BITS = 0x45
+_RETURN = 0x06
 
-_ACCEPT, _REJECT = (_RETURN, 0, 0, 0x40000), (_RETURN, 0, 0, 0)
+_ACCEPT = (_RETURN, 0, 0, 0x40000)
+_REJECT = (_RETURN, 0, 0, 0)
 
 Instruction = tuple[int, int, int, int]
 
@@ -54,13 +56,24 @@ def attach(sock: socket.socket, program: Program) -> None:
     )
 
 
-_LOAD_WORD, _LOAD_HALF, _LOAD_BYTE = 0x20, 0x28, 0x30  # from a fixed offset
+# from a fixed offset
+_LOAD_WORD = 0x20
+_LOAD_HALF = 0x28
+_LOAD_BYTE = 0x30
 
-_LOAD_HALF_AT_X, _X_HEADER = 0x48, 0xB1  # X becomes the length of the IP header
+_LOAD_HALF_AT_X = 0x48
+_X_HEADER = 0xB1  # X becomes the length of the IP header
 
-_AND, _IS_EQUAL, _IS_AT_LEAST, _IS_GREATER = 0x54, 0x15, 0x35, 0x25
+_AND = 0x54
+_IS_EQUAL = 0x15
+_IS_AT_LEAST = 0x35
+_IS_GREATER = 0x25
 
-_TYPE_AT, _FRAGMENT_AT, _PROTOCOL_AT, _SOURCE_AT, _TARGET_AT = 12, 20, 23, 26, 30
+_TYPE_AT = 12
+_FRAGMENT_AT = 20
+_PROTOCOL_AT = 23
+_SOURCE_AT = 26
+_TARGET_AT = 30
 
 _IPV4 = 0x0800
 
@@ -71,7 +84,8 @@ MAX_RANGES = 400
 def network_filter(network: str) -> Program:
     """Return a filter for IPv4 packets from or to a network like ``127.5.0.0/16``."""
     found = ipaddress.IPv4Network(network)
-    mask, number = int(found.netmask), int(found.network_address)
+    mask = int(found.netmask)
+    number = int(found.network_address)
     return (
         (_LOAD_HALF, 0, 0, _TYPE_AT),
         (_IS_EQUAL, 0, 7, _IPV4),
@@ -142,7 +156,9 @@ BLOCKS = 64
 
 SOL_PACKET = 263
 
-PACKET_RX_RING, PACKET_STATISTICS, PACKET_VERSION = 5, 6, 10
+PACKET_RX_RING = 5
+PACKET_STATISTICS = 6
+PACKET_VERSION = 10
 
 PACKET_IGNORE_OUTGOING = 23
 
@@ -156,13 +172,15 @@ BLOCK_TIMEOUT_MS = 50
 FRAME_BYTES = 2048
 """Frame size; it only has to divide the block size, since V3 packs packets tightly."""
 
-BLOCK_HEAD_AT, BLOCK_HEAD = 12, struct.Struct("=III")
-"""Block header fields: packet count, offset of the first packet, and bytes in use."""
+# Block header fields: packet count, offset of the first packet, and bytes in use.
+BLOCK_HEAD_AT = 12
+BLOCK_HEAD = struct.Struct("=III")
 
 PACKET_HEAD = struct.Struct("=6IH")
 """Packet header: next offset, s, ns, stored and wire length, status, data offset."""
 
-_STATUS_AT, _STATUS = 8, struct.Struct("=I")
+_STATUS_AT = 8
+_STATUS = struct.Struct("=I")
 
 _TO_USER = 1
 
@@ -193,7 +211,9 @@ class Ring:
     def __init__(
         self, sock: socket.socket, blocks: int = BLOCKS, block_bytes: int = BLOCK_BYTES
     ) -> None:
-        self._sock, self._blocks, self._block_bytes = sock, blocks, block_bytes
+        self._sock = sock
+        self._blocks = blocks
+        self._block_bytes = block_bytes
         size = blocks * block_bytes
         frames = size // FRAME_BYTES
         shape = block_bytes, blocks, FRAME_BYTES, frames, BLOCK_TIMEOUT_MS, 0, 0
@@ -266,7 +286,9 @@ def packets_of(block: bytes) -> Iterator[RingPacket]:
 
 # --- interfaces ----------------------------------------------------------------------
 
-SIOCGIFMTU, SIOCETHTOOL = 0x8921, 0x8946  # <linux/sockios.h>
+# <linux/sockios.h>
+SIOCGIFMTU = 0x8921
+SIOCETHTOOL = 0x8946
 
 _OFFLOAD_QUERIES = (0x1E, 0x23, 0x2B)  # <linux/ethtool.h>: TSO, GSO, GRO
 
@@ -319,7 +341,8 @@ PLAIN_IPV4 = 0x45
 FRAGMENT_BITS = 0xBFFF
 """The reserved, more-fragments and offset bits; all zero in an unfragmented packet."""
 
-TCP, UDP = 6, 17
+TCP = 6
+UDP = 17
 
 
 class ForbiddenPacket(ForbiddenTarget):
@@ -382,7 +405,9 @@ class CheckedSender:
     def __init__(
         self, sock: socket.socket, targets: Targets, own: Collection[Address] = ()
     ) -> None:
-        self._sock, self._targets, self._own = sock, targets, own
+        self._sock = sock
+        self._targets = targets
+        self._own = own
 
     def require_all(self, packets: Iterable[bytes]) -> None:
         """Raise `ForbiddenTarget` if any of the packets is not allowed."""

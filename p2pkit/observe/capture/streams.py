@@ -87,7 +87,8 @@ class Connection:
     def add_segment(self, segment: TcpPacket, data: bytes) -> None:
         """Process the next segment and its captured payload."""
         self.last = segment.packet
-        source, other = segment.source, segment.destination
+        source = segment.source
+        other = segment.destination
         way = self.halves[source]
         start = segment.sequence
         if segment.flags & SYN:
@@ -148,7 +149,8 @@ def read_streams(reading: Reading) -> list[Connection]:
 
 def _whole_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the unfragmented segments, each with its captured payload."""
-    headers, ends = reading.headers, reading.endpoints
+    headers = reading.headers
+    ends = reading.endpoints
     some = np.flatnonzero(headers.carried == TCP)
     columns = (
         some, ends.source[some], ends.destination[some], headers.sequence[some],

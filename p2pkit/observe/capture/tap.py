@@ -66,8 +66,10 @@ class HostTap:
         inside: str | tuple[str, ...],
         ahead_ns: int = 0,
     ) -> None:
-        self._sink, self._offset_ns = keep, ahead_ns
-        self._limit_bytes, self._tapped_prefix = limit_bytes, inside or " "
+        self._sink = keep
+        self._offset_ns = ahead_ns
+        self._limit_bytes = limit_bytes
+        self._tapped_prefix = inside or " "
         self._flows: dict[tuple[Address, Address], int] = {}
         self._notes: list[Note] = []
         self._encode = msgspec.msgpack.Encoder().encode
@@ -77,7 +79,10 @@ class HostTap:
     def sending(self, source: Address, sendto: SendTo) -> SendTo:
         """Wrap `sendto` so that it logs each datagram that the kernel accepts."""
         flows: dict[Address, int] = {}
-        notes, clock, flush, flow = self._notes, time.time_ns, self.flush, self._flow
+        notes = self._notes
+        clock = time.time_ns
+        flush = self.flush
+        flow = self._flow
 
         def sent(data: bytes, to: Address) -> int:
             at_ns = clock()
@@ -94,7 +99,8 @@ class HostTap:
 
     def arriving(self, target: Address, take: OnDatagram) -> OnDatagram:
         """Wrap `take` so that it logs datagrams from untapped senders."""
-        inside, note = self._tapped_prefix, self._log
+        inside = self._tapped_prefix
+        note = self._log
         tapped_senders: set[Any] = set()
 
         def taken(data: bytes, sender: Any) -> None:

@@ -43,7 +43,8 @@ class _FrameSynthesizer:
     """Builds Ethernet frames from log entries, skipping those both ends logged."""
 
     def __init__(self, names: Names) -> None:
-        self._nodes, self._names = names.nodes, StreamNames(names)
+        self._nodes = names.nodes
+        self._names = StreamNames(names)
         self._streams: dict[frozenset[Address], Stream] = {}
         self._number = 0
 
@@ -105,7 +106,8 @@ def read_entries(data: bytes) -> Iterator[TapEntry]:
 
 def _notes(data: bytes) -> Iterator[tap.Note]:
     decode = msgspec.msgpack.Decoder(list[tap.Note]).decode
-    view, at = memoryview(data), 0
+    view = memoryview(data)
+    at = 0
     while at + tap.HEAD.size <= len(data):
         (length,) = tap.HEAD.unpack_from(data, at)
         at += tap.HEAD.size
@@ -129,7 +131,11 @@ timestamps."""
 
 WINDOW = 65_535
 TTL = 64
-FIN, SYN, RST, PUSH, ACK = 0x01, 0x02, 0x04, 0x08, 0x10
+FIN = 0x01
+SYN = 0x02
+RST = 0x04
+PUSH = 0x08
+ACK = 0x10
 _ETHERNET = bytes(12) + b"\x08\x00"
 _IP = struct.Struct("!BBHHHBBH4s4s")
 _PSEUDO = struct.Struct("!4s4sBBH")

@@ -146,7 +146,8 @@ class _TimeParser:
         text = cell
         suffixed = NUMBER_WITH_UNIT.fullmatch(cell)
         if suffixed and suffixed["unit"] in UNITS_S:
-            text, unit = suffixed["number"], suffixed["unit"]
+            text = suffixed["number"]
+            unit = suffixed["unit"]
         number = parse_number(text)
         if number is None or not isfinite(number) or number < 0:
             raise FormatError(

@@ -119,7 +119,8 @@ def _online_flags(trace: TraceTable, online: object) -> list[bool]:
         cell = row.cell(column).lower()
         if cell in meaning:
             continue
-        is_up, flag = is_join(cell), BOOLEANS.get(cell.removesuffix(".0"))
+        is_up = is_join(cell)
+        flag = BOOLEANS.get(cell.removesuffix(".0"))
         if online is not None:
             is_up = cell == str(online).lower() if cell and len(meaning) < 2 else None
         elif flag is not None and title & (ONLINE | OFFLINE):
@@ -141,7 +142,8 @@ def _pair_events(
     """Pair events into sessions; a node that first leaves was online at time 0."""
     sessions: dict[str, list[Session]] = {}
     for at in sorted(range(len(nodes)), key=times_s.__getitem__):
-        name, at_s = nodes[at], times_s[at]
+        name = nodes[at]
+        at_s = times_s[at]
         own = sessions.setdefault(name, [] if is_up[at] else [Session(name, 0.0, inf)])
         is_online = bool(own) and own[-1].ended_s == inf
         if is_up[at] and not is_online:

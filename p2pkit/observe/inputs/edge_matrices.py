@@ -58,7 +58,8 @@ def recognized_matrix(rows: Sequence[Row], header: bool | None) -> Edges | None:
 
 def require_visible_gaps(rows: Sequence[Row], nodes: int) -> None:
     """Reject a matrix between spaces whose blank entries would shift the others."""
-    top, left = rows[0].cells, tuple(row.cells[0] for row in rows)
+    top = rows[0].cells
+    left = tuple(row.cells[0] for row in rows)
     has_both_labels = len(rows) > nodes and left[1:] in (top, top[1:])
     widths = [len(row.cells) for row in rows[-nodes:]]
     is_full = min(widths) == max(widths) >= nodes + has_both_labels

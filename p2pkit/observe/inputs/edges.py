@@ -35,7 +35,8 @@ def edges_of(
     form: str, pairs: Iterable[tuple[str, str]], names: Iterable[str] = ()
 ) -> Edges:
     """Collect nodes in order of appearance, and edges without self-loops."""
-    found, kept = dict.fromkeys(names), []
+    found = dict.fromkeys(names)
+    kept = []
     for count, (a, b) in enumerate(pairs, 1):
         if count > MAX_EDGES:
             raise FormatError(f"it has more than {MAX_EDGES:,} edges: use a subgraph")

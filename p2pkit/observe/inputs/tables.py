@@ -16,8 +16,10 @@ from typing import Any, NamedTuple
 
 from p2pkit.core.errors import P2PError
 
-MAX_ROWS, MAX_CELLS, MAX_LINE_LENGTH = 500_000, 3_000_000, 2_000_000
-"""Size limits of a table."""
+# Size limits of a table.
+MAX_ROWS = 500_000
+MAX_CELLS = 3_000_000
+MAX_LINE_LENGTH = 2_000_000
 
 MAX_TITLE_ROWS = 20
 """Maximum rows of titles and export details above a header."""
@@ -59,7 +61,8 @@ MAGICS = {
 }  # fmt: skip
 """Magic numbers of unsupported compression formats; gzip is supported."""
 
-TAR_MAGIC_OFFSET, TAR_MAGIC = 257, b"ustar"
+TAR_MAGIC_OFFSET = 257
+TAR_MAGIC = b"ustar"
 
 
 def archive_format(data: bytes) -> str:
@@ -279,7 +282,8 @@ def _rows_and_comments(
     lines: Sequence[str], separator: str
 ) -> tuple[list[Row], list[Row]]:
     """Split rows and comments into cells; a comment may hold the column titles."""
-    rows, comments = [], []
+    rows = []
+    comments = []
     for number, line in _records(lines):
         if COMMENT.match(line):
             comments.append(Row(number, _comment_cells(line, separator)))

@@ -20,7 +20,8 @@ from p2pkit.protocols.anti_entropy.store import latest
 from p2pkit.protocols.scripts import BASE_CONTRACT, await_agreement, on_its_side
 from p2pkit.protocols.spread_drawing import arrival, latest_spread
 
-FRESH, STALE = "fresh replica (squares: its keys)", "stale: lacks a later write"
+FRESH = "fresh replica (squares: its keys)"
+STALE = "stale: lacks a later write"
 MAX_CELLS = 16
 
 
@@ -56,7 +57,8 @@ def _combine(overview: Overview) -> dict[str, Look]:
     """Call a key stale at a replica if another one has a later write of it."""
     held = {name: one.data or {} for name, one in overview.looks.items()}
     newest = dict(sorted(item for one in held.values() for item in one.items()))
-    spread, looks = latest_spread(overview), {}
+    spread = latest_spread(overview)
+    looks = {}
     for name, times in held.items():
         cells = [FRESH if times.get(key) == at else STALE for key, at in newest.items()]
         trails = arrival(name, spread.get(name), "reconciled with a peer")

@@ -98,7 +98,8 @@ def paginate(items: Iterable[Item]) -> Iterator[tuple[Item, ...]]:
         length = len(encode(item))
         if page and size + length > PAGE_BYTES:
             yield tuple(page)
-            page, size = [], 0
+            page = []
+            size = 0
         page.append(item)
         size += length
     if page:

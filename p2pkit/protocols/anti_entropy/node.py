@@ -36,7 +36,8 @@ class AntiEntropy(Rounds):
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
         super().__init__(ctx, config)
-        self.replica, self.syncing = Replica(ctx, config), Sync(self)
+        self.replica = Replica(ctx, config)
+        self.syncing = Sync(self)
         self.store = self.replica.store
         self.calls = self.wants = 0  # answered in this round
         self.asked: list[Address] = []
@@ -113,7 +114,8 @@ class AntiEntropy(Rounds):
     def _on_digest(self, sender: Address, message: m.Digest) -> None:
         if sender not in self.asked:
             raise RemoteProtocolError("unsolicited digest")
-        tells, clock = self.store.merge.has_newer, self.store.clock
+        tells = self.store.merge.has_newer
+        clock = self.store.clock
         theirs = {key: their for part in message.parts for key, their in part.clocks}
         mode = "push-pull" if self.syncing.is_pending else self.config.mode
         if mode != "pull":

@@ -33,7 +33,8 @@ class Replica:
     """A node's store, with the clock that dates its writes."""
 
     def __init__(self, ctx: Context, config: AntiEntropyConfig) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         # A node that restarts without its saved state has not seen its earlier writes,
         # so it must write under a new writer id.
         name = b"%d/%r" % (ctx.me.id, self._date_s())

@@ -48,7 +48,9 @@ class Store:
     """
 
     def __init__(self, merge: MergeRule, writer: bytes, limit: int) -> None:
-        self.merge, self.writer, self.limit = merge, writer, limit
+        self.merge = merge
+        self.writer = writer
+        self.limit = limit
         self.current: dict[bytes, Siblings] = {}
         self.unsent: set[bytes] = set()  # keys written here and sent to no peer yet
         self._buckets: list[dict[bytes, Clock]] = [{} for _ in range(BUCKETS)]
@@ -61,7 +63,8 @@ class Store:
         if new is old:
             return False
         self.current[key] = new
-        clock, bucket = self.merge.clock(new), bucket_of(key)
+        clock = self.merge.clock(new)
+        bucket = bucket_of(key)
         before = self._buckets[bucket].get(key)
         if before is not None:
             self._checksums[bucket] ^= _hash(key, before)
@@ -114,7 +117,8 @@ class Store:
 
     def differing(self, sums: bytes) -> list[int]:
         """Return the buckets whose checksums differ from a peer's."""
-        mine, size = self.checksums(), CHECKSUM_BYTES
+        mine = self.checksums()
+        size = CHECKSUM_BYTES
         spans = (slice(at, at + size) for at in range(0, len(mine), size))
         return [i for i, span in enumerate(spans) if mine[span] != sums[span]]
 
@@ -217,7 +221,8 @@ class LastWriter:
 
     def has_newer(self, one: Clock, other: Clock) -> bool:
         """Return whether `one` is the later clock, by timestamp and then writer id."""
-        (writer, time), (other_writer, other_time) = _latest(one), _latest(other)
+        (writer, time) = _latest(one)
+        (other_writer, other_time) = _latest(other)
         return (time, writer) > (other_time, other_writer)
 
 
@@ -232,7 +237,8 @@ class VersionVectors:
     def __init__(
         self, max_siblings: int, report: Callable[[Dropped], None] = lambda _: None
     ) -> None:
-        self.max_siblings, self.report = max_siblings, report
+        self.max_siblings = max_siblings
+        self.report = report
 
     def write(
         self, old: Siblings, value: bytes | None, writer: bytes, now_s: float

@@ -27,7 +27,8 @@ class Sync:
     """Requests a peer's checksums each round while a `sync` call is pending."""
 
     def __init__(self, gossip: AntiEntropy) -> None:
-        self.gossip, self.ctx = gossip, gossip.ctx
+        self.gossip = gossip
+        self.ctx = gossip.ctx
         self.waiting: Operation[None] | None = None
 
     @property

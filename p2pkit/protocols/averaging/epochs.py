@@ -68,7 +68,9 @@ class Epochs:
     def __init__(
         self, ctx: Context, config: PushSumConfig, *, has_arrivals: bool = False
     ) -> None:
-        self.ctx, self.config, self._has_arrivals = ctx, config, has_arrivals
+        self.ctx = ctx
+        self.config = config
+        self._has_arrivals = has_arrivals
         self._listening = LISTEN_ROUNDS if has_arrivals else 0  # rounds left
         self.own = 0.0
         self.result: float | None = None  # of the last epoch, if no input has changed
@@ -78,7 +80,8 @@ class Epochs:
 
     def hold(self, value: float) -> None:
         """Set the input; a change starts a new epoch."""
-        own, self.own = self.own, require_number(value)
+        own = self.own
+        self.own = require_number(value)
         if self._listening:
             return
         if self._epoch == (0, 0) and (self.sum, self.weight, self._age) == (own, 1, 0):
@@ -94,8 +97,12 @@ class Epochs:
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
         state = load(saved, SavedState)
-        self.own, self.sum, self.weight = state.own, state.sum, state.weight
-        self._epoch, self.result, self._age = state.epoch, state.result, 1
+        self.own = state.own
+        self.sum = state.sum
+        self.weight = state.weight
+        self._epoch = state.epoch
+        self.result = state.result
+        self._age = 1
         self._listening = 0
         if self.weight < MIN_WEIGHT:
             self._enter((self._epoch[0] + 1, 0))
@@ -119,7 +126,8 @@ class Epochs:
         if self._listening:
             self._listening -= 1
             if not self._listening and not self._is_closed:
-                self.sum, self.weight = self.sum + self.own, self.weight + 1
+                self.sum = self.sum + self.own
+                self.weight = self.weight + 1
             return False
         if self._age >= self.config.epoch_rounds or self.weight < MIN_WEIGHT:
             if not self._agrees() and self._heard[0] > self._age / 2:

@@ -173,7 +173,8 @@ def partner(player: int, players: int, number: int) -> int | None:
 def _cycle_walk(value: int, players: int, number: int, turns: Sequence[int]) -> int:
     """Encrypt until the result is a valid index; reversed `turns` decrypt."""
     bits = (max(players - 1, 1).bit_length() + 1) // 2  # of each half
-    mask, back = (1 << bits) - 1, turns[0] != 0
+    mask = (1 << bits) - 1
+    back = turns[0] != 0
     while True:
         left, right = value >> bits, value & mask
         if back:

@@ -87,7 +87,9 @@ class PairwiseAveraging(Rounds):
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
         state = load(saved, SavedExchanges)
-        self.own, self.value, self.pending = state.own, state.value, state.pending
+        self.own = state.own
+        self.value = state.value
+        self.pending = state.pending
         self._answered.update(state.answered)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:

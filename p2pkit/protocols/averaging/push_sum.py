@@ -59,5 +59,6 @@ class PushSum(Rounds):
         """Send half of the sum and weight to a random peer."""
         state = self.state
         if self.view and state.begin_round():
-            state.sum, state.weight = state.sum / 2, state.weight / 2
+            state.sum = state.sum / 2
+            state.weight = state.weight / 2
             self.ctx.send(self.pick(), state.share())

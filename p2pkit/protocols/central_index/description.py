@@ -20,7 +20,10 @@ from p2pkit.core.description import (
 from p2pkit.protocols.central_index.node import CentralIndex
 from p2pkit.protocols.scripts import file_keyword, share, share_songs
 
-INDEX, PEER, SEARCH, DOWNLOAD = "index server", "peer", "search", "direct download"
+INDEX = "index server"
+PEER = "peer"
+SEARCH = "search"
+DOWNLOAD = "direct download"
 
 
 def search(node: Actor, words: str = "song") -> Script:
@@ -50,7 +53,8 @@ def _download(stage: Stage) -> Script:
 def _look(node: CentralIndex) -> Look:
     if node.index is not None:
         return Look(INDEX, f"index of {node.index.catalog.files} files")
-    me, downloads = node.ctx.me.address, node.downloads.by_peer.items()
+    me = node.ctx.me.address
+    downloads = node.downloads.by_peer.items()
     trails = [Trail((owner, me), x.source.name, DOWNLOAD) for owner, x in downloads]
     return Look(PEER, trails=trails)
 
@@ -58,7 +62,8 @@ def _look(node: CentralIndex) -> Look:
 def _draw_search(overview: Overview) -> dict[str, Look]:
     """Draw the latest search that the index answered."""
     for record in reversed(overview.records):
-        done, look = record.event, overview.looks.get(record.node)
+        done = record.event
+        look = overview.looks.get(record.node)
         if look and isinstance(done, Finished) and done.verb == "search" and done.ok:
             asked = Trail((record.node, done.steps[0].peer), "who has it?", SEARCH)
             return {record.node: look._replace(trails=[*look.trails, asked])}

@@ -13,14 +13,16 @@ from p2pkit.core import Address, Dropped, RemoteProtocolError, StreamContext, Ti
 from p2pkit.protocols.central_index import messages as m
 from p2pkit.protocols.keywords import words as words
 
-SILENT, LEFT = "silent", "left"
+SILENT = "silent"
+LEFT = "left"
 
 
 class Index:
     """The server role: registers peers and their files, and answers searches."""
 
     def __init__(self, ctx: StreamContext, config: m.CentralIndexConfig) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.catalog = Catalog(config.max_peers, config.max_files)
         self.expired = 0
         self._last_seen_s: dict[Address, float] = {}  # last activity per stream
@@ -130,7 +132,9 @@ class Entry:
     """A registered peer and its files, as a map from name to size in bytes."""
 
     def __init__(self, nick: str, address: Address, link_kbit: int) -> None:
-        self.nick, self.address, self.link_kbit = nick, address, link_kbit
+        self.nick = nick
+        self.address = address
+        self.link_kbit = link_kbit
         self.files: dict[str, int] = {}
 
 
@@ -141,7 +145,8 @@ class Catalog:
     """
 
     def __init__(self, max_peers: int, max_files: int) -> None:
-        self.max_peers, self.max_files = max_peers, max_files
+        self.max_peers = max_peers
+        self.max_files = max_files
         self.peers: dict[Address, Entry] = {}
         self._owners: dict[str, dict[Address, None]] = {}  # streams by file name
         self._names: dict[str, dict[str, None]] = {}  # by word
@@ -166,7 +171,8 @@ class Catalog:
         Raises `RemoteProtocolError` if the peer is not logged in or has too many files,
         or the name contains no word.
         """
-        entry, found = self._entry(stream), words(name)
+        entry = self._entry(stream)
+        found = words(name)
         if not found or len(name.encode()) > MAX_NAME_BYTES:
             raise RemoteProtocolError("invalid file name")
         if self.lacks_room(stream, name):

@@ -196,7 +196,8 @@ class NapsterFraming(Framing):
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove and return the complete messages at the front of `buffer`."""
-        found, start = [], 0
+        found = []
+        start = 0
         while len(buffer) - start >= 4:
             end = start + 4 + int.from_bytes(buffer[start : start + 2], "little")
             if end > len(buffer):

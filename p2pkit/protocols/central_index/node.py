@@ -58,7 +58,8 @@ class CentralIndex(Protocol):
     def __init__(
         self, ctx: StreamContext, config: CentralIndexConfig | None = None
     ) -> None:
-        self.ctx, self.config = ctx, self.Config.of(config)
+        self.ctx = ctx
+        self.config = self.Config.of(config)
         self.shelf = peer.SharedFiles()
         # Incoming streams at a peer, each with the timer that closes it.
         self.close_timers: dict[Address, Timer] = {}

@@ -48,7 +48,10 @@ class Membership:
         files: dict[str, bytes],
         on_gone: Callable[[], None],
     ) -> None:
-        self.ctx, self.config, self.files, self.on_gone = ctx, config, files, on_gone
+        self.ctx = ctx
+        self.config = config
+        self.files = files
+        self.on_gone = on_gone
         self.index: Address | None = None  # set once Welcome arrives
         self.candidate: Address | None = None
         self.known: dict[Address, None] = {}  # nodes that may be or know an index
@@ -90,7 +93,8 @@ class Membership:
         self.ctx.send(stream, m.Login(nick, me.address[1], self.config.link_kbit))
 
     def on_welcome(self) -> None:
-        self.index, self.candidate = self.candidate, None
+        self.index = self.candidate
+        self.candidate = None
         for name in self.files:
             self.list_file(name)
         self._finish_join(None)
@@ -109,7 +113,9 @@ class Membership:
 
     def on_closed(self) -> None:
         """Handle the closing of the stream to the index or to a candidate."""
-        was, self.index, self.candidate = self.index, None, None
+        was = self.index
+        self.index = None
+        self.candidate = None
         if was is not None:
             self.ctx.emit(IndexGone(was))
             self.on_gone()
@@ -179,7 +185,8 @@ class Searches:
     """The pending searches of one peer."""
 
     def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self._pending: deque[PendingSearch] = deque()
         self._started = 0
 
@@ -235,14 +242,16 @@ class Download(Operation[bytes]):
 
     def __init__(self, source: Source, number: int, began_s: float) -> None:
         super().__init__("fetch", number=number, began_s=began_s)
-        self.source, self.data = source, bytearray()
+        self.source = source
+        self.data = bytearray()
 
 
 class Downloads:
     """A peer's active downloads, at most one per source peer."""
 
     def __init__(self, ctx: StreamContext, config: CentralIndexConfig) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.by_peer: dict[Address, Download] = {}
         self._started = 0
 

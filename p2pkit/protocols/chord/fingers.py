@@ -28,7 +28,8 @@ class Fingers:
     """The finger table of `own`; entries not looked up yet are None."""
 
     def __init__(self, ring: Ring, own: Contact) -> None:
-        self.ring, self.own = ring, own
+        self.ring = ring
+        self.own = own
         self.entries: list[Contact | None] = [None] * ring.id_bits
 
     def start(self, index: int) -> int:
@@ -65,7 +66,8 @@ class Routes:
     """A position's contacts sorted by distance, for closest_preceding_node."""
 
     def __init__(self, ring: Ring, own: int, contacts: Iterable[Contact]) -> None:
-        self.ring, self.own = ring, own
+        self.ring = ring
+        self.own = own
         by_gap = {ring.gap(own, one.id): one for one in contacts}
         self.gaps = sorted(by_gap)
         self.contacts = [by_gap[gap] for gap in self.gaps]
@@ -100,7 +102,8 @@ class FingerFixer:
             else:
                 on_end()
 
-        bits, self._next = self.position.ring.id_bits, 0
+        bits = self.position.ring.id_bits
+        self._next = 0
         fix_remaining(bits)
 
     def fix_next(self, on_end: Call) -> None:
@@ -129,7 +132,8 @@ class FingerFixer:
 
     def _check(self, index: int, on_found: OnFound) -> None:
         """Verify a finger by asking for its predecessor; look it up if it is stale."""
-        position, start = self.position, self.position.fingers.start(index)
+        position = self.position
+        start = self.position.fingers.start(index)
         finger = position.fingers.entries[index]
         look_up = partial(position.find, start, on_found)
         if finger is None or finger == position.me:

@@ -57,7 +57,8 @@ class Membership:
     """Joining, periodic maintenance and leaving, for one node."""
 
     def __init__(self, chord: Chord) -> None:
-        self.chord, self.positions = chord, chord.positions
+        self.chord = chord
+        self.positions = chord.positions
         self.known: list[Address] = []  # the addresses to join through
         self.saved: list[Address] = []  # our peers before a restart
         self.merger = RingMerger(chord)
@@ -93,7 +94,8 @@ class Membership:
         """
         self.known = list(addresses)
         self.merger.start(addresses, self.saved)
-        first, saved = self.positions[0], self.saved[:MAX_SAVED_TRIED]
+        first = self.positions[0]
+        saved = self.saved[:MAX_SAVED_TRIED]
 
         def try_next(left: Sequence[Address]) -> None:
             if operation.done:
@@ -107,7 +109,8 @@ class Membership:
                 reason = f"no member of a ring answers at {where}"
                 operation.fail(PeerUnreachable(f"{reason}: check that one runs there"))
             if saved or not addresses:
-                first.joined, self.lost_all = True, bool(saved)
+                first.joined = True
+                self.lost_all = bool(saved)
                 in_place()
             else:
                 again = partial(self.join, addresses, Operation[int]("bootstrap"))
@@ -192,7 +195,8 @@ class Membership:
         Packet loss can cut off one position while the others keep its lost peers as
         successors, so that the node does not count them as lost.
         """
-        first, own = self.positions[0], self.chord.ctx.me.address
+        first = self.positions[0]
+        own = self.chord.ctx.me.address
 
         def found(one: Position, end: Found) -> None:
             owner = end.owner
@@ -374,7 +378,8 @@ class Timers:
     """The timers that repeat the maintenance tasks until stopped."""
 
     def __init__(self, ctx: Context, positions: Sequence[Position]) -> None:
-        self.ctx, self.positions = ctx, positions
+        self.ctx = ctx
+        self.positions = positions
         self.active: dict[str, Timer] = {}
 
     def start(self, config: ChordConfig) -> None:

@@ -50,8 +50,12 @@ class Candidate:
     __slots__ = ("asked_s", "contact", "ended_s", "follows", "hop", "returned", "state")
 
     def __init__(self, contact: Contact, hop: int, follows: bool) -> None:
-        self.contact, self.hop, self.follows = contact, hop, follows
-        self.state, self.asked_s, self.ended_s = State.HEARD, 0.0, 0.0
+        self.contact = contact
+        self.hop = hop
+        self.follows = follows
+        self.state = State.HEARD
+        self.asked_s = 0.0
+        self.ended_s = 0.0
         self.returned: tuple[int, ...] = ()
 
 
@@ -65,8 +69,12 @@ class Lookup:
     def __init__(
         self, ring: Ring, key: int, own: Contact, joins: bool = False, limit: int = 200
     ) -> None:
-        self.ring, self.key, self.own, self.is_join = ring, key, own, joins
-        self.limit, self.done = limit, False
+        self.ring = ring
+        self.key = key
+        self.own = own
+        self.is_join = joins
+        self.limit = limit
+        self.done = False
         self.owner: Contact | None = None
         self.followers: tuple[Contact, ...] = ()  # the owner's successor list
         self.before: list[tuple[int, int]] = []  # (distance to key, id), closest first
@@ -99,14 +107,16 @@ class Lookup:
                 self.done = not self._is_waiting()
                 return None
             if nearest.state is State.ANSWERED:
-                self.done, self.owner = True, nearest.contact
+                self.done = True
+                self.owner = nearest.contact
                 return None
         if nearest.state is not State.HEARD:
             return None
         if len(self.asked) == self.limit:
             self.done = True
             return None
-        nearest.state, nearest.asked_s = State.ASKED, now
+        nearest.state = State.ASKED
+        nearest.asked_s = now
         self.asked.append(nearest)
         return nearest
 
@@ -143,7 +153,8 @@ class Lookup:
 
     def on_failure(self, peer: Candidate, now: float) -> None:
         """Mark a peer as failed: it timed out or refused the request."""
-        peer.state, peer.ended_s = State.FAILED, now
+        peer.state = State.FAILED
+        peer.ended_s = now
         self.failed.add(peer.contact.id)
 
     def steps(self) -> tuple[Step, ...]:
@@ -178,7 +189,9 @@ class Lookup:
         return any(one.state in (State.ASKED, State.SLOW) for one in self.asked)
 
     def _mark_answered(self, peer: Candidate, named: Sequence[int], now: float) -> None:
-        peer.state, peer.ended_s, peer.returned = State.ANSWERED, now, tuple(named)
+        peer.state = State.ANSWERED
+        peer.ended_s = now
+        peer.returned = tuple(named)
 
 
 # Running lookups. An iterative lookup costs a round trip per hop and leaves the
@@ -216,7 +229,9 @@ class Walk:
     def __init__(
         self, position: Position, key: int, on_end: OnFound, *, joins: bool = False
     ) -> None:
-        self.position, self.ctx, self.on_end = position, position.ctx, on_end
+        self.position = position
+        self.ctx = position.ctx
+        self.on_end = on_end
         self.lookup = Lookup(position.ring, key, position.me, joins)
 
     def start(
@@ -232,8 +247,10 @@ class Walk:
         if peer is not None:
             self._ask(peer)
         elif self.lookup.done and self.on_end is not ignore_result:
-            on_end, self.on_end = self.on_end, ignore_result
-            lookup, owner = self.lookup, self.lookup.owner
+            on_end = self.on_end
+            self.on_end = ignore_result
+            lookup = self.lookup
+            owner = self.lookup.owner
             is_own = owner == self.position.me
             after = tuple(self.position.successors) if is_own else lookup.followers
             on_end(Found(owner, after, lookup.steps()))
@@ -243,13 +260,17 @@ class Walk:
         on_reply: Callable[..., None] = self._on_links
         if not peer.follows:
             key = self.position.ring.pack(self.lookup.key)
-            make, on_reply = partial(m.FindSuccessor, key=key), self._on_nearer
-        failed, slow = partial(self._on_failure, peer), partial(self._on_slow, peer)
+            make = partial(m.FindSuccessor, key=key)
+            on_reply = self._on_nearer
+        failed = partial(self._on_failure, peer)
+        slow = partial(self._on_slow, peer)
         self.position.ask(peer.contact, make, partial(on_reply, peer), failed, slow)
 
     def _on_nearer(self, peer: Candidate, reply: m.Nearer) -> None:
-        ring, key = self.position.ring, self.lookup.key
-        claims, start = self.position.peers.claims, peer.contact.id
+        ring = self.position.ring
+        key = self.lookup.key
+        claims = self.position.peers.claims
+        start = peer.contact.id
         before, after = claims.contacts(reply.before), claims.contacts(reply.after)
         require_order(ring, key, after, reached=-1)
         if not all(ring.between(one.id, start, key) for one in before):
@@ -299,13 +320,16 @@ class RecursiveLookups:
     """The recursive lookups of one position: its own and those it forwards."""
 
     def __init__(self, position: Position) -> None:
-        self.position, self.ctx = position, position.ctx
+        self.position = position
+        self.ctx = position.ctx
         self.waiting: dict[bytes, Callable[[m.Routed], None]] = {}
         self._seen: Recent[tuple[m.Peer, bytes], None] = Recent(MAX_SEEN)
 
     def find(self, key: int, on_end: OnFound) -> None:
         """Look up a key recursively."""
-        position, ctx, began_s = self.position, self.ctx, self.ctx.now()
+        position = self.position
+        ctx = self.ctx
+        began_s = self.ctx.now()
         route = ctx.rng.getrandbits(32).to_bytes(4, "big")
 
         def on_routed(reply: m.Routed) -> None:
@@ -328,7 +352,8 @@ class RecursiveLookups:
 
     def on_relay(self, request: m.Relay) -> None:
         """Forward a peer's lookup, or reply to its origin."""
-        position, origin = self.position, request.origin
+        position = self.position
+        origin = request.origin
         position.peers.claims.contacts([origin])
         key = position.ring.unpack(request.key)
         if len(request.path) >= m.MAX_HOPS:
@@ -340,10 +365,12 @@ class RecursiveLookups:
 
     def _forward(self, key: int, request: m.Relay, *own_ids: bytes) -> None:
         """Forward to the closest preceding node, or reply with the key's successors."""
-        ring, origin = self.position.ring, request.origin
+        ring = self.position.ring
+        origin = request.origin
         before, after = self.position.next_hops(key)
         names = tuple(map(self.position.peers.claims.to_wire, after))
-        path, own = (*request.path, *own_ids), ring.pack(self.position.me.id)
+        path = (*request.path, *own_ids)
+        own = ring.pack(self.position.me.id)
 
         def end() -> None:
             if names:  # otherwise the origin times out
@@ -351,13 +378,15 @@ class RecursiveLookups:
                 reply = m.Routed(request.route, own, names, path)
                 self.ctx.send((unpack_host(origin.host), origin.port), reply)
 
-        raw, route = ring.pack(key), request.route
+        raw = ring.pack(key)
+        route = request.route
         make = partial(m.Relay, key=raw, origin=origin, route=route, path=path)
         self._try_peers(iter(before), make, end)
 
     def _try_peers(self, left: Iterator[Contact], make: MakeRequest, end: Call) -> None:
         """Forward to the first peer that acknowledges; call `end` if none does."""
-        to, tried = next(left, None), False
+        to = next(left, None)
+        tried = False
         if to is None:
             end()
             return

@@ -225,7 +225,8 @@ class Chord(RingNode):
         self.members.saved = state.known
         # Nothing is dropped, even if `max_keys` or `virtual_nodes` has been lowered.
         for position, items in zip(cycle(self.positions), state.items):
-            held, position.storage.may_have_moved = position.storage.items, True
+            held = position.storage.items
+            position.storage.may_have_moved = True
             for raw, version, value in items:
                 key = int.from_bytes(raw, "big") & self.ring.mask
                 if key not in held or held[key].version < version:
@@ -251,7 +252,8 @@ class Chord(RingNode):
     def _begin(self, verb: str, target: int = 0) -> Operation[Any]:
         """Return a numbered operation that emits a `Finished` event when it ends."""
         self._operations += 1
-        number, now = self._operations, self.ctx.now()
+        number = self._operations
+        now = self.ctx.now()
         operation: Operation[Any] = Operation(verb, target, number, now)
         operation.then(lambda ended: self.ctx.emit(ended.event()))
         return operation
@@ -280,7 +282,8 @@ def fill_all_tables(nodes: Sequence[Chord]) -> None:
     """Fill the tables of all positions as in a stable ring; starts no timers."""
     places = [place for node in nodes for place in node.positions]
     places.sort(key=lambda place: place.me.id)
-    ids, contacts = [one.me.id for one in places], [one.me for one in places]
+    ids = [one.me.id for one in places]
+    contacts = [one.me for one in places]
     count = len(places)
     for index, place in enumerate(places):
         most = min(place.config.successors, count - 1)

@@ -31,7 +31,8 @@ class RingMerger(Rejoiner):
     """A node's lost peers, through which it merges its ring with theirs."""
 
     def __init__(self, host: Chord) -> None:
-        self.host, config = host, host.config
+        self.host = host
+        config = host.config
         super().__init__(
             host.ctx,
             self._probe,

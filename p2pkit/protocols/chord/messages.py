@@ -163,7 +163,9 @@ class Refused(Reply, frozen=True):
     code: Annotated[int, Meta(ge=0, le=255)]
 
 
-NOT_JOINED, FULL, NOT_OWNER = 1, 2, 3
+NOT_JOINED = 1
+FULL = 2
+NOT_OWNER = 3
 
 REFUSALS = {
     NOT_JOINED: "not on the ring: has not joined yet, or is leaving",

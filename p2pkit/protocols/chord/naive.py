@@ -28,7 +28,8 @@ class NaiveChord(RingNode):
 
     def __init__(self, ctx: Context, config: ChordConfig | None = None) -> None:
         super().__init__(ctx, config)
-        self.me, self.fingers = ctx.me, Fingers(self.ring, ctx.me)
+        self.me = ctx.me
+        self.fingers = Fingers(self.ring, ctx.me)
         self.successor = self.me  # a lone node is its own successor
         self.predecessor: Contact | None = None
 
@@ -128,7 +129,8 @@ class NaiveChord(RingNode):
         if isinstance(message, m.Reply):
             self.peers.on_reply(sender, message)
             return
-        head, names = (message.tid, self.ring.pack(self.me.id)), self.claims.all_to_wire
+        head = (message.tid, self.ring.pack(self.me.id))
+        names = self.claims.all_to_wire
         answer: m.Reply = m.Done(*head)
         if isinstance(message, m.FindSuccessor):
             follows, contact = self._next_hop(self.ring.unpack(message.key))

@@ -29,8 +29,12 @@ class Position:
     def __init__(
         self, me: Contact, ctx: Context, config: ChordConfig, peers: Peers
     ) -> None:
-        self.me, self.ctx, self.config, self.peers = me, ctx, config, peers
-        self.ring, self._raw = peers.ring, peers.ring.pack(me.id)
+        self.me = me
+        self.ctx = ctx
+        self.config = config
+        self.peers = peers
+        self.ring = peers.ring
+        self._raw = peers.ring.pack(me.id)
         self.ask = partial(peers.ask, me.id)  # sends a request from this position
         self.predecessor: Contact | None = None
         self.successors: list[Contact] = []  # empty if we know no other node
@@ -38,7 +42,8 @@ class Position:
         self.joined = False
         self._routes: Routes | None = None  # built lazily from the tables
         self.storage = Storage(self.ring, config, getattr(ctx, "epoch_s", 0.0))
-        self.stabilizer, self.rectifier = Stabilizer(self), Rectifier(self)
+        self.stabilizer = Stabilizer(self)
+        self.rectifier = Rectifier(self)
         self.fixer = FingerFixer(self)
         self.replication = Replication(self)
         self.relays = RecursiveLookups(self)
@@ -54,14 +59,17 @@ class Position:
         If none precedes it, the first that follows owns the key. The following ones, if
         our successor list reaches them, are the fallback if all predecessors are dead.
         """
-        ring, me, after = self.ring, self.me.id, self.successors
+        ring = self.ring
+        me = self.me.id
+        after = self.successors
         if not after:
             return [], [self.me]
         if ring.within(key, me, after[0].id):
             return [], after
         if self._routes is None:
             self._routes = Routes(ring, me, [*self.fingers.distinct(), *after])
-        gap, limit = ring.gap(me, key) or ring.mask + 1, self.config.alternatives
+        gap = ring.gap(me, key) or ring.mask + 1
+        limit = self.config.alternatives
         beyond = [one for one in after if ring.gap(me, one.id) >= gap]
         return self._routes.before(key, limit), beyond
 
@@ -76,7 +84,8 @@ class Position:
 
     def answer(self, sender: Contact, request: m.Request) -> m.Reply:
         """Handle a request and return the reply."""
-        head, names = (request.tid, self._raw), self.peers.claims.all_to_wire
+        head = (request.tid, self._raw)
+        names = self.peers.claims.all_to_wire
         if not self.joined or self.storage.refuses(request):
             return m.Refused(*head, m.NOT_JOINED)
         match request:

@@ -52,8 +52,11 @@ class Peers:
     def __init__(
         self, ctx: Context, config: ChordConfig, on_lost: Callable[[Contact], None]
     ) -> None:
-        self.ctx, self.config, self.on_lost = ctx, config, on_lost
-        self.ring, self.claims = Ring(config.id_bits), ContactCodec(config)
+        self.ctx = ctx
+        self.config = config
+        self.on_lost = on_lost
+        self.ring = Ring(config.id_bits)
+        self.claims = ContactCodec(config)
         self.requests = Requests(
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s, size_of=_size_of
         )
@@ -163,9 +166,11 @@ class RingNode(Protocol):
     positions: Any  # each has `me`, `predecessor`, `successors` and `fingers`
 
     def __init__(self, ctx: Context, config: ChordConfig | None = None) -> None:
-        self.ctx, self.config = ctx, ChordConfig.of(config)
+        self.ctx = ctx
+        self.config = ChordConfig.of(config)
         self.peers = Peers(ctx, self.config, self._on_lost)
-        self.ring, self.claims = self.peers.ring, self.peers.claims
+        self.ring = self.peers.ring
+        self.claims = self.peers.claims
         self.positions = (self,)  # overridden for virtual nodes
 
     @staticmethod
@@ -200,7 +205,8 @@ class RingNode(Protocol):
         self.peers.requests.stop()
 
     def _describe(self, position: Any) -> dict[str, Any]:
-        before, fingers = position.predecessor, position.fingers.entries
+        before = position.predecessor
+        fingers = position.fingers.entries
         return {
             "id": position.me.id,
             "predecessor": None if before is None else before.id,

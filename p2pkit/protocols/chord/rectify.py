@@ -25,11 +25,13 @@ class Rectifier:
     """Maintains the predecessor of one position."""
 
     def __init__(self, position: Position) -> None:
-        self.position, self.peers = position, position.peers
+        self.position = position
+        self.peers = position.peers
 
     def on_notify(self, contact: Contact) -> None:
         """Handle a notify from a peer that may be our predecessor (Zave: rectify)."""
-        position, before = self.position, self.position.predecessor
+        position = self.position
+        before = self.position.predecessor
         if contact.id == position.me.id or contact == before:
             return
         if before is None or self._is_nearer(contact):
@@ -70,10 +72,12 @@ class Rectifier:
 
         The farther node is sent `Displaced`, so it need not wait for its next round.
         """
-        position, before = self.position, self.position.predecessor
+        position = self.position
+        before = self.position.predecessor
         farther: Contact | None = contact
         if before is None or self._is_nearer(contact):
-            farther, position.predecessor = before, contact
+            farther = before
+            position.predecessor = contact
             position.replication.on_predecessor(before, contact)
             if not position.successors:
                 position.stabilizer.stabilize(lambda: None)
@@ -81,6 +85,7 @@ class Rectifier:
             position.ask(farther, Displaced, lambda _: None, lambda: None)
 
     def _is_nearer(self, contact: Contact) -> bool:
-        ring, me = self.position.ring, self.position.me
+        ring = self.position.ring
+        me = self.position.me
         before = self.position.predecessor
         return before is not None and ring.between(contact.id, before.id, me.id)

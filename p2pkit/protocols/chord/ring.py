@@ -202,7 +202,8 @@ def own_ids(me: Contact, rng: Rng, config: ChordConfig) -> list[int]:
     Raises `LocalProtocolError` if ids are hashed and its id does not match its
     address.
     """
-    count, bits = config.virtual_nodes, config.id_bits
+    count = config.virtual_nodes
+    bits = config.id_bits
     if not config.hashed_ids:
         drawn = (rng.getrandbits(bits) for _ in range(1, count))
         return list(dict.fromkeys([me.id, *drawn]))
@@ -236,7 +237,8 @@ def extend(
     >>> [one.id for one in extend(Ring(4), 1, b, [c, a], most=4)]
     [5, 9]
     """
-    found, reached = [head], ring.gap(own, head.id)
+    found = [head]
+    reached = ring.gap(own, head.id)
     for one in tail:
         gap = ring.gap(own, one.id)
         if gap <= reached or len(found) == most:
@@ -270,15 +272,18 @@ class ContactCodec:
     """Converts contacts to and from their wire form, validating received ids."""
 
     def __init__(self, config: ChordConfig) -> None:
-        self.config, self.ring = config, Ring(config.id_bits)
+        self.config = config
+        self.ring = Ring(config.id_bits)
 
     def contact(self, raw: bytes, address: Address) -> Contact:
         """Return the contact for an id claimed at an address.
 
         Raises `RemoteProtocolError` if the id is malformed or does not match.
         """
-        node_id, config = self.ring.unpack(raw), self.config
-        count, bits = config.virtual_nodes, config.id_bits
+        node_id = self.ring.unpack(raw)
+        config = self.config
+        count = config.virtual_nodes
+        bits = config.id_bits
         if config.hashed_ids and node_id not in virtual_ids_at(address, count, bits):
             raise RemoteProtocolError("id that does not match its address")
         return Contact(node_id, address)

@@ -28,7 +28,8 @@ class Stabilizer:
     """Maintains the successor list of one position."""
 
     def __init__(self, position: Position) -> None:
-        self.position, self._ask = position, position.ask
+        self.position = position
+        self._ask = position.ask
         self._waiting: list[Call] = []  # callbacks for the end of this round
 
     def enter(self, successor: Contact, on_end: Call) -> None:
@@ -48,7 +49,8 @@ class Stabilizer:
 
     def is_nearer(self, contact: Contact) -> bool:
         """Return whether a node lies between us and our successor, if we have one."""
-        position, me = self.position, self.position.me.id
+        position = self.position
+        me = self.position.me.id
         if not position.successors:
             return contact.id != me
         return position.ring.between(contact.id, me, position.successors[0].id)
@@ -81,7 +83,9 @@ class Stabilizer:
 
     def _adopt(self, head: Contact, reply: Links) -> None:
         """Adopt a responding successor's list, then try its predecessor if closer."""
-        position, ring, me = self.position, self.position.ring, self.position.me.id
+        position = self.position
+        ring = self.position.ring
+        me = self.position.me.id
         before, after = position.parse_links(head, reply)
         known = position.successors
         if known and ring.between(known[0].id, me, head.id):

@@ -49,7 +49,8 @@ class Values:
     """The put and get operations of one node."""
 
     def __init__(self, chord: Chord) -> None:
-        self.chord, self.config = chord, chord.config
+        self.chord = chord
+        self.config = chord.config
         self._ask = partial(chord.peers.ask, chord.ctx.me.id)
 
     def put(self, key: int, value: bytes, operation: Operation[Id], tries: int) -> None:
@@ -82,7 +83,8 @@ class Values:
             holders = replica_holders(owner, after, self.config.replicas)
             # Without replicas, the successor is only read: it was the owner before.
             asked = holders or replica_holders(owner, after, 2)
-            left, acks = len(asked) + 1, list[m.Done | m.Held]()
+            left = len(asked) + 1
+            acks = list[m.Done | m.Held]()
             version = forced or ok.version
 
             def count_down(ack: m.Done | m.Held | None = None) -> None:
@@ -115,7 +117,8 @@ class Values:
         replicas are asked until two holders have replied and one has the value.
         """
         make = partial(m.Fetch, key=self.chord.ring.pack(key))
-        holders, replies = list[Contact](), dict[Contact, m.Held | None]()
+        holders = list[Contact]()
+        replies = dict[Contact, m.Held | None]()
 
         def found(end: Found) -> None:
             operation.steps = end.steps
@@ -123,7 +126,8 @@ class Values:
             if end.owner is None or not self.chord.positions[0].joined:
                 operation.fail(LookupFailed(key, self.config.id_bits))
                 return
-            owner, count = end.owner, max(2, self.config.replicas)
+            owner = end.owner
+            count = max(2, self.config.replicas)
             holders.extend([owner, *replica_holders(owner, end.followers, count)])
             for one in holders[:2]:
                 fetch(one)
@@ -179,7 +183,9 @@ class Storage:
     """The values stored at one position; new keys are refused when it is full."""
 
     def __init__(self, ring: Ring, config: ChordConfig, epoch_s: float = 0.0) -> None:
-        self.ring, self.config, self.epoch_s = ring, config, epoch_s
+        self.ring = ring
+        self.config = config
+        self.epoch_s = epoch_s
         self.items: dict[int, Item] = {}
         self.is_closed = False  # while the values are handed over before leaving
         self.may_have_moved = False  # whether the owner of a key may lack our version
@@ -264,14 +270,16 @@ class Replication:
     """Replica maintenance for the keys of one position."""
 
     def __init__(self, position: Position) -> None:
-        self.position, self.storage = position, position.storage
+        self.position = position
+        self.storage = position.storage
         self._jobs: deque[Job] = deque()  # run one at a time to avoid bursts
         self.offers = ReplicaSender(position)
         self._busy = False
 
     def run_round(self, on_end: Call) -> None:
         """Offer our keys to the replica holders, and return stale replicas."""
-        position, storage = self.position, self.storage
+        position = self.position
+        storage = self.storage
         has_moved, storage.may_have_moved = storage.may_have_moved, False
         owned = [key for key in storage.items if position.owns(key)]
         replicas = (key for key in storage.items if not position.owns(key))
@@ -289,7 +297,8 @@ class Replication:
 
     def on_predecessor(self, before: Contact | None, new: Contact) -> None:
         """Transfer to a new predecessor the keys that it now owns."""
-        ring, me = self.position.ring, self.position.me.id
+        ring = self.position.ring
+        me = self.position.me.id
         start = me if before is None else before.id
         keys = [key for key in self.storage.items if ring.within(key, start, new.id)]
         self.storage.may_have_moved |= bool(self.storage.items)
@@ -311,7 +320,8 @@ class Replication:
         self.offers.offer(heirs[0], keys, lambda ok: on_end(True) if ok else proceed())
 
     def _is_stale(self, key: int) -> bool:
-        position, item = self.position, self.storage.items.get(key)
+        position = self.position
+        item = self.storage.items.get(key)
         old_s = position.ctx.now() - STALE_ROUNDS * position.config.replicate_s
         return item is not None and item.heard_s <= old_s
 
@@ -320,7 +330,8 @@ class Replication:
 
         A stale one is then deleted, unless we should hold it.
         """
-        position, gap = self.position, self.position.ring.gap
+        position = self.position
+        gap = self.position.ring.gap
 
         def found(end: Found) -> None:
             owner = end.owner or position.me
@@ -384,14 +395,17 @@ class ReplicaSender:
     """Sends the values of one position to peers that lack them."""
 
     def __init__(self, position: Position) -> None:
-        self.position, self.storage = position, position.storage
+        self.position = position
+        self.storage = position.storage
 
     def offer(
         self, to: Contact, keys: Sequence[int], on_end: Callable[[bool], None]
     ) -> None:
         """Offer keys to a peer, send the values it lacks, and call `on_end(ok)`."""
-        ring, items = self.position.ring, self.storage.items
-        batch, left = keys[: m.MAX_OFFERED], keys[m.MAX_OFFERED :]
+        ring = self.position.ring
+        items = self.storage.items
+        batch = keys[: m.MAX_OFFERED]
+        left = keys[m.MAX_OFFERED :]
         held = {ring.pack(key): items[key].version for key in batch if key in items}
 
         def store(missing: m.Missing) -> None:

@@ -14,9 +14,15 @@ from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
 from p2pkit.protocols.spread_drawing import arrival, latest_spread
 
-SEARCHER, OWNER, UNREACHED = "searches", "has a match", "not reached"
-REACHED, EXPIRED, ASKED = "reached (number: hops)", "TTL ran out", "got the query"
-QUERY, DUPLICATE, HIT = "query, first copy", "duplicate", "hit returning"
+SEARCHER = "searches"
+OWNER = "has a match"
+UNREACHED = "not reached"
+REACHED = "reached (number: hops)"
+EXPIRED = "TTL ran out"
+ASKED = "got the query"
+QUERY = "query, first copy"
+DUPLICATE = "duplicate"
+HIT = "hit returning"
 
 
 class QueryArrived(Event, frozen=True):
@@ -37,9 +43,11 @@ class FloodScene(Gnutella):
         """Record a query, then handle the message as any servent does."""
         link = self.links.in_use.get(stream)
         if link is not None and isinstance(message, Query):
-            guid, course = message.guid, self.router.course_of(link, message)
+            guid = message.guid
+            course = self.router.course_of(link, message)
             walker = course.number + 1 if isinstance(course, Walker) else 0
-            is_known, step = guid in self.router.reverse_path, course.crossed(message)
+            is_known = guid in self.router.reverse_path
+            step = course.crossed(message)
             event = QueryArrived(guid, link.peer, message.ttl, is_known, walker, step)
             self.ctx.emit(event)
         super().receive_stream(stream, message)

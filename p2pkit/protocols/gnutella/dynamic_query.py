@@ -98,7 +98,10 @@ class DynamicQuery:
         guided: Guided,
         leaf: Link | None = None,
     ) -> None:
-        self.router, self.query, self.guided, self.leaf = router, query, guided, leaf
+        self.router = router
+        self.query = query
+        self.guided = guided
+        self.leaf = leaf
         self.hits = 0
         self.queried = 1.0  # estimated ultrapeers reached, including this one
         self._remaining: list[Link] = []
@@ -116,7 +119,8 @@ class DynamicQuery:
 
     def _widen(self) -> None:
         """Query one more neighbor, with the estimated TTL, until hits suffice."""
-        router, want = self.router, self.guided.want
+        router = self.router
+        want = self.guided.want
         self._remaining = [link for link in self._remaining if link.is_open]
         is_over = self.leaf is not None and not self.leaf.is_open
         if (
@@ -141,7 +145,8 @@ class DynamicQuery:
 
     def _is_awaited(self) -> bool:
         """Whether the originator is still waiting, as far as we know."""
-        router, guid = self.router, self.query.guid
+        router = self.router
+        guid = self.query.guid
         is_ours = router.reverse_path.get(guid, self.query) is None
         return not is_ours or guid in router.searches
 

@@ -13,7 +13,9 @@ from p2pkit.core import Address, Recent
 from p2pkit.protocols.gnutella.config import Role, RoleChanged, SupernodesConfig
 from p2pkit.protocols.gnutella.links import Link, Links
 
-ULTRAPEER, LEAF, BOOTSTRAP = "ultrapeer", "leaf", "bootstrap"
+ULTRAPEER = "ultrapeer"
+LEAF = "leaf"
+BOOTSTRAP = "bootstrap"
 
 MAX_KNOWN_ULTRAPEERS = 200
 """Maximum ultrapeers that a bootstrap node remembers."""
@@ -23,7 +25,9 @@ class Election:
     """A servent's role (ultrapeer, leaf or bootstrap), and the rules to change it."""
 
     def __init__(self, config: SupernodesConfig, links: Links) -> None:
-        self.ctx, self.config, self.links = links.ctx, config, links
+        self.ctx = links.ctx
+        self.config = config
+        self.links = links
         self.mode: Role = config.role
         self.since_s = self.ctx.now()
         self.role = LEAF

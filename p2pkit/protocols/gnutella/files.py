@@ -49,7 +49,9 @@ class Download(Operation[bytes]):
         self, began_s: float, number: int, hit: messages.Hit, start: int, end: int
     ) -> None:
         super().__init__("fetch", number=number, began_s=began_s)
-        self.hit, self.start, self.end = hit, start, end
+        self.hit = hit
+        self.start = start
+        self.end = end
         self.data = bytearray()
         self.is_pushed = False
         self.timer: Timer | None = None
@@ -87,7 +89,8 @@ class Download(Operation[bytes]):
 
         Raises `P2PError` if the response does not match the request.
         """
-        status, where = read_status(text), format_address(self.hit.address)
+        status = read_status(text)
+        where = format_address(self.hit.address)
         if status not in (200, 206):
             reason = f"{where} answers {text.line[9:]!r} for {self.hit.name!r}: search "
             raise TransportError(reason + "again, or fetch it elsewhere")
@@ -115,8 +118,10 @@ class Downloads:
     """
 
     def __init__(self, links: Links, push: Callable[[messages.Hit], bool]) -> None:
-        self.ctx, self.config = links.ctx, links.config
-        self.streams, self.push = links.streams, push
+        self.ctx = links.ctx
+        self.config = links.config
+        self.streams = links.streams
+        self.push = push
         # The queue of downloads on each stream; under None, those that wait for a
         # servent to connect after a Push.
         self._waiting: dict[Address | None, list[Download]] = {None: []}
@@ -245,7 +250,9 @@ class StreamPool:
     def __init__(
         self, ctx: BothContext, idle_s: float, leave: Callable[[Address], None]
     ) -> None:
-        self.ctx, self.idle_s, self.on_idle = ctx, idle_s, leave
+        self.ctx = ctx
+        self.idle_s = idle_s
+        self.on_idle = leave
         self._by_servent: dict[Address, Address] = {}  # streams by listening address
         self._idle: dict[Address, Timer] = {}
 
@@ -289,8 +296,10 @@ class Uploads:
     """The HTTP server side: the streams on which peers request our files."""
 
     def __init__(self, links: Links, library: Library) -> None:
-        self.ctx, self.config = links.ctx, links.config
-        self.streams, self.library = links.streams, library
+        self.ctx = links.ctx
+        self.config = links.config
+        self.streams = links.streams
+        self.library = library
         self._timers: dict[Address, Timer] = {}
 
     def adopt(self, stream: Address) -> None:
@@ -380,8 +389,11 @@ class PushHandler:
     """
 
     def __init__(self, links: Links, router: Router, uploads: Uploads) -> None:
-        self.ctx, self.streams, self.links = links.ctx, links.streams, links
-        self.router, self.uploads = router, uploads
+        self.ctx = links.ctx
+        self.streams = links.streams
+        self.links = links
+        self.router = router
+        self.uploads = uploads
         self.servent = messages.servent_guid(self.ctx.me.address)
         self._dialing: dict[Address, str] = {}  # the GIV line for each pending dial
 
@@ -473,12 +485,15 @@ def read_request(text: Text) -> Request:
     method, path, minor = line.groups()
     connection = text.header("connection", "close" if minor == "0" else "keep-alive")
     keep_alive = connection.lower() != "close"
-    number, name, sha1 = 0, "", b""
+    number = 0
+    name = ""
+    sha1 = b""
     if path.lower().startswith(_URN_PATH):
         sha1 = messages.read_urn(unquote(path[len(_URN_PATH) :]).encode()) or b""
     elif found := _GET.fullmatch(path):
         # Servents of version 0.4 end the path in a slash.
-        number, name = int(found[1]), unquote(found[2].removesuffix("/"))
+        number = int(found[1])
+        name = unquote(found[2].removesuffix("/"))
     return Request(method == "GET", number, name, sha1, keep_alive)
 
 

@@ -31,7 +31,8 @@ class HostCache:
     def __init__(
         self, me: Address, max_per_host: int = MAX_HOSTS, limit: int = MAX_HOSTS
     ) -> None:
-        self.me, self.max_per_host = me, max_per_host
+        self.me = me
+        self.max_per_host = max_per_host
         self._reported: Recent[Address, None] = Recent(limit)
         self._confirmed: Recent[Address, None] = Recent(limit)
 

@@ -126,8 +126,10 @@ class Responder:
     """Answers queries from one servent's library."""
 
     def __init__(self, neighborhood: NeighborExchange) -> None:
-        self.neighborhood, self.me = neighborhood, neighborhood.ctx.me.address
-        self.config, self.library = neighborhood.config, neighborhood.library
+        self.neighborhood = neighborhood
+        self.me = neighborhood.ctx.me.address
+        self.config = neighborhood.config
+        self.library = neighborhood.library
         self.servent = messages.servent_guid(self.me)
 
     def hits_for(self, query: messages.Query) -> Iterator[messages.QueryHit]:
@@ -169,7 +171,9 @@ def _result(one: SharedFile) -> messages.Result:
 # Each servent announces its degree, and again when it changes, for random walks that
 # are biased toward high-degree nodes.
 
-DEGREE, FILES, MORE_FILES = 3, 4, 5
+DEGREE = 3
+FILES = 4
+MORE_FILES = 5
 
 MAX_NEIGHBOR_FILES = 1_000
 """Maximum files remembered per neighbor."""
@@ -184,8 +188,10 @@ class NeighborExchange:
     """A servent's exchange of degrees and file lists with its neighbors."""
 
     def __init__(self, links: Links, library: Library) -> None:
-        self.ctx, self.config = links.ctx, links.config
-        self.links, self.library = links, library
+        self.ctx = links.ctx
+        self.config = links.config
+        self.links = links
+        self.library = library
         self._files: dict[Link, list[tuple[frozenset[str], messages.Result]]] = {}
         self._sent_degree: dict[Link, int] = {}  # the degree last sent to each neighbor
         self._has_changed = False
@@ -231,16 +237,17 @@ class NeighborExchange:
     def answers(self, query: messages.Query) -> Iterator[messages.QueryHit]:
         """Yield hits on behalf of our neighbors (one-hop replication)."""
         wanted = words(query.text) if self._files else frozenset()
-        for link, files in self._files.items() if wanted else ():
-            if found := [result for known, result in files if wanted <= known]:
-                yield messages.QueryHit(
-                    guid=query.guid,
-                    ttl=query.hops + 1,
-                    address=link.peer,
-                    results=tuple(found[: self.config.max_hits]),
-                    servent=messages.servent_guid(link.peer),
-                    trailer=PLAIN_TRAILER,
-                )
+        if wanted:
+            for link, files in self._files.items():
+                if found := [result for known, result in files if wanted <= known]:
+                    yield messages.QueryHit(
+                        guid=query.guid,
+                        ttl=query.hops + 1,
+                        address=link.peer,
+                        results=tuple(found[: self.config.max_hits]),
+                        servent=messages.servent_guid(link.peer),
+                        trailer=PLAIN_TRAILER,
+                    )
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -252,7 +259,8 @@ class NeighborExchange:
 
     def _send_updates(self) -> None:
         self._timer = None
-        degree, has_changed = len(self.links.open()), self._has_changed
+        degree = len(self.links.open())
+        has_changed = self._has_changed
         self._has_changed = False
         for link, sent in list(self._sent_degree.items()):
             if sent != degree:

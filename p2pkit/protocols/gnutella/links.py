@@ -108,7 +108,9 @@ class Links:
     """The links of one servent, including those still in their handshake."""
 
     def __init__(self, streams: Streams, speech: HandshakePolicy) -> None:
-        self.ctx, self.config, self.streams = speech.ctx, speech.config, streams
+        self.ctx = speech.ctx
+        self.config = speech.config
+        self.streams = streams
         self.hosts = speech.hosts
         self.handshake = Handshake(self, speech)
         self.on_up: Callable[[Link], None]  # these three are set by the node
@@ -227,7 +229,8 @@ class Links:
     def set_peer(self, link: Link, peer: Address) -> None:
         """Record the listening address of a link's peer."""
         self._unindex(link)
-        link.peer, link.is_listening = peer, True
+        link.peer = peer
+        link.is_listening = True
         self._by_peer.setdefault(peer, {})[link.stream] = link
 
     def stop(self) -> None:
@@ -269,9 +272,12 @@ class Links:
 
 # Handshake: the state machine and its transitions.
 
-CONNECT, CONNECT_04 = "GNUTELLA CONNECT/0.6", "GNUTELLA CONNECT/0.4"
-OK, OK_04 = "GNUTELLA/0.6 200 OK", "GNUTELLA OK"
-BUSY, DUPLICATE = "GNUTELLA/0.6 503 Busy", "GNUTELLA/0.6 503 Already connected"
+CONNECT = "GNUTELLA CONNECT/0.6"
+CONNECT_04 = "GNUTELLA CONNECT/0.4"
+OK = "GNUTELLA/0.6 200 OK"
+OK_04 = "GNUTELLA OK"
+BUSY = "GNUTELLA/0.6 503 Busy"
+DUPLICATE = "GNUTELLA/0.6 503 Already connected"
 
 
 class Line(Enum):
@@ -309,7 +315,8 @@ class Handshake:
     """The handshake state machine, for all links of a servent."""
 
     def __init__(self, links: Links, speech: HandshakePolicy) -> None:
-        self.links, self.policy = links, speech
+        self.links = links
+        self.policy = speech
 
     def offer(self, link: Link) -> None:
         link.stage = Stage.OFFERED
@@ -428,7 +435,10 @@ class HandshakePolicy:
         hosts: host_cache.HostCache,
         links: Callable[[], Iterable[Link]],
     ) -> None:
-        self.ctx, self.config, self.hosts, self.links = ctx, config, hosts, links
+        self.ctx = ctx
+        self.config = config
+        self.hosts = hosts
+        self.links = links
 
     def capabilities(self, link: Link) -> Headers:
         """Return the headers that advertise this servent's capabilities."""
@@ -510,7 +520,8 @@ class Streams:
     """
 
     def __init__(self, ctx: BothContext, max_per_host: int) -> None:
-        self.ctx, self.max_per_host = ctx, max_per_host
+        self.ctx = ctx
+        self.max_per_host = max_per_host
         # Set by the node: the first owner of incoming streams
         self.acceptor: StreamOwner
         self._owners: dict[Address, StreamOwner] = {}

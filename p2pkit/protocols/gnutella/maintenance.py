@@ -50,7 +50,10 @@ class Connector:
     def __init__(
         self, ctx: BothContext, config: GnutellaConfig, hosts: HostCache, links: Links
     ) -> None:
-        self.ctx, self.config, self.hosts, self.links = ctx, config, hosts, links
+        self.ctx = ctx
+        self.config = config
+        self.hosts = hosts
+        self.links = links
         self.fixed_peers: dict[Address, None] = {}  # peers of the fixed topology
         self._contacts: tuple[Address, ...] = ()  # the bootstrap contacts
         self._awaited: dict[Address, None] = {}  # peers expected to dial us
@@ -258,8 +261,11 @@ class Maintenance:
     """Periodic link maintenance: keep-alive pings and replacing lost links."""
 
     def __init__(self, connector: Connector, pongs: PingHandler) -> None:
-        self.ctx, self.config = connector.ctx, connector.config
-        self.links, self.connector, self.pongs = connector.links, connector, pongs
+        self.ctx = connector.ctx
+        self.config = connector.config
+        self.links = connector.links
+        self.connector = connector
+        self.pongs = pongs
         self._timer: Timer | None = None
 
     def start(self) -> None:
@@ -303,7 +309,9 @@ class PingHandler:
     """
 
     def __init__(self, ctx: BothContext, hosts: HostCache, library: Library) -> None:
-        self.ctx, self.hosts, self.library = ctx, hosts, library
+        self.ctx = ctx
+        self.hosts = hosts
+        self.library = library
         self._pending: dict[bytes, Operation[float]] = {}
 
     def ping(self, link: Link, ttl: int, guid: bytes = b"") -> bytes:
@@ -338,7 +346,8 @@ class PingHandler:
 
     def on_ping(self, link: Link, ping: Ping) -> None:
         """Reply with our own Pong and, if the TTL exceeds 1, with cached ones."""
-        files, kbytes = len(self.library), self.library.size_bytes // 1000
+        files = len(self.library)
+        kbytes = self.library.size_bytes // 1000
         me = self.ctx.me.address
         self.ctx.send_stream(link.stream, _pong(ping, me, 0, files, kbytes))
         if ping.ttl > 1:

@@ -45,9 +45,14 @@ MAX_INFLATED_BYTES = 65_536
 
 MAX_DATA_BYTES = (1 << 18) - 1
 
-_LAST, _COBS, _DEFLATE, _NAME = 0x80, 0x40, 0x20, 0x0F
+_LAST = 0x80
+_COBS = 0x40
+_DEFLATE = 0x20
+_NAME = 0x0F
 
-_END, _MORE, _SIX_BITS = 0x40, 0x80, 0x3F
+_END = 0x40
+_MORE = 0x80
+_SIX_BITS = 0x3F
 
 
 def write_ggep(extensions: Mapping[str, bytes]) -> bytes:
@@ -82,7 +87,9 @@ def read_ggep(data: bytes) -> tuple[dict[str, bytes], bytes]:
     found: dict[str, bytes] = {}
     if not data or data[0] != GGEP_MAGIC:
         return found, data
-    at, left_bytes, flags = 1, MAX_INFLATED_BYTES, 0
+    at = 1
+    left_bytes = MAX_INFLATED_BYTES
+    flags = 0
     try:
         while not flags & _LAST:
             if len(found) >= MAX_EXTENSIONS:
@@ -228,7 +235,8 @@ def unpack_cobs(packed: bytes) -> bytes:
 
     Raises `ValueError` if a run length is zero or exceeds the remaining data.
     """
-    data, at = bytearray(), 0
+    data = bytearray()
+    at = 0
     while at < len(packed):
         run = packed[at]
         if run == 0 or at + run > len(packed):
@@ -313,7 +321,8 @@ class QueryHit(Descriptor, frozen=True, kw_only=True, gc=False):
     trailer: bytes = b""
 
 
-PLAIN_PATCH, DEFLATED = 0, 1
+PLAIN_PATCH = 0
+DEFLATED = 1
 
 
 class RouteReset(Descriptor, frozen=True, kw_only=True, gc=False):
@@ -405,7 +414,8 @@ D = TypeVar("D", bound=Descriptor)
 
 def next_hop_copy(message: D) -> D:
     """Return a message as forwarded: its TTL decremented and its hops incremented."""
-    ttl, hops = max(message.ttl - 1, 0), message.hops + 1
+    ttl = max(message.ttl - 1, 0)
+    hops = message.hops + 1
     return msgspec.structs.replace(message, ttl=ttl, hops=hops)
 
 

@@ -114,7 +114,8 @@ class QueryTable:
         if len(patch) * 8 > entry_bits << self.bits:
             raise RemoteProtocolError("patch larger than its table")
         for match in _NONZERO.finditer(patch):
-            at, byte = match.start(), match[0][0]
+            at = match.start()
+            byte = match[0][0]
             if entry_bits == 8:
                 self._change(at, byte & 0x80)
                 continue

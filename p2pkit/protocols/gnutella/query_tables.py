@@ -29,8 +29,10 @@ class QueryTables:
     """The QRP tables received from peers, and the table last sent to each."""
 
     def __init__(self, library: Library, election: Election) -> None:
-        self.ctx, self.table_s = election.ctx, election.config.table_s
-        self.library, self.election = library, election
+        self.ctx = election.ctx
+        self.table_s = election.config.table_s
+        self.library = library
+        self.election = election
         self._received: dict[Link, IncomingTable] = {}
         self._sent: dict[Link, QueryTable] = {}
         self._timer: Timer | None = None
@@ -119,9 +121,11 @@ class IncomingTable:
 
         Raises `RemoteProtocolError` if a piece is missing or the patch is invalid.
         """
-        table, shape = self.table, (message.pieces, message.packing, message.entry_bits)
+        table = self.table
+        shape = (message.pieces, message.packing, message.entry_bits)
         if message.number == 1:
-            self._pieces, self._shape = [], shape
+            self._pieces = []
+            self._shape = shape
         if table is None or message.number != len(self._pieces) + 1:
             raise RemoteProtocolError("patch out of order")
         max_bytes = 1 << table.bits  # 8 bits for each slot, and deflate adds little
@@ -130,7 +134,8 @@ class IncomingTable:
         self._pieces.append(message.data)
         if message.number < message.pieces:
             return False
-        patch, self._pieces = b"".join(self._pieces), []
+        patch = b"".join(self._pieces)
+        self._pieces = []
         if message.packing == DEFLATED:
             patch = _inflate(patch, max_bytes)
         elif message.packing != PLAIN_PATCH:

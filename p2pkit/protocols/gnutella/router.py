@@ -60,8 +60,11 @@ class Router:
         answer: Callable[[Query], Iterable[QueryHit]],
         courses: Courses,
     ) -> None:
-        self.ctx, self.config = ctx, config
-        self.links, self.answer, self.courses = links, answer, courses
+        self.ctx = ctx
+        self.config = config
+        self.links = links
+        self.answer = answer
+        self.courses = courses
         # The reverse path: each query's incoming stream, or None for our own.
         self.reverse_path: Recent[bytes, Address | None] = Recent(config.max_routes)
         # Hits relayed per query that has no TTL, since only a count ends a cycle.
@@ -77,7 +80,8 @@ class Router:
     ) -> Query:
         """Create and register a query for a search, without sending it."""
         course = course or self.courses.plain
-        ext, ttl = self.courses.write(course), self.capped(ttl)
+        ext = self.courses.write(course)
+        ttl = self.capped(ttl)
         query = Query(guid=new_guid(self.ctx.rng), ttl=ttl, text=search.text, ext=ext)
         search.queries.append(query.guid)
         self.searches[query.guid] = search
@@ -189,7 +193,8 @@ class Search(Operation[list[Hit]]):
 
     def __init__(self, began_s: float, number: int, text: str, want: int) -> None:
         super().__init__("search", number=number, began_s=began_s)
-        self.text, self.want = text, want
+        self.text = text
+        self.want = want
         self.hits: list[Hit] = []
         self.queries: list[bytes] = []  # GUIDs; an expanding ring sends several
         self.asked: set[Link] = set()
@@ -218,8 +223,10 @@ class Searches:
     """The active searches of one servent."""
 
     def __init__(self, router: Router, pongs: PingHandler) -> None:
-        self.ctx, self.config = router.ctx, router.config
-        self.router, self._pongs = router, pongs
+        self.ctx = router.ctx
+        self.config = router.config
+        self.router = router
+        self._pongs = pongs
         self._started = 0
         self._timers: dict[Search, Timer] = {}
 

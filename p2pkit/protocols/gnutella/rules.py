@@ -135,9 +135,11 @@ class Courses:
 # that is asked about an unknown search says no, so naming another node as the
 # originator gains an attacker nothing. Read first: ``random_walk.py``.
 
-CHECK_REQUEST, CHECK_REPLY = 1, 2
+CHECK_REQUEST = 1
+CHECK_REPLY = 2
 
-REQUEST_FORMAT, REPLY_FORMAT = struct.Struct("<H"), struct.Struct("<H?")
+REQUEST_FORMAT = struct.Struct("<H")
+REPLY_FORMAT = struct.Struct("<H?")
 
 MAX_PENDING_CHECKS = 4096
 """Maximum walkers awaiting a reply; beyond it the oldest is dropped."""
@@ -150,7 +152,8 @@ class WalkerCheck:
     """A pending request that asks the originator whether a walker may continue."""
 
     def __init__(self, home: Address, go_on: Callable[[], None]) -> None:
-        self.origin, self.resume = home, go_on
+        self.origin = home
+        self.resume = go_on
         self.tries = 0
         self.timer = NO_TIMER
 
@@ -165,7 +168,9 @@ class WalkerChecks:
     def __init__(
         self, ctx: BothContext, check_s: float, asked: dict[bytes, Search]
     ) -> None:
-        self.ctx, self.check_s, self.searches = ctx, check_s, asked
+        self.ctx = ctx
+        self.check_s = check_s
+        self.searches = asked
         self._waiting = Recent[tuple[bytes, int], WalkerCheck](MAX_PENDING_CHECKS)
 
     def ask(self, guid: bytes, walker: Walker, go_on: Callable[[], None]) -> None:

@@ -167,7 +167,8 @@ class Gnutella(Protocol):
         """Return the host cache, the neighbors and the shared files, for a restart."""
         peers = [*self.connector.linked(), *self.connector.rejoiner.lost]
         files = [(x.number, x.name, x.data) for x in self.library.files.values()]
-        hosts, unused = self.connector.save(), self.library.next_number
+        hosts = self.connector.save()
+        unused = self.library.next_number
         return msgspec.msgpack.encode(SavedState(hosts, peers, files, None, unused))
 
     def restore(self, saved: bytes) -> None:
@@ -182,7 +183,8 @@ class Gnutella(Protocol):
     # --- The servent's components, and the dispatch of messages to them.
 
     def __init__(self, ctx: BothContext, config: GnutellaConfig | None = None) -> None:
-        self.ctx, self.config = ctx, self.Config.of(config)
+        self.ctx = ctx
+        self.config = self.Config.of(config)
         config = self.config
         self.library = library = Library()
         self.hosts = hosts = HostCache(ctx.me.address, config.max_per_host)
@@ -309,7 +311,9 @@ class Crawler:
     """The pending crawl requests of one servent."""
 
     def __init__(self, config: GnutellaConfig, streams: links.Streams) -> None:
-        self.ctx, self.config, self.streams = streams.ctx, config, streams
+        self.ctx = streams.ctx
+        self.config = config
+        self.streams = streams
         self._pending: dict[Address, Operation[CrawlResult]] = {}
 
     def crawl(self, peer: Address) -> Operation[CrawlResult]:

@@ -306,7 +306,8 @@ class Supernodes(Gnutella):
         self.election = Election(config, self.links)
         self.tables = QueryTables(self.library, self.election)
         self.policy.election = self.connector.election = self.election
-        self.router.election, self.router.tables = self.election, self.tables
+        self.router.election = self.election
+        self.router.tables = self.tables
         self.router.guides = Recent(dynamic_query.MAX_DYNAMIC_QUERIES)
         self.handlers[messages.RouteReset] = self.tables.on_reset
         self.handlers[messages.RoutePatch] = self.tables.on_patch
@@ -339,7 +340,8 @@ class Supernodes(Gnutella):
 
     def save(self) -> bytes:
         """Return a servent's state, and the role if it differs from the setting."""
-        mode, state = self.election.mode, load(super().save(), SavedState)
+        mode = self.election.mode
+        state = load(super().save(), SavedState)
         role = None if mode == self.config.role else mode
         return msgpack.encode(structs.replace(state, role=role))
 
@@ -366,7 +368,8 @@ class Supernodes(Gnutella):
         self.election.mode = role
         before = self.election.role
         self.election.begin()
-        after, self.election.role = self.election.role, before
+        after = self.election.role
+        self.election.role = before
         self.election.set_role(after, "it was told to")
         self.connector.reconnect("Another role")
         return self.election.role

@@ -194,7 +194,8 @@ class GnutellaStream:
         Raises `FrameTooLarge` if the next message exceeds its size limit, and
         `RemoteProtocolError` if text is expected and something else arrives.
         """
-        found, start = [], 0
+        found = []
+        start = 0
         while start < len(buffer):
             if self._is_text:
                 length = self._text_length(buffer, start)
@@ -278,7 +279,8 @@ class GnutellaCodec:
         if kind is None:
             kind = _kind(message)
         header = message.guid, kind, message.ttl, message.hops, len(payload)
-        self._last, self._bytes = message, HEADER.pack(*header) + payload
+        self._bytes = HEADER.pack(*header) + payload
+        self._last = message
         return self._bytes
 
     def decode(self, data: bytes) -> Message:
@@ -313,12 +315,14 @@ def _kind(message: messages.Vendor | messages.Other) -> int:
 
 # Payloads: the part of each message after the header.
 
-MAX_RESULTS, HIT_HEAD_BYTES = 255, 11
+MAX_RESULTS = 255
+HIT_HEAD_BYTES = 11
 
 
 def _read_pong(data: bytes, header: dict[str, Any]) -> messages.Pong:
     port, host, files, kbytes = struct.unpack_from("<H4sII", data)
-    address, ext = (str(IPv4Address(host)), port), data[14:]
+    address = (str(IPv4Address(host)), port)
+    ext = data[14:]
     return messages.Pong(**header, address=address, files=files, kbytes=kbytes, ext=ext)
 
 
@@ -394,9 +398,11 @@ def _write_vendor(one: messages.Vendor) -> bytes:
     return struct.pack("<4sHH", one.vendor, one.selector, one.version) + one.data
 
 
-RESET, PATCH = 0, 1
+RESET = 0
+PATCH = 1
 
-_RESET, _PATCH = struct.Struct("<BIB"), struct.Struct("<BBBBB")
+_RESET = struct.Struct("<BIB")
+_PATCH = struct.Struct("<BBBBB")
 
 
 def _read_route(data: bytes, header: dict[str, Any]) -> messages.Descriptor:
@@ -477,7 +483,8 @@ def read_results(
         index, size = struct.unpack_from("<II", data, at)
         name_end = data.index(b"\0", at + 8, end)
         ext_end = data.index(b"\0", name_end + 1, end)
-        name, ext = decode_text(data[at + 8 : name_end]), data[name_end + 1 : ext_end]
+        name = decode_text(data[at + 8 : name_end])
+        ext = data[name_end + 1 : ext_end]
         results.append(messages.Result(index, size, name, ext))
         at = ext_end + 1
     return results, at

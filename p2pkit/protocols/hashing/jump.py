@@ -44,7 +44,8 @@ def jump(key: int, buckets: int) -> int:
     if buckets < 1:
         reason = f"a key needs at least 1 bucket to be in, not {buckets}"
         raise LocalProtocolError(reason)
-    at, next_at = 0, 0
+    at = 0
+    next_at = 0
     while next_at < buckets:
         at = next_at
         key = (key * MULTIPLIER + 1) % HASH_SPACE

@@ -17,8 +17,11 @@ from p2pkit.core.description import (
 from p2pkit.protocols.hyparview.node import HyParView
 from p2pkit.protocols.scripts import BROADCAST_CONTRACT, broadcast, random_workload
 
-ACTIVE, PASSIVE, REPAIR = "active view", "passive view", "asks to be a neighbor"
-VIEWER, OTHER = "this node", "in neither view"
+ACTIVE = "active view"
+PASSIVE = "passive view"
+REPAIR = "asks to be a neighbor"
+VIEWER = "this node"
+OTHER = "in neither view"
 
 
 def views(node: HyParView) -> Iterator[PanelTable]:
@@ -33,7 +36,9 @@ def _let_views_settle(_: Stage) -> Script:
 
 
 def _look(node: HyParView) -> Look:
-    me, active, passive = node.ctx.me.address, node.views.active, node.views.passive
+    me = node.ctx.me.address
+    active = node.views.active
+    passive = node.views.passive
     sees = dict.fromkeys(passive, PASSIVE) | dict.fromkeys(active, ACTIVE)
     return Look(
         OTHER,

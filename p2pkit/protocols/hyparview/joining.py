@@ -33,7 +33,9 @@ class Joining:
     """The join protocol of one node, as a newcomer and as a contact."""
 
     def __init__(self, node: HyParView) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.views = node.views
         self.contacts: list[Address] = []  # bootstrap contacts, kept for rejoining
         self.operation: Operation[int] | None = None
@@ -101,7 +103,9 @@ class Joining:
         if message.ttl > self.config.active_walk:
             raise RemoteProtocolError("walk ttl above the limit")
         self._count_join()
-        newcomer, ttl, views = message.newcomer, message.ttl, self.views
+        newcomer = message.newcomer
+        ttl = message.ttl
+        views = self.views
         if ttl == self.config.passive_walk:
             views.add_passive(newcomer)
         others = [one for one in views.active if one not in (sender, newcomer)]

@@ -56,7 +56,9 @@ class Shuffler:
     """A node's periodic exchange of peer samples, to refresh its passive view."""
 
     def __init__(self, node: HyParView) -> None:
-        self.node, self.config, self.views = node, node.config, node.views
+        self.node = node
+        self.config = node.config
+        self.views = node.views
         self.answered = 0  # since our last shuffle
         self.sent: list[Address] | None = None  # the offer of our pending shuffle
         self._timer = NO_TIMER
@@ -72,10 +74,12 @@ class Shuffler:
 
     def shuffle(self) -> None:
         """Send some of our peers on a random walk."""
-        self.answered, views = 0, self.views
+        self.answered = 0
+        views = self.views
         if not views.active:
             return
-        peer, me = views.choose(views.active), self.node.ctx.me.address
+        peer = views.choose(views.active)
+        me = self.node.ctx.me.address
         self.sent = views.sample(views.passive, self.config.shuffle_passive)
         others = [one for one in views.active if one != peer]
         active = views.sample(others, self.config.shuffle_active)
@@ -150,7 +154,8 @@ class FloodBroadcast:
     """Broadcast over the active view."""
 
     def __init__(self, node: HyParView) -> None:
-        self.node, self.config = node, node.config
+        self.node = node
+        self.config = node.config
         self.seen = Seen(node.ctx, node.config.memory)
 
     def publish(self, payload: bytes) -> bytes:
@@ -203,12 +208,15 @@ class HyParView(Protocol):
     def __init__(
         self, ctx: StreamContext, config: HyParViewConfig | None = None
     ) -> None:
-        self.ctx, self.config = ctx, self.Config.of(config)
+        self.ctx = ctx
+        self.config = self.Config.of(config)
         self.links = Links(ctx, self._on_lost, self.config.max_links)
         self.spreading = self.Spreading(self)
         self.views = Views(self)
-        self.joining, self.repair = Joining(self), Repair(self)
-        self.shuffling, self.healing = Shuffler(self), Healing(self)
+        self.joining = Joining(self)
+        self.repair = Repair(self)
+        self.shuffling = Shuffler(self)
+        self.healing = Healing(self)
         self._handlers: dict[type, Callable[[Address, Any], None]] = {
             m.Join: self.joining.on_join,
             m.ForwardJoin: self.joining.on_forward_join,
@@ -335,7 +343,8 @@ class Views:
     """
 
     def __init__(self, node: HyParView) -> None:
-        self.ctx, self.links = node.ctx, node.links
+        self.ctx = node.ctx
+        self.links = node.links
         self.config: HyParViewConfig = node.config
         # Dicts, not sets: iteration order affects messages and must be deterministic.
         self.active: dict[Address, None] = {}
@@ -355,7 +364,8 @@ class Views:
         if self.free_slots <= 0:
             self.disconnect(self.choose(self.active))
         self.passive.pop(peer, None)
-        self.active[peer], self.had_neighbors = None, True
+        self.active[peer] = None
+        self.had_neighbors = True
         self._on_up(peer)
 
     def disconnect(self, peer: Address) -> None:

@@ -36,7 +36,9 @@ class Repair:
     """Refills a node's active view by sending neighbor requests."""
 
     def __init__(self, node: HyParView) -> None:
-        self.node, self.config, self.views = node, node.config, node.views
+        self.node = node
+        self.config = node.config
+        self.views = node.views
         self.is_on = True
         self.pending: dict[Address, tuple[Join | Neighbor, Timer]] = {}
         self._tried: set[Address] = set()
@@ -153,7 +155,9 @@ class Healing:
     """
 
     def __init__(self, node: HyParView) -> None:
-        self.node, self.config, self.views = node, node.config, node.views
+        self.node = node
+        self.config = node.config
+        self.views = node.views
         self.rejoiner = Rejoiner(
             node.ctx,
             self._retry,

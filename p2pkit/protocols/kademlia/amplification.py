@@ -35,7 +35,8 @@ class ResponseLimiter:
     """Sends a node's responses, holding long ones until the address is verified."""
 
     def __init__(self, peers: Peers) -> None:
-        self.peers, self.factor = peers, peers.config.max_reply_factor
+        self.peers = peers
+        self.factor = peers.config.max_reply_factor
         self.verified: Recent[Address, float] = Recent(MAX_VERIFIED)
         self.waiting: dict[Address, list[m.Reply]] = {}
 

@@ -65,7 +65,8 @@ def _options(nodes: int) -> dict[str, int]:
 
 def _look(node: Kademlia) -> Look:
     """Draw bucket i as the subtree of the ids that share exactly i bits with ours."""
-    table, ranges = node.peers.table, []
+    table = node.peers.table
+    ranges = []
     for index in range(len(table.buckets)):
         is_last = index == len(table.buckets) - 1  # it covers our own subtree too
         bits = index if is_last else index + 1

@@ -42,7 +42,8 @@ def _share_below(length: int, nodes: int, k: int) -> float:
     if length == 0:
         return 0.0
     # The number j of ids that share `length` bits is binomial; k - j slots remain.
-    p, places = 2.0**-length, 0.0
+    p = 2.0**-length
+    places = 0.0
     probability = exp(nodes * log1p(-p))
     for j in range(k):
         places += (k - j) * probability
@@ -104,7 +105,8 @@ def false_alarm_rate(
 
 def honest_distances(nodes: int, k: int, rng: Rng) -> list[int]:
     """Draw the k smallest of `nodes` uniform distances, without drawing the others."""
-    beyond, distances = 1.0, []  # the share of the id space that is farther away
+    beyond = 1.0  # the share of the id space that is farther away
+    distances = []
     for closer in range(min(k, nodes)):
         beyond *= rng.random() ** (1 / (nodes - closer))
         distances.append(int((1 - beyond) * 2**ID_BITS))

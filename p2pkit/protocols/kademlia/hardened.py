@@ -22,7 +22,8 @@ from p2pkit.protocols.kademlia.table import RoutingTable
 
 def make_table(own: int, config: KademliaConfig) -> RoutingTable:
     """Return a plain or hardened routing table, depending on the settings."""
-    k, max_misses = config.k, config.max_misses
+    k = config.k
+    max_misses = config.max_misses
     if config.max_per_net:
         return HardenedTable(own, k, max_misses, config.max_per_net)
     return RoutingTable(own, k, max_misses)
@@ -35,7 +36,8 @@ def make_lookup(
 
     `alpha` sets the concurrency of a bucket refresh, which needs only one path.
     """
-    k, d = config.k, config.paths
+    k = config.k
+    d = config.paths
     if alpha is not None or d == 1:
         return make_path(target, own, k, alpha or config.alpha, config)
     each = max(1, config.alpha // d)
@@ -155,7 +157,8 @@ class DisjointLookup(Lookup):
         self, target: int, own: Contact, config: KademliaConfig, paths: Sequence[Lookup]
     ) -> None:
         super().__init__(target, own, config.k, config.alpha)
-        self.paths, self.max_per_net = paths, config.max_per_net
+        self.paths = paths
+        self.max_per_net = config.max_per_net
         self.owners: dict[int, Lookup] = {}  # querying path, by peer distance
         self.assigned = 0
 

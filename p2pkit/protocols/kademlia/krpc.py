@@ -60,7 +60,8 @@ def read(data: bytes) -> Message:
     whole = bdecode(data)
     if type(whole) is not dict:
         raise InvalidField("not a dictionary")
-    tid, kind = whole.get(b"t"), whole.get(b"y")
+    tid = whole.get(b"t")
+    kind = whole.get(b"y")
     if type(tid) is not bytes or len(tid) > MAX_TID_BYTES:
         raise InvalidField("no transaction id")
     if kind == b"q":
@@ -108,7 +109,8 @@ def _read_query(tid: bytes, whole: Fields) -> Message:
             raise InvalidField("no method")
         if method not in _METHODS:
             raise InvalidField("unknown method", m.UNKNOWN_METHOD)
-        a, read_only = _read_dictionary(whole, b"a"), whole.get(b"ro") == 1
+        a = _read_dictionary(whole, b"a")
+        read_only = whole.get(b"ro") == 1
         return _read_arguments(method, (tid, _read_id(a, b"id"), read_only), a)
     except InvalidField as refused:
         return m.Unanswerable(tid, 0, True, refused.code, refused.reason)
@@ -131,7 +133,8 @@ def _read_arguments(method: bytes, head: tuple[bytes, int, bool], a: Fields) -> 
             port = _read_number(a, b"port", 0 if implied else -1)
             if not implied and not 0 < port <= 0xFFFF:
                 raise InvalidField("port out of range")
-            infohash, token = _read_id(a, b"info_hash"), _read_bytes(a, b"token")
+            infohash = _read_id(a, b"info_hash")
+            token = _read_bytes(a, b"token")
             return m.AnnouncePeer(*head, infohash, port, token, implied)
         case b"put":
             cas = _read_number(a, b"cas") if b"cas" in a else None
@@ -304,7 +307,8 @@ def _read_sample(r: Fields) -> m.Sample:
     if len(raw) % 20:
         raise InvalidField("truncated infohash")
     infohashes = tuple(map(int.from_bytes, _splitter(20, len(raw))(raw)))
-    interval_s, num = _read_number(r, b"interval", 0), _read_number(r, b"num", 0)
+    interval_s = _read_number(r, b"interval", 0)
+    num = _read_number(r, b"num", 0)
     return m.Sample(interval_s, num, infohashes)
 
 
@@ -322,7 +326,8 @@ def _read_item(fields: Fields) -> Item:
         raise InvalidField("value too big", m.TOO_BIG)
     if b"k" not in fields:
         return Item(encoded)
-    public, signature = _read_bytes(fields, b"k"), _read_bytes(fields, b"sig")
+    public = _read_bytes(fields, b"k")
+    signature = _read_bytes(fields, b"sig")
     salt = _read_bytes(fields, b"salt", b"")
     if len(public) != 32 or len(signature) != 64:
         raise InvalidField("key or signature of wrong length")
@@ -334,7 +339,8 @@ def _read_item(fields: Fields) -> Item:
 # Compact node info: a 20-byte id, the IP address and the port, in network order. The
 # same contacts recur in many replies, so both directions are cached.
 
-NODE_BYTES, NODE6_BYTES = 26, 38
+NODE_BYTES = 26
+NODE6_BYTES = 38
 MAX_CACHED = 1 << 18  # more than the largest cluster has nodes
 _from_bytes = int.from_bytes  # the attribute lookup costs as much as the call
 _PORT = struct.Struct("!H")
@@ -374,7 +380,8 @@ class _DecodeCache(dict[bytes, Contact]):
 
 
 _DECODE_CACHE = _DecodeCache()
-_pack_node, _unpack_node = _EncodeCache().__getitem__, _DECODE_CACHE.__getitem__
+_pack_node = _EncodeCache().__getitem__
+_unpack_node = _DECODE_CACHE.__getitem__
 
 
 @lru_cache(maxsize=1 << 14)

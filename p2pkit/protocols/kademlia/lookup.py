@@ -60,17 +60,23 @@ class Lookup:
     def __init__(
         self, target: int, own: Contact, k: int, alpha: int, limit: int = 100
     ) -> None:
-        self.target, self.own, self.k, self.alpha = target, own, k, alpha
+        self.target = target
+        self.own = own
+        self.k = k
+        self.alpha = alpha
         self.limit = max(limit, 4 * k)
         self.candidates: dict[int, Candidate] = {}  # by distance, which is unique
         self.order: list[int] = []  # the distances, nearest first
         self.ids_at = {own.address: MAX_IDS_PER_ADDRESS}  # no other id at our address
         self.asked: list[Candidate] = []  # in query order, for the trace
-        self.in_flight, self.done = 0, False
+        self.in_flight = 0
+        self.done = False
 
     def add(self, contacts: Iterable[Contact], hop: int = 1) -> None:
         """Add candidates; those from our own routing table are at hop 1."""
-        candidates, target, own = self.candidates, self.target, self.own
+        candidates = self.candidates
+        target = self.target
+        own = self.own
         for contact in contacts:
             gap = contact.id ^ target
             if gap in candidates or contact.id == own.id:
@@ -92,7 +98,8 @@ class Lookup:
                 if len(self.asked) == self.limit:
                     continue  # the limit stops endless referrals by a malicious peer
                 if self.in_flight < self.alpha:
-                    candidate.state, candidate.asked_s = ASKED, now
+                    candidate.state = ASKED
+                    candidate.asked_s = now
                     self.in_flight += 1
                     self.asked.append(candidate)
                     ask.append(candidate)
@@ -104,7 +111,9 @@ class Lookup:
         """Record a peer's response and the contacts that it returned."""
         self._free_slot(peer)
         named = named[: 2 * self.k]  # one peer must not crowd out the others
-        peer.state, peer.ended_s, peer.named = ANSWERED, now, named
+        peer.state = ANSWERED
+        peer.ended_s = now
+        peer.named = named
         self.add(named, peer.hop + 1)
 
     def on_slow(self, peer: Candidate) -> None:
@@ -115,7 +124,8 @@ class Lookup:
     def on_failure(self, peer: Candidate, now: float) -> None:
         """Record that a peer timed out or refused."""
         self._free_slot(peer)
-        peer.state, peer.ended_s = FAILED, now
+        peer.state = FAILED
+        peer.ended_s = now
 
     def closest(self) -> list[Candidate]:
         """Return the k nearest candidates that answered, nearest first."""

@@ -41,7 +41,8 @@ class Maintenance:
     """Joining and periodic bucket refreshes for one node."""
 
     def __init__(self, node: Kademlia) -> None:
-        self.node, self.config = node, node.config
+        self.node = node
+        self.config = node.config
         self.interval_s = node.config.look_around_s
         self.size = 0  # of the routing table, at the last refresh
         self.timer: Timer | None = None
@@ -59,7 +60,8 @@ class Maintenance:
 
         If no node responds, the operation fails and the `rejoiner` retries.
         """
-        left, has_reply = len(addresses), False
+        left = len(addresses)
+        has_reply = False
         self.node.peers.is_alone &= not addresses
         self.is_stopped = False
 
@@ -161,7 +163,8 @@ class Maintenance:
         self.rejoiner.stop()
         if self.timer is not None:
             self.timer.cancel()
-        self.timer, self.is_stopped = None, True
+        self.timer = None
+        self.is_stopped = True
 
     def _needs_refresh(self, bucket: KBucket) -> bool:
         lacking = self.node.peers.table.has_capacity(bucket) or not bucket.is_healthy
@@ -174,7 +177,8 @@ class Maintenance:
         A lookup is stopped once it has added half a bucket: peers near one id return
         each other, and contacts spread over the range make lookups shorter.
         """
-        table, half = self.node.peers.table, max(1, self.config.k // 2)
+        table = self.node.peers.table
+        half = max(1, self.config.k // 2)
         bucket = table.buckets[index]
         can_fill = not bucket.full and bucket is not table.buckets[-1]
         enough = len(bucket.entries) + half

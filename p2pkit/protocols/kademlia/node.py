@@ -61,7 +61,8 @@ class Kademlia(Protocol):
         self._operations = 0
         self.has_left = False
         self.storage = values.Storage(self.config, ctx.emit)
-        self.values, self.torrents = values.Values(self), values.TorrentOperations(self)
+        self.values = values.Values(self)
+        self.torrents = values.TorrentOperations(self)
         self.replication = values.Replication(self)
         on_new = self.replication.on_new_contact
         self.peers = Peers(ctx, self.config, on_new, self._on_lost)
@@ -323,7 +324,8 @@ class Kademlia(Protocol):
     def _begin(self, verb: str, target: int = 0) -> Operation[Any]:
         """Return a numbered operation that emits its closing event when it ends."""
         self._operations += 1
-        number, now = self._operations, self.ctx.now()
+        number = self._operations
+        now = self.ctx.now()
         operation: Operation[Any] = Operation(verb, target, number, now)
         operation.then(lambda ended: self.ctx.emit(ended.event()))
         return operation

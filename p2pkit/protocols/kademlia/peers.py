@@ -57,13 +57,17 @@ class Peers:
         on_new: Callable[[Contact], None],
         on_lost: Callable[[Address], None] = lambda _: None,
     ) -> None:
-        self.ctx, self.config, self.on_new = ctx, config, on_new
+        self.ctx = ctx
+        self.config = config
+        self.on_new = on_new
         self.table = hardened.make_table(ctx.me.id, config)
         self.requests = Requests(
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s, size_of=_size_of
         )
-        self.checks, self.limiter = LivenessChecks(self), ResponseLimiter(self)
-        self.round_trips, self.on_lost = RoundTrips(config), on_lost
+        self.checks = LivenessChecks(self)
+        self.limiter = ResponseLimiter(self)
+        self.round_trips = RoundTrips(config)
+        self.on_lost = on_lost
         self.heard_s = 0.0  # when the last response arrived
         self.is_alone = True  # until it is given an address to join, or gets a response
 
@@ -141,7 +145,8 @@ class Peers:
         """Return the contacts whose ids pass the BEP 42 check, if it is enabled."""
         if not self.config.bep42:
             return contacts
-        exempt, fits = self.config.bep42 != "enforce", hardened.is_valid_id
+        exempt = self.config.bep42 != "enforce"
+        fits = hardened.is_valid_id
         return [one for one in contacts if fits(one.id, one.address[0], exempt=exempt)]
 
     def would_accept(self, contact: Contact) -> bool:
@@ -150,7 +155,8 @@ class Peers:
 
     def on_response(self, contact: Contact) -> None:
         """Update the routing table after a response from a peer."""
-        table, now = self.table, self.ctx.now()
+        table = self.table
+        now = self.ctx.now()
         self.limiter.mark_verified(contact.address)
         has_bad_id = self.config.bep42 and not self.valid_contacts([contact])
         if has_bad_id or contact.id == table.own:
@@ -201,7 +207,8 @@ class LivenessChecks:
 
         A questionable contact is pinged too, since it seems to be back.
         """
-        node_id, table = contact.id, self.peers.table
+        node_id = contact.id
+        table = self.peers.table
         bucket = table.bucket(node_id)
         known = bucket.entries.get(node_id)
         if known is not None:
@@ -225,7 +232,8 @@ class LivenessChecks:
 
     def check(self, contact: Contact, on_end: Callable[[], None] | None = None) -> bool:
         """Ping a peer and then call `on_end`; return False if the ping is skipped."""
-        node_id, config = contact.id, self.peers.config
+        node_id = contact.id
+        config = self.peers.config
         known = self.peers.table.bucket(node_id).entries.get(node_id)
         is_unknown = known is None or known.contact.address != contact.address
         busy = is_unknown and len(self.running) >= config.max_checks

@@ -33,8 +33,10 @@ class Responder:
     """Answers queries from one node's routing table and storage."""
 
     def __init__(self, peers: Peers, storage: Storage) -> None:
-        self.ctx, self.config = peers.ctx, peers.config
-        self.table, self.storage = peers.table, storage
+        self.ctx = peers.ctx
+        self.config = peers.config
+        self.table = peers.table
+        self.storage = storage
         self.tokens = Tokens(self.ctx.rng, self.config.token_s)
         self.family = b"n6" if ":" in self.ctx.me.address[0] else b"n4"
 
@@ -84,7 +86,8 @@ class Responder:
         held = self.storage.item(query.target, now)
         if held is None:
             return self._reply(sender, query, nodes, token=token)
-        item, nodes = held.item, nodes and nodes[:MAX_NODES_WITH_ITEM]
+        item = held.item
+        nodes = nodes and nodes[:MAX_NODES_WITH_ITEM]
         is_known = item.public and query.seq is not None and item.seq <= query.seq
         if is_known or query.seq == m.SEQ_ONLY:
             return self._reply(sender, query, nodes, token=token, seq=item.seq)
@@ -175,7 +178,8 @@ class Tokens:
     """Issues and validates write tokens; the secret rotates every `rotate_s`."""
 
     def __init__(self, rng: Rng, rotate_s: float) -> None:
-        self.rng, self.rotate_s = rng, rotate_s
+        self.rng = rng
+        self.rotate_s = rotate_s
         self.secret = self.previous = rng.randbytes(16)
         self.rotated_s = 0.0
 
@@ -194,7 +198,8 @@ class Tokens:
             return
         turns = int((now - self.rotated_s) // self.rotate_s)
         for _ in range(min(turns, 2)):
-            self.previous, self.secret = self.secret, self.rng.randbytes(16)
+            self.previous = self.secret
+            self.secret = self.rng.randbytes(16)
         self.rotated_s += turns * self.rotate_s
 
 

@@ -28,7 +28,9 @@ class RoutingTable:
     """
 
     def __init__(self, own: int, k: int, max_misses: int) -> None:
-        self.own, self.k, self.max_misses = own, k, max_misses
+        self.own = own
+        self.k = k
+        self.max_misses = max_misses
         self.buckets = [KBucket(k, 0.0)]
 
     def __len__(self) -> int:
@@ -44,7 +46,8 @@ class RoutingTable:
 
     def bucket(self, node_id: int) -> KBucket:
         """Return the bucket that covers an id."""
-        buckets, shared = self.buckets, ID_BITS - (self.own ^ node_id).bit_length()
+        buckets = self.buckets
+        shared = ID_BITS - (self.own ^ node_id).bit_length()
         return buckets[shared] if shared < len(buckets) else buckets[-1]
 
     def range(self, index: int) -> range:
@@ -92,7 +95,8 @@ class RoutingTable:
         If bit i of the target differs from ours, bucket i is nearer to it than all
         that follow; if not, it is farther than all of them.
         """
-        buckets, at = self.buckets, self.index(target)
+        buckets = self.buckets
+        at = self.index(target)
         farther = buckets[:at]
         for index in range(at + 1, len(buckets)):
             if (self.own ^ target) >> (ID_BITS - 1 - index) & 1:
@@ -121,7 +125,8 @@ class RoutingTable:
     def _split(self, now: float) -> None:
         """Split the last bucket; contacts that share one more bit move to a new one."""
         depth = len(self.buckets) - 1
-        far, near = self.buckets[-1], KBucket(self.k, now)
+        far = self.buckets[-1]
+        near = KBucket(self.k, now)
         moves = (far.entries, near.entries), (far.replacements, near.replacements)
         for entries, new in moves:
             for node_id in [i for i in entries if prefix_length(self.own, i) > depth]:

@@ -77,7 +77,8 @@ class Storage:
         config: m.KademliaConfig,
         on_drop: Callable[[Dropped], None] = lambda _: None,
     ) -> None:
-        self.config, self.on_drop = config, on_drop
+        self.config = config
+        self.on_drop = on_drop
         self.items: dict[int, StoredItem] = {}  # by target, least recently stored first
         self.peers: dict[int, dict[Address, float]] = {}  # announce times by infohash
 
@@ -133,7 +134,8 @@ class Storage:
         """
         if age_s >= self.config.item_expire_s:
             return
-        held, put_s = self.items.pop(item.target, None), now - age_s
+        held = self.items.pop(item.target, None)
+        put_s = now - age_s
         if held is not None and held.item == item:
             put_s = max(put_s, held.put_s)
         self.items[item.target] = StoredItem(item, put_s, now)
@@ -179,7 +181,8 @@ class Values:
 
         A superseded item is not sent at all, since a node that lacks the key takes it.
         """
-        storage, conflicts = self.node.storage, list[int]()  # their sequence numbers
+        storage = self.node.storage
+        conflicts = list[int]()  # their sequence numbers
 
         def compare(held: m.Item | None) -> bool:
             if item.public and held and held.public == item.public:
@@ -224,9 +227,11 @@ class Values:
         held = self.node.storage.item(target, self.node.ctx.now())
         best = held.item if held is not None else None
         is_checked = self.node.config.check_values
-        needs_salt, forks = False, set[int]()
+        needs_salt = False
+        forks = set[int]()
         if is_checked and salt is None and best and best.public and best.salt:
-            best, needs_salt = None, True
+            best = None
+            needs_salt = True
 
         def take(reply: m.Reply) -> bool:
             nonlocal best, needs_salt
@@ -275,12 +280,14 @@ class Values:
 
     def get_query(self, target: int, tid: bytes, seq: int | None = None) -> m.Query:
         """Return a get query."""
-        me, read_only = self.node.ctx.me.id, self.node.config.read_only
+        me = self.node.ctx.me.id
+        read_only = self.node.config.read_only
         return m.Get(tid, me, read_only, target, seq)
 
     def put_query(self, tid: bytes, token: bytes, **fields: Any) -> m.Query:
         """Return a put query."""
-        me, read_only = self.node.ctx.me.id, self.node.config.read_only
+        me = self.node.ctx.me.id
+        read_only = self.node.config.read_only
         return m.Put(tid, me, read_only, token=token, **fields)
 
 
@@ -296,7 +303,8 @@ class TorrentOperations:
 
     def announce(self, infohash: int, port: int, operation: Operation[int]) -> None:
         """Look up an infohash and announce ourselves to the k closest nodes."""
-        node, me = self.node, self.node.ctx.me
+        node = self.node
+        me = self.node.ctx.me
 
         def query(tid: bytes, token: bytes) -> m.Query:
             read_only = node.config.read_only
@@ -331,7 +339,8 @@ class TorrentOperations:
 
         Without BEP 51 it returns an error or a find_node reply, not an empty sample.
         """
-        me, read_only = self.node.ctx.me.id, self.node.config.read_only
+        me = self.node.ctx.me.id
+        read_only = self.node.config.read_only
 
         def answered(reply: m.Reply) -> None:
             if reply.sample is None:
@@ -353,7 +362,8 @@ class TorrentOperations:
         self.node.peers.ask(contact, query, answered, failed, on_refusal=refused)
 
     def _query(self, tid: bytes, infohash: int) -> m.Query:
-        me, read_only = self.node.ctx.me.id, self.node.config.read_only
+        me = self.node.ctx.me.id
+        read_only = self.node.config.read_only
         return m.GetPeers(tid, me, read_only, infohash)
 
 
@@ -375,7 +385,9 @@ class Replication:
     """Periodically republishes a node's own items and replicates those it holds."""
 
     def __init__(self, node: Kademlia) -> None:
-        self.node, self.config, self.values = node, node.config, node.values
+        self.node = node
+        self.config = node.config
+        self.values = node.values
         self.published: dict[int, m.Item] = {}  # by target; republished hourly
         self.due: dict[int, None] = {}  # targets to republish once a peer responds
         self.timers: dict[str | int, Timer] = {}  # by name, or by an item's target
@@ -409,9 +421,11 @@ class Replication:
 
     def leave(self, operation: Operation[int]) -> None:
         """Stop answering, and store each held item at the k closest other nodes."""
-        node, failed = self.node, list[int]()
+        node = self.node
+        failed = list[int]()
         node.storage.expire(node.ctx.now())
-        items, node.has_left = list(node.storage.items.values()), True
+        items = list(node.storage.items.values())
+        node.has_left = True
         self.stop()
 
         def end() -> None:
@@ -434,20 +448,24 @@ class Replication:
         """
         if self.due and "due" not in self.timers:
             self._schedule("due", REPAIR_DELAY_S, self._republish_due)
-        own, k = self.node.ctx.me.id, self.config.k
-        for target in () if self.node.has_left else self.node.storage.items:
-            near = self.node.peers.table.closest(target, k)
-            if contact not in near:
-                continue
-            closer = [one for one in near if one.id ^ target < own ^ target]
-            if contact == near[-1] and len(near) == k > len(closer):
-                continue  # with us, k nodes are closer
-            arrivals = [one for one in self._arrivals.get(target, ()) if one in near]
-            self._arrivals[target] = list(dict.fromkeys([*arrivals, contact]))
-            if target not in self.timers:
-                turn = len([one for one in closer if one != contact])
-                check = partial(self._checks.add, partial(self._check, target))
-                self._schedule(target, REPAIR_DELAY_S + turn * TURN_S, check)
+        own = self.node.ctx.me.id
+        k = self.config.k
+        if not self.node.has_left:
+            for target in self.node.storage.items:
+                near = self.node.peers.table.closest(target, k)
+                if contact not in near:
+                    continue
+                closer = [one for one in near if one.id ^ target < own ^ target]
+                if contact == near[-1] and len(near) == k > len(closer):
+                    continue  # with us, k nodes are closer
+                arrivals = [
+                    one for one in self._arrivals.get(target, ()) if one in near
+                ]
+                self._arrivals[target] = list(dict.fromkeys([*arrivals, contact]))
+                if target not in self.timers:
+                    turn = len([one for one in closer if one != contact])
+                    check = partial(self._checks.add, partial(self._check, target))
+                    self._schedule(target, REPAIR_DELAY_S + turn * TURN_S, check)
 
     def _check(self, target: int, on_end: Callable[[], None]) -> None:
         """Replicate an item, unless the arrivals have it and we should keep it too."""
@@ -458,7 +476,8 @@ class Replication:
             on_end()
             return
         replicate = partial(self._replicate, held, on_end)
-        me, k = self.node.ctx.me, self.config.k
+        me = self.node.ctx.me
+        k = self.config.k
         near = self.node.peers.table.closest(target, k)
 
         def answered(have_it: bool | None) -> None:
@@ -482,7 +501,8 @@ class Replication:
         acknowledge a store and keep nothing. They must also be in several subnets, or
         one machine's Sybils could take every copy and then leave.
         """
-        item, have = held.item, set[int]()
+        item = held.item
+        have = set[int]()
 
         def take(reply: m.Reply) -> bool:
             if _claims(reply, item):
@@ -581,7 +601,8 @@ class Replication:
             self.timers[name] = self.node.ctx.after(delay_s, call)
 
     def _on_replicate(self) -> None:
-        now, storage = self.node.ctx.now(), self.node.storage
+        now = self.node.ctx.now()
+        storage = self.node.storage
         storage.expire(now)
         # Whoever stored it recently has checked the other holders too (paper 2.5).
         recent_s = now - self.config.replicate_s / 2
@@ -632,7 +653,9 @@ class _JobQueue:
     def __init__(
         self, ctx: Context, limit: int, on_idle: Callable[[], object] = lambda: None
     ) -> None:
-        self._ctx, self._limit, self._on_idle = ctx, limit, on_idle
+        self._ctx = ctx
+        self._limit = limit
+        self._on_idle = on_idle
         self._waiting: deque[Callable[[Callable[[], None]], None]] = deque()
         self._running = 0
 

@@ -43,8 +43,12 @@ class Walk:
         alpha: int | None = None,
         is_missing: Callable[[], bool] = lambda: False,
     ) -> None:
-        self.node, self.query, self.on_end, self.on_reply = node, query, on_end, take
-        self.ended, self.is_missing = False, is_missing
+        self.node = node
+        self.query = query
+        self.on_end = on_end
+        self.on_reply = take
+        self.ended = False
+        self.is_missing = is_missing
         self.overdue: set[Candidate] = set()
         self.has_reply = False
         self.resend_s = node.peers.round_trips.resend_s()
@@ -69,7 +73,8 @@ class Walk:
     def _step(self) -> None:
         if self.ended:
             return
-        lookup, now = self.lookup, self.node.ctx.now()
+        lookup = self.lookup
+        now = self.node.ctx.now()
         ask = lookup.step(now)
         if lookup.done and (not self.has_reply or self.is_missing()):
             # They may have timed out because our own connection was down.
@@ -164,7 +169,8 @@ class Walk:
 
     def finish(self, operation: Operation[Any], result: Any) -> None:
         """Finish a read with its result, or fail it if this node was cut off."""
-        lookup, peers = self.lookup, self.node.peers
+        lookup = self.lookup
+        peers = self.node.peers
         operation.steps = lookup.steps()
         responders = [one.contact for one in lookup.asked if one.state is ANSWERED]
         del responders[:-MAX_CONFIRMATIONS]
@@ -197,7 +203,8 @@ class Walk:
 
         They are the k closest among ourselves and the peers that gave a write token.
         """
-        lookup, k = self.lookup, self.node.config.k
+        lookup = self.lookup
+        k = self.node.config.k
         near = [c for c in lookup.closest() if c.contact.id in self.tokens]
         own = self.node.ctx.me.id ^ lookup.target
         closer = [c for c in near if c.contact.id ^ lookup.target < own]
@@ -237,11 +244,13 @@ class Walk:
         on_end: Callable[[int], None],
     ) -> None:
         """Send each peer a store query with its token; report how many accepted."""
-        left, taken = len(peers), 0
+        left = len(peers)
+        taken = 0
 
         def count(took: bool) -> None:
             nonlocal left, taken
-            left, taken = left - 1, taken + took
+            left = left - 1
+            taken = taken + took
             if not left:
                 on_end(taken)
 

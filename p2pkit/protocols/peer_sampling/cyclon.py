@@ -47,11 +47,14 @@ class Cyclon(Protocol):
     Config = CyclonConfig
 
     def __init__(self, ctx: Context, config: CyclonConfig | None = None) -> None:
-        self.ctx, self.config = ctx, CyclonConfig.of(config)
+        self.ctx = ctx
+        self.config = CyclonConfig.of(config)
         self.view = AgingView(ctx.me.address, self.config.view, ctx.rng)
-        resend_s, timeout_s = self.config.resend_s, self.config.timeout_s
+        resend_s = self.config.resend_s
+        timeout_s = self.config.timeout_s
         self.requests = Requests(ctx, resend_s=resend_s, timeout_s=timeout_s)
-        self.joiner, self.walks = Joiner(self), RandomWalks(self)
+        self.joiner = Joiner(self)
+        self.walks = RandomWalks(self)
         self.rejoiner = Rejoiner(
             ctx, self._exchange, lambda: self.view.ages, is_on=self.config.rejoin
         )
@@ -178,7 +181,9 @@ class AgingView:
     """
 
     def __init__(self, own: Address, limit: int, rng: Rng) -> None:
-        self.own, self.limit, self.rng = own, limit, rng
+        self.own = own
+        self.limit = limit
+        self.rng = rng
         self.ages: dict[Address, int] = {}
 
     def __len__(self) -> int:
@@ -241,7 +246,9 @@ class Joiner:
     """
 
     def __init__(self, node: Cyclon) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.joins = 0  # joins accepted since our last shuffle
         self.contacts: list[Address] = []  # bootstrap contacts, kept for rejoining
         self.operation: Operation[int] | None = None
@@ -253,7 +260,8 @@ class Joiner:
         operation: Operation[int] = Operation("bootstrap", began_s=self.ctx.now())
         known = dict.fromkeys(contacts)
         known.pop(self.ctx.me.address, None)
-        self.contacts, self.operation = list(known), operation
+        self.contacts = list(known)
+        self.operation = operation
         if self.contacts:
             self.retry()
         else:
@@ -291,7 +299,8 @@ class Joiner:
             self._finish()
 
     def _forward(self, message: m.Newcomer) -> None:
-        view, newcomer = self.node.view, message.newcomer
+        view = self.node.view
+        newcomer = message.newcomer
         peer = view.random(without=(newcomer,)) if message.ttl else None
         if peer is not None:
             self.ctx.send(peer, m.Newcomer(newcomer, message.ttl - 1))

@@ -22,8 +22,10 @@ from p2pkit.protocols.peer_sampling.cyclon import Cyclon
 from p2pkit.protocols.peer_sampling.messages import Exchange
 from p2pkit.protocols.scripts import BASE_CONTRACT, require_between
 
-IN_VIEW, DEAD = "in the partial view", "entry of a dead or outside node"
-SHUFFLE, OFFERED = "shuffle with the oldest peer", "entry offered to it"
+IN_VIEW = "in the partial view"
+DEAD = "entry of a dead or outside node"
+SHUFFLE = "shuffle with the oldest peer"
+OFFERED = "entry offered to it"
 
 
 def sample(node: Actor, count: int = 1) -> Script:
@@ -36,7 +38,8 @@ def sample(node: Actor, count: int = 1) -> Script:
 
 def _look(node: Cyclon) -> Look:
     """Report the view, and the entries that a pending shuffle offers."""
-    me, trails = node.ctx.me.address, []
+    me = node.ctx.me.address
+    trails = []
     for asked in node.requests:
         if isinstance(asked.message, Exchange):
             trails.append(Trail((me, asked.to), "shuffle", SHUFFLE))
@@ -71,7 +74,8 @@ def _tables(node: Cyclon) -> Iterator[PanelTable]:
 
 def _check_view(node: Actor) -> Script:
     """Fail unless the view holds only running nodes, and random walks return."""
-    stage, view = node.stage, (yield node.inspect())["view"]
+    stage = node.stage
+    view = (yield node.inspect())["view"]
     dead = {tuple(peer) for peer, _ in view} - {one.address for one in stage.alive}
     names = ", ".join(sorted(map(stage.name_of, dead)))
     expect(not dead, f"its view still holds {names}")

@@ -30,7 +30,8 @@ class WalkBatch:
     """Random walks started together, with their results and pending operation."""
 
     def __init__(self, operation: Operation[list[Address]], wanted: int) -> None:
-        self.operation, self.wanted = operation, wanted
+        self.operation = operation
+        self.wanted = wanted
         self.tids: list[bytes] = []
         self.found: list[Address] = []
         self.timer = NO_TIMER
@@ -40,7 +41,9 @@ class RandomWalks:
     """The sampling walks that one node starts or forwards."""
 
     def __init__(self, node: Cyclon) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self._pending: dict[bytes, WalkBatch] = {}
 
     def sample(self, count: int) -> Operation[list[Address]]:

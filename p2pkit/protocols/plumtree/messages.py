@@ -124,7 +124,9 @@ class MissingMessages:
     """The messages that one tree of one node is waiting for."""
 
     def __init__(self, tree: Tree) -> None:
-        self.tree, self.config, self.ctx = tree, tree.config, tree.ctx
+        self.tree = tree
+        self.config = tree.config
+        self.ctx = tree.ctx
         self._announcers: dict[bytes, dict[Address, int]] = {}  # with their hops
         self._timers: dict[bytes, Timer] = {}
 

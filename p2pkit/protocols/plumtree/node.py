@@ -58,7 +58,9 @@ class Trees:
     """The trees of one node, by topic."""
 
     def __init__(self, node: Plumtree) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.by_topic: dict[str, Tree] = {}
         self.topics = {BROADCAST_TOPIC: None}  # subscriptions
         self.seen = Seen(node.ctx, node.config.memory)
@@ -69,7 +71,8 @@ class Trees:
         # tree: until when they may, and the trees created since that have not rejoined.
         self._forgotten_until_s = 0.0
         self._unsure: set[str] = set()
-        self.send, self.announce = node.links.send, self.announcements.put
+        self.send = node.links.send
+        self.announce = self.announcements.put
 
     @property
     def active(self) -> Iterable[Address]:
@@ -81,7 +84,8 @@ class Trees:
         require_topic(topic)
         require_payload(payload, self.config.max_payload_bytes)
         message = m.Gossip(topic, self.seen.next_nonce(), 0, payload)
-        tree, number = self._own_tree(topic), message_id(topic, message.nonce, payload)
+        tree = self._own_tree(topic)
+        number = message_id(topic, message.nonce, payload)
         warn_if_isolated(self.node)
         self.deliver(number, message, None)
         tree.push(number, message, None)
@@ -198,7 +202,9 @@ class Trees:
 
     def _evict_tree(self, topic: str, is_needed: bool) -> None:
         """Make room for `topic`; an evicted tree regrows from the next message."""
-        trees, now, config = self.by_topic, self.ctx.now(), self.config
+        trees = self.by_topic
+        now = self.ctx.now()
+        config = self.config
         others = [one for one in self._used_s if one not in self.topics]
         idle_since_s = now - config.recall_s - config.graft_s  # no message is under way
         spare = [one for one in others if trees[one].left_until_s is not None]
@@ -283,7 +289,8 @@ class MessageCache:
     """A cache of the newest messages for grafts, bounded by count and by bytes."""
 
     def __init__(self, max_bytes: int, max_count: int) -> None:
-        self.max_bytes, self.max_count = max_bytes, max_count
+        self.max_bytes = max_bytes
+        self.max_count = max_count
         self._messages: dict[bytes, tuple[m.Gossip, float]] = {}  # with arrival time
         self._bytes = 0
 

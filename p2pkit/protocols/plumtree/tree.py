@@ -32,8 +32,11 @@ class Tree:
     """
 
     def __init__(self, trees: Trees, topic: str) -> None:
-        self.trees, self.topic = trees, topic
-        self.config, self.ctx, self.send = trees.config, trees.ctx, trees.send
+        self.trees = trees
+        self.topic = topic
+        self.config = trees.config
+        self.ctx = trees.ctx
+        self.send = trees.send
         self.eager: dict[Address, None] = dict.fromkeys(trees.active)
         self.left_peers: dict[Address, float] = {}
         self.left_until_s: float | None = None
@@ -55,7 +58,8 @@ class Tree:
             self.send(sender, m.Leave(self.topic))
             return
         if self.left_until_s is not None:  # our leave has expired: flood again
-            self.left_until_s, self.eager = None, dict.fromkeys(self.trees.active)
+            self.left_until_s = None
+            self.eager = dict.fromkeys(self.trees.active)
             self.left_peers.clear()
         self.left_peers.pop(sender, None)  # a peer that sends a payload has rejoined
         self.eager[sender] = None

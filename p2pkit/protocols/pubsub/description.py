@@ -28,12 +28,15 @@ from p2pkit.protocols.scripts import (
 from p2pkit.protocols.spread_drawing import BROADCAST_COLORS, draw_broadcast
 
 TOPIC = "news"
-UNSUBSCRIBED, MESH, GOSSIP = "not subscribed", "mesh", "gossip only"
+UNSUBSCRIBED = "not subscribed"
+MESH = "mesh"
+GOSSIP = "gossip only"
 
 
 def publish(node: Actor, text: str = "hello", topic: str = TOPIC) -> Script:
     """Send a message to the subscribers of a topic."""
-    stage, nodes = node.stage, node.stage.alive
+    stage = node.stage
+    nodes = node.stage.alive
     wants = yield [one.apply(_is_subscribed, topic) for one in nodes]
     subscribers = [one for one, is_in in zip(nodes, wants, strict=True) if is_in]
     number = yield node.publish(topic, text.encode())

@@ -59,7 +59,8 @@ class Gossipsub(PubSub):
     ) -> None:
         super().__init__(ctx, config)
         self.scores = Scores(self)
-        self.mesh, self.gossip = Mesh(self), Gossip(self)
+        self.mesh = Mesh(self)
+        self.gossip = Gossip(self)
         self._timer = NO_TIMER
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
@@ -172,7 +173,9 @@ class Mesh:
     """
 
     def __init__(self, node: Gossipsub) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.links: dict[str, dict[Address, None]] = {}
         self.fanout: dict[str, dict[Address, None]] = {}
         self._published_s: dict[str, float] = {}
@@ -243,7 +246,8 @@ class Mesh:
         self.backoff.expire()
 
     def _maintain(self, topic: str) -> None:
-        mesh, config = self.links[topic], self.config
+        mesh = self.links[topic]
+        config = self.config
         subscribers = set(self.node.topics.peers(topic))
         for peer in list(mesh):
             if peer not in subscribers or self.node.score(peer) < 0:
@@ -259,7 +263,8 @@ class Mesh:
         peers = self.ctx.rng.sample(list(self.links[topic]), len(self.links[topic]))
         if self.config.scoring:
             peers.sort(key=self.node.score, reverse=True)
-            best, rest = peers[: self.config.d_score], peers[self.config.d_score :]
+            best = peers[: self.config.d_score]
+            rest = peers[self.config.d_score :]
             rest = self.ctx.rng.sample(rest, len(rest))
             outbound = [peer for peer in rest if peer in self.node.dialing.contacts]
             spared = [*best, *outbound[: self.config.d_out]]
@@ -301,7 +306,9 @@ class Gossip:
     """
 
     def __init__(self, node: Gossipsub) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         # History windows, one per heartbeat, newest first.
         self._windows: list[dict[bytes, messages.Publish]] = [{}]
         self._cache_bytes = 0

@@ -55,7 +55,8 @@ class PubSub(Protocol):
     Config: ClassVar[type[PubSubConfig]] = PubSubConfig
 
     def __init__(self, ctx: StreamContext, config: PubSubConfig | None = None) -> None:
-        self.ctx, self.config = ctx, self.Config.of(config)
+        self.ctx = ctx
+        self.config = self.Config.of(config)
         self.links = Links(ctx, self._on_down, self.config.max_links, self._on_up)
         self.dialing = Dialer(ctx, self.links, self.config)
         self.seen = SeenCache(ctx, self.config.seen_s, self.config.memory)
@@ -192,7 +193,8 @@ class Topics:
     """The subscriptions of one node and of its neighbors."""
 
     def __init__(self, links: Links, limit: int) -> None:
-        self.links, self.limit = links, limit
+        self.links = links
+        self.limit = limit
         self.had_neighbors = False
         self.subscribed: dict[str, None] = {}
         self.by_peer: dict[Address, dict[str, None]] = {}
@@ -230,7 +232,8 @@ class Topics:
 
     def on_up(self, peer: Address) -> None:
         """Send our subscriptions to a new neighbor, even if none: it waits for them."""
-        self.by_peer[peer], self.had_neighbors = {}, True
+        self.by_peer[peer] = {}
+        self.had_neighbors = True
         self.links.send(peer, Subscriptions(add=tuple(self.subscribed)))
 
     def on_down(self, peer: Address) -> None:
@@ -274,7 +277,9 @@ class Dialer:
     """Keeps a node's links: redials its contacts, and replaces lost neighbors."""
 
     def __init__(self, ctx: StreamContext, links: Links, config: PubSubConfig) -> None:
-        self.ctx, self.links, self.config = ctx, links, config
+        self.ctx = ctx
+        self.links = links
+        self.config = config
         self.contacts: list[Address] = []
         self.saved_peers: list[Address] = []  # from before a restart
         self.rejoiner = Rejoiner(
@@ -345,14 +350,16 @@ class Dialer:
 
     def _on_round(self) -> None:
         self._schedule_redial()
-        for peer in self.contacts if self.config.rejoin else ():
-            self.links.open(peer)
+        if self.config.rejoin:
+            for peer in self.contacts:
+                self.links.open(peer)
         if self.rejoiner.is_on:
             self._replace_lost()
 
     def _replace_lost(self) -> None:
         """Dial a spare peer per missing link; tell the neighbors if ours changed."""
-        linked, rng = list(self.links), self.ctx.rng
+        linked = list(self.links)
+        rng = self.ctx.rng
         spare = [peer for peer in self._spare if peer not in self.links]
         missing = max(0, self._wanted - len(linked))
         for peer in rng.sample(spare, min(missing, len(spare))):

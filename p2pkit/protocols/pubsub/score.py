@@ -35,7 +35,8 @@ class Scores:
     """The scores of one node's peers; all zero if scoring is off."""
 
     def __init__(self, node: Gossipsub) -> None:
-        self.node, self.weights = node, node.config.weights
+        self.node = node
+        self.weights = node.config.weights
         self._topics: dict[Address, dict[str, TopicRecord]] = {}
         self._violations: dict[Address, float] = {}
 
@@ -55,7 +56,8 @@ class Scores:
     def on_graft(self, peer: Address, topic: str) -> None:
         """Record that a peer has joined a topic's mesh."""
         record = self._record(peer, topic)
-        record.grafted_s, record.delivered = self.node.ctx.now(), 0.0
+        record.grafted_s = self.node.ctx.now()
+        record.delivered = 0.0
 
     def on_prune(self, peer: Address, topic: str) -> None:
         """Record that a peer has left a topic's mesh, keeping its deficit (P3b)."""
@@ -65,7 +67,8 @@ class Scores:
 
     def delivered(self, peer: Address, topic: str, *, is_first: bool) -> None:
         """Count a message that a peer delivered (score terms P2 and P3)."""
-        record, weights = self._record(peer, topic), self.weights
+        record = self._record(peer, topic)
+        weights = self.weights
         if is_first:
             record.first = min(weights.first_cap, record.first + 1)
         if record.grafted_s is not None:
@@ -93,7 +96,8 @@ class Scores:
                 del self._topics[peer]
 
     def _topic_score(self, record: TopicRecord) -> float:
-        weights, in_mesh_s = self.weights, 0.0
+        weights = self.weights
+        in_mesh_s = 0.0
         if record.grafted_s is not None:
             in_mesh_s = self.node.ctx.now() - record.grafted_s
         time = min(weights.time_cap, in_mesh_s / weights.time_quantum_s)

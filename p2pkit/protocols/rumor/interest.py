@@ -23,7 +23,8 @@ class HotRumor:
     __slots__ = ("count", "since", "tell", "useful", "useless", "waiting", "was_sent")
 
     def __init__(self, tell: Tell, since: int) -> None:
-        self.tell, self.since = tell, since
+        self.tell = tell
+        self.since = since
         self.was_sent = False  # in this round
         self.useful = self.useless = 0  # contacts that needed it; that did not
         self.count = 0  # rounds that count against it
@@ -58,8 +59,12 @@ class HotRumor:
         needed the rumor. The paper defines pull this way, and push has one peer per
         round.
         """
-        useful, useless, sent = self.useful, self.useless, self.was_sent
-        self.useful, self.useless, self.was_sent = 0, 0, False
+        useful = self.useful
+        useless = self.useless
+        sent = self.was_sent
+        self.useful = 0
+        self.useless = 0
+        self.was_sent = False
         if number - self.since > config.max_rounds:
             return True
         if useful and config.reset:

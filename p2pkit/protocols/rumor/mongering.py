@@ -55,7 +55,8 @@ class Rumor(Rounds):
     def __init__(self, ctx: Context, config: RumorConfig) -> None:
         super().__init__(ctx, config)
         self.tables = Tables(self)
-        self.memory, self.hot = self.tables.memory, self.tables.hot
+        self.memory = self.tables.memory
+        self.hot = self.tables.hot
         self.asks = 0  # pull requests answered in this round
 
     def publish(self, body: bytes) -> bytes:
@@ -102,12 +103,15 @@ class Rumor(Rounds):
 
     def on_round(self) -> None:
         """Stop spreading rumors that we lost interest in; contact random peers."""
-        self.asks, mode = 0, self.config.mode
+        self.asks = 0
+        mode = self.config.mode
         if mode == "push" and not self.hot:
             if type(self).on_round is Rumor.on_round:  # a subclass may have more to do
                 self._sleep()
             return
-        number, draw, hot = self.round, self.ctx.rng.random, self.hot.items()
+        number = self.round
+        draw = self.ctx.rng.random
+        hot = self.hot.items()
         for rumor in [one for one, it in hot if it.cools(self.config, number, draw)]:
             self.tables.cool(rumor)
         for _ in range(self.config.fanout if self.view else 0):

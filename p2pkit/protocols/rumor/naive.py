@@ -63,7 +63,8 @@ class NaiveGossip(FixedView):
         if not self.memory.add(rumor):
             return
         self.ctx.emit(Learned(rumor, sender, message.hops))
-        draw, probability = self.ctx.rng.random, self.config.probability
+        draw = self.ctx.rng.random
+        probability = self.config.probability
         for peer in self.view:
             if draw() < probability and peer != self.ctx.me.address:
                 self.ctx.send(peer, message.onward)

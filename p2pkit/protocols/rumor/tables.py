@@ -37,7 +37,9 @@ class Tables:
     """The rumors that one node knows, and those that it is spreading."""
 
     def __init__(self, node: Rumor) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.memory = Memory(node.config.memory, self._on_forgotten)
         self.hot: dict[bytes, HotRumor] = {}  # only known rumors, so it is bounded
         # The texts of our own rumors that no peer is known to have, hot or not
@@ -80,11 +82,12 @@ class Tables:
         """Load what `save` returned."""
         known, marker, hot = saved.partition(HOT_MARKER)
         self.memory.restore(known)
-        for one in load(hot, list[Tell]) if marker else ():
-            if one.hops:
-                self._heat(rumor_id(one.body), one, self.node.round - 1)
-            else:
-                self.unheard[rumor_id(one.body)] = one.body
+        if marker:
+            for one in load(hot, list[Tell]):
+                if one.hops:
+                    self._heat(rumor_id(one.body), one, self.node.round - 1)
+                else:
+                    self.unheard[rumor_id(one.body)] = one.body
 
     def report_unsent(self) -> None:
         """Report the rumors that exist only at this node."""

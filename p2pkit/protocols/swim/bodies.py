@@ -169,16 +169,20 @@ def source_of(body: PingBody | IndirectBody) -> Address | None:
 
 def entry_of(body: EntryBody) -> m.Entry:
     """Convert a push/pull body to a member entry."""
-    name, address = decode_name(body.name), (decode_host(body.addr), body.port)
-    meta, vsn = from_raw(body.meta, MAX_META_BYTES), from_raw(body.vsn, 6)
+    name = decode_name(body.name)
+    address = (decode_host(body.addr), body.port)
+    meta = from_raw(body.meta, MAX_META_BYTES)
+    vsn = from_raw(body.vsn, 6)
     return m.Entry(name, address, meta, body.incarnation, body.state, vsn)
 
 
 def body_of(entry: m.Entry) -> EntryBody:
     """Convert a member entry to a push/pull body."""
     host, port = entry.address
-    name, addr = to_raw(entry.node.encode()), encode_host(host)
-    meta, vsn = to_raw(entry.meta), to_raw(entry.vsn)
+    name = to_raw(entry.node.encode())
+    addr = encode_host(host)
+    meta = to_raw(entry.meta)
+    vsn = to_raw(entry.vsn)
     return EntryBody(name, addr, port, meta, entry.incarnation, entry.state, vsn)
 
 
@@ -251,12 +255,15 @@ def value_end(data: bytes | bytearray, at: int = 0) -> int:
     >>> value_end(b"\x81\xa1x\x05\xff"), value_end(b"\x81\xa1x")
     (4, -1)
     """
-    values, tables, size = 1, 0, len(data)  # values left to skip
+    values = 1  # values left to skip
+    tables = 0
+    size = len(data)
     while values:
         if at >= size:
             return INCOMPLETE
         first = data[at]
-        values, at = values - 1, at + 1
+        values = values - 1
+        at = at + 1
         if 0xA0 <= first < 0xC0:
             at += first & 0x1F
         elif first < 0x80 or first >= 0xE0:

@@ -26,7 +26,8 @@ from p2pkit.protocols.swim.serf import Serf, UserEvent
 CRASH_EVERY = 12
 """Rounds of the workload between two crashes."""
 
-SENDER, HAS_EVENT = "sent the user event", "has it (number: Lamport time)"
+SENDER = "sent the user event"
+HAS_EVENT = "has it (number: Lamport time)"
 WAITING = "gossip has not reached it"
 MAX_CELLS = 16
 
@@ -88,11 +89,14 @@ def _probe_or_crash(stage: Stage) -> Script:
 
 def _look(node: Swim) -> Look:
     """Report the membership list, and the probe of this period."""
-    me, probe = node.ctx.me.address, node.detector.probe
+    me = node.ctx.me.address
+    probe = node.detector.probe
     sees = {one.address: str(one.state) for one in node.members} | {me: "alive"}
-    states, trails = [sees[one] for one in sorted(sees)], []
+    states = [sees[one] for one in sorted(sees)]
+    trails = []
     if probe is not None and probe.helpers and not probe.is_answered:
-        target, waiting = probe.member.address, node.pings.waiting.get(probe.seq)
+        target = probe.member.address
+        waiting = node.pings.waiting.get(probe.seq)
         helpers = sorted(waiting.sources - {target}) if waiting else []
         trails = [Trail((me, one, target), "indirect", "purple") for one in helpers]
         trails.append(Trail((me, target), "no ack", "orange", dashed=True))
@@ -145,7 +149,8 @@ def _tables(node: Swim) -> Iterator[PanelTable]:
 
 def _check_members(node: Actor) -> Script:
     """Fail unless the node lists exactly the running nodes as alive."""
-    stage, rows = node.stage, (yield node.list_members())
+    stage = node.stage
+    rows = yield node.list_members()
     listed = {tuple(one["address"]) for one in rows if one["state"] == "alive"}
     wrong = sorted(map(stage.name_of, listed ^ {one.address for one in stage.alive}))
     expect(not wrong, f"it is wrong about whether {', '.join(wrong)} is alive")

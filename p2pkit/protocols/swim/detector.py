@@ -25,7 +25,8 @@ class Probe:
     """The state of one protocol period's probe."""
 
     def __init__(self, member: Member, began_s: float) -> None:
-        self.member, self.began_s = member, began_s
+        self.member = member
+        self.began_s = began_s
         self.seq = 0
         self.is_answered = False
         self.helpers = self.nacks = 0
@@ -44,7 +45,8 @@ class Detector:
         """Start at a random time, so that nodes do not probe in step."""
         if self.timers:  # joining again must not start a second probe loop
             return
-        rng, config = self.node.ctx.rng, self.node.config
+        rng = self.node.ctx.rng
+        config = self.node.config
         self._set_timer("period", rng.uniform(0.0, config.probe_s), self._on_period)
 
     def stop(self) -> None:
@@ -55,7 +57,8 @@ class Detector:
 
     def next_member(self) -> Member | None:
         """Return the next member to probe; None if no member is up."""
-        order, rng = self.node.members.order, self.node.ctx.rng
+        order = self.node.members.order
+        rng = self.node.ctx.rng
         if not self.node.members.up:
             return None
         while True:
@@ -72,7 +75,8 @@ class Detector:
 
     def _on_period(self) -> None:
         """Conclude the last period's probe, and start the next one."""
-        node, config = self.node, self.node.config
+        node = self.node
+        config = self.node.config
         if self.probe is not None:
             self._conclude(self.probe)
         member = self.next_member()
@@ -80,7 +84,8 @@ class Detector:
         self._set_timer("period", node.health.scale(config.probe_s), self._on_period)
 
     def _start_probe(self, member: Member) -> Probe:
-        node, config = self.node, self.node.config
+        node = self.node
+        config = self.node.config
         probe = Probe(member, node.ctx.now())
 
         def on_ack() -> None:
@@ -99,7 +104,8 @@ class Detector:
         return probe
 
     def _probe_indirectly(self, probe: Probe) -> None:
-        node, target = self.node, probe.member
+        node = self.node
+        target = probe.member
         if probe.is_answered:
             return
         helpers = node.members.sample(
@@ -108,7 +114,8 @@ class Detector:
         )
         probe.helpers = len(helpers)
         sources = node.pings.waiting[probe.seq].sources
-        me, address = node.ctx.me.address, target.address
+        me = node.ctx.me.address
+        address = target.address
         for helper in helpers:
             sources.add(helper.address)
             asked = IndirectPing(probe.seq, target.name, address, True, me, node.name)
@@ -116,7 +123,8 @@ class Detector:
 
     def _conclude(self, probe: Probe) -> None:
         """Suspect a member that did not respond, and update our local health."""
-        node, member = self.node, probe.member
+        node = self.node
+        member = probe.member
         node.pings.forget(probe.seq)
         if probe.is_answered:
             node.health.adjust(-1)

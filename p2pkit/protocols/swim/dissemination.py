@@ -22,8 +22,9 @@ from p2pkit.protocols.swim.messages import Claim, Compound, User
 if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
 
-HEAD_BYTES, PART_BYTES = 2, 2
-"""Overhead of a compound message: its header, and each part's length field."""
+# Overhead of a compound message: its header, and each part's length field.
+HEAD_BYTES = 2
+PART_BYTES = 2
 
 MAX_PARTS = 255
 
@@ -35,7 +36,8 @@ class Gossip:
     """One node's dissemination of updates: piggybacked, and in gossip rounds."""
 
     def __init__(self, node: Swim) -> None:
-        self.node, self.queue = node, BroadcastQueue()
+        self.node = node
+        self.queue = BroadcastQueue()
         self.timer = NO_TIMER
 
     def start(self) -> None:
@@ -50,7 +52,8 @@ class Gossip:
 
     def send(self, to: Address, *messages: Message) -> None:
         """Send messages in one datagram, piggybacking as many updates as fit."""
-        config, parts = self.node.config, list(messages)
+        config = self.node.config
+        parts = list(messages)
         if len(self.queue):
             used = HEAD_BYTES + sum(PART_BYTES + len(write(one)) for one in parts)
             limit = retransmit_limit(config.retransmit_mult, self.node.size)
@@ -60,7 +63,8 @@ class Gossip:
             self.node.ctx.send(to, whole)
 
     def _on_round(self) -> None:
-        node, config = self.node, self.node.config
+        node = self.node
+        config = self.node.config
         if len(self.queue):
             for member in node.members.sample(config.gossip_nodes, self._gets_gossip):
                 self.send(member.address)

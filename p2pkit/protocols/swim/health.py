@@ -19,7 +19,9 @@ class Health:
     """
 
     def __init__(self, most: int, *, is_on: bool) -> None:
-        self.most, self.is_on, self.score = most, is_on, 0
+        self.most = most
+        self.is_on = is_on
+        self.score = 0
 
     def adjust(self, change: int) -> None:
         """Adjust the score: -1 for a success, +1 for a missed ack or a refutation."""

@@ -54,7 +54,8 @@ class Heartbeats(Protocol):
     Config = HeartbeatConfig
 
     def __init__(self, ctx: Context, config: HeartbeatConfig | None = None) -> None:
-        self.ctx, self.config = ctx, HeartbeatConfig.of(config)
+        self.ctx = ctx
+        self.config = HeartbeatConfig.of(config)
         self.heard: dict[Address, float] = {}
         self.ids: dict[Address, int] = {}
         self.timer = NO_TIMER
@@ -120,7 +121,8 @@ class Heartbeats(Protocol):
         self.ctx.send(to, Heartbeat(self.ctx.me.id.to_bytes(20, "big"), known))
 
     def _report(self, address: Address, state: str) -> None:
-        peer, name = self.ids.get(address, 0), format_address(address)
+        peer = self.ids.get(address, 0)
+        name = format_address(address)
         self.ctx.emit(ViewChanged(peer, name, state, 0))
 
 

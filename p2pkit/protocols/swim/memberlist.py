@@ -37,14 +37,18 @@ def decoder_for(kind: type[T]) -> Callable[[bytes], T]:
     return from_bytes
 
 
-_decode_ping, _decode_indirect = decoder_for(b.PingBody), decoder_for(b.IndirectBody)
+_decode_ping = decoder_for(b.PingBody)
+_decode_indirect = decoder_for(b.IndirectBody)
 
-_decode_ack, _decode_failure = decoder_for(b.AckBody), decoder_for(b.FailureBody)
-_decode_suspect, _decode_alive = decoder_for(b.SuspectBody), decoder_for(b.AliveBody)
+_decode_ack = decoder_for(b.AckBody)
+_decode_failure = decoder_for(b.FailureBody)
+_decode_suspect = decoder_for(b.SuspectBody)
+_decode_alive = decoder_for(b.AliveBody)
 _decode_header = decoder_for(b.HeaderBody)
 _decode_entries = decoder_for(list[b.EntryBody])
 
-compressed, decode_user_header = decoder_for(b.CompressBody), decoder_for(b.UserBody)
+compressed = decoder_for(b.CompressBody)
+decode_user_header = decoder_for(b.UserBody)
 
 
 def read_ping(data: bytes) -> m.Ping:
@@ -59,7 +63,8 @@ def read_indirect(data: bytes) -> m.IndirectPing:
     body = _decode_indirect(data)
     target = (b.decode_host(body.target), body.port)
     by = decode_text(body.source_node, b.MAX_NAME_BYTES)
-    name, source = b.decode_name(body.node), b.source_of(body)
+    name = b.decode_name(body.node)
+    source = b.source_of(body)
     return m.IndirectPing(body.seq_no, name, target, body.nack, source, by)
 
 
@@ -81,8 +86,10 @@ def read_dead(data: bytes) -> m.Dead:
 
 def read_alive(data: bytes) -> m.Alive:
     body = _decode_alive(data)
-    name, address = b.decode_name(body.node), (b.decode_host(body.addr), body.port)
-    meta, vsn = from_raw(body.meta, b.MAX_META_BYTES), from_raw(body.vsn, 6)
+    name = b.decode_name(body.node)
+    address = (b.decode_host(body.addr), body.port)
+    meta = from_raw(body.meta, b.MAX_META_BYTES)
+    vsn = from_raw(body.vsn, 6)
     return m.Alive(body.incarnation, name, address, meta, vsn)
 
 
@@ -153,7 +160,8 @@ def write(message: object) -> bytes:
 @write.register
 def _(message: m.Ping) -> bytes:
     host, port = _source(message.source)
-    name, by = to_raw(message.node.encode()), to_raw(message.source_node.encode())
+    name = to_raw(message.node.encode())
+    by = to_raw(message.source_node.encode())
     return _with_type_byte(PING, b.PingBody(message.seq, name, host, port, by))
 
 
@@ -161,7 +169,8 @@ def _(message: m.Ping) -> bytes:
 def _(message: m.IndirectPing) -> bytes:
     target = _source(message.target)
     host, port = _source(message.source)
-    name, by = to_raw(message.node.encode()), to_raw(message.source_node.encode())
+    name = to_raw(message.node.encode())
+    by = to_raw(message.source_node.encode())
     body = b.IndirectBody(message.seq, *target, name, message.nack, host, port, by)
     return _with_type_byte(INDIRECT, body)
 
@@ -188,8 +197,10 @@ def _(message: m.Dead) -> bytes:
 
 @write.register
 def _(message: m.Alive) -> bytes:
-    name, address = to_raw(message.node.encode()), _source(message.address)
-    meta, vsn = to_raw(message.meta), to_raw(message.vsn)
+    name = to_raw(message.node.encode())
+    address = _source(message.address)
+    meta = to_raw(message.meta)
+    vsn = to_raw(message.vsn)
     body = b.AliveBody(message.incarnation, name, *address, meta, vsn)
     return _with_type_byte(ALIVE, body)
 
@@ -221,5 +232,6 @@ def _(message: m.Compound) -> bytes:
 
 
 def _suspect_body(message: m.Suspect | m.Dead) -> b.SuspectBody:
-    name, by = to_raw(message.node.encode()), to_raw(message.by.encode())
+    name = to_raw(message.node.encode())
+    by = to_raw(message.by.encode())
     return b.SuspectBody(message.incarnation, name, by)

@@ -72,7 +72,8 @@ class Member:
 
     def entry(self) -> Entry:
         """Return the member's entry for a push/pull."""
-        number, state = self.incarnation, STATES.index(self.state)
+        number = self.incarnation
+        state = STATES.index(self.state)
         return Entry(self.name, self.address, self.meta, number, state, self.vsn)
 
 
@@ -86,7 +87,8 @@ class Members:
     """The membership list: all other known members, by name and in random order."""
 
     def __init__(self, rng: Rng, limit: int) -> None:
-        self.rng, self.limit = rng, limit
+        self.rng = rng
+        self.limit = limit
         self.by_name: dict[str, Member] = {}
         self.order: list[Member] = []  # probe order
         self.per_address: Counter[Address] = Counter()  # number of members per address
@@ -122,7 +124,9 @@ class Members:
     def change(self, member: Member, state: State, number: int, now: float) -> None:
         """Set a member's state and incarnation number."""
         self.up += (state in (State.ALIVE, State.SUSPECT)) - member.is_up
-        member.state, member.incarnation, member.changed_s = state, number, now
+        member.state = state
+        member.incarnation = number
+        member.changed_s = now
 
     def move(self, member: Member, address: Address) -> None:
         """Change a member's address."""

@@ -114,7 +114,8 @@ class Pings:
 
     def on_indirect(self, sender: Address, asked: IndirectPing) -> None:
         """Probe a member on behalf of `sender` (ping-req)."""
-        node, config = self.node, self.node.config
+        node = self.node
+        config = self.node.config
         member = node.members.by_name.get(asked.node)
         if member is None or member.address != asked.target:
             raise RemoteProtocolError("indirect ping for a non-member")
@@ -188,9 +189,13 @@ class Swim(Protocol):
         self.is_leaving = False
         self.members = Members(ctx.rng, self.config.max_members)
         self.health = Health(self.config.health_max, is_on=self.config.local_health)
-        self.own, self.gossip, self.pings = LocalMember(self), Gossip(self), Pings(self)
-        self.beliefs, self.detector = UpdateHandler(self), Detector(self)
-        self.sync, self.joining = Sync(self), Joiner(self)
+        self.own = LocalMember(self)
+        self.gossip = Gossip(self)
+        self.pings = Pings(self)
+        self.beliefs = UpdateHandler(self)
+        self.detector = Detector(self)
+        self.sync = Sync(self)
+        self.joining = Joiner(self)
         self.rejoiner = self.joining.rejoiner
         self.delegate = Delegate()
 
@@ -232,7 +237,8 @@ class Swim(Protocol):
     def receive(self, sender: Address, message: Message) -> None:
         """Handle one datagram, checking its sender's membership first."""
         parts = message.parts if isinstance(message, m.Compound) else (message,)
-        is_member, refused = sender in self.members.per_address, None
+        is_member = sender in self.members.per_address
+        refused = None
         for part in parts:
             try:
                 self._dispatch(sender, part, is_member)

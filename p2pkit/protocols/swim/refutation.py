@@ -24,7 +24,8 @@ class LocalMember:
     """The local member's own record: name, metadata and incarnation number."""
 
     def __init__(self, node: Swim) -> None:
-        self.node, self.incarnation = node, 1
+        self.node = node
+        self.incarnation = 1
         self.meta = pack_tags(node.config.tags, MAX_META_BYTES)
         self.vsn = bytes(node.config.versions)
 
@@ -36,7 +37,8 @@ class LocalMember:
 
     def hear(self, claim: Claim) -> None:
         """Refute an update about this node, unless its incarnation is outdated."""
-        node, me = self.node, self.node.ctx.me
+        node = self.node
+        me = self.node.ctx.me
         check_incarnation(claim, self.incarnation, node.config.max_jump)
         if isinstance(claim, Alive):
             if claim.address != me.address:

@@ -49,8 +49,9 @@ from p2pkit.protocols.swim.sync import load_table
 # Source: serf's messages.go, versions 2 to 5 of its protocol.
 # Read next: ``serf.py``.
 
-ACK, NO_BROADCAST = 1, 2
-"""Query flags: an ack is requested (or this is one); do not rebroadcast."""
+# Query flags: an ack is requested (or this is one); do not rebroadcast.
+ACK = 1
+NO_BROADCAST = 2
 
 Time = Annotated[int, Meta(ge=0, le=2**62)]
 
@@ -124,7 +125,8 @@ READERS: Final = {number: decoder_for(kind) for kind, number in TYPE_IDS.items()
 
 encode = msgspec.msgpack.Encoder().encode
 
-read_times, read_names = decoder_for(dict[str, Time]), decoder_for(list[Raw])
+read_times = decoder_for(dict[str, Time])
+read_names = decoder_for(list[Raw])
 
 read_tag = decoder_for(TagBody)
 
@@ -335,7 +337,8 @@ class SerfDelegate(Delegate):
     def _on_query(self, query: QueryBody) -> bool:
         if not self._is_new(self.queries, query.l_time, query.id):
             return False
-        node, asker = self.node, (b.decode_host(query.addr), query.port)
+        node = self.node
+        asker = (b.decode_host(query.addr), query.port)
         # Respond only to members, or a query could make all of them flood a victim.
         is_known = asker in node.members.per_address or asker == node.ctx.me.address
         if is_known and self._passes_filters(query.filters or ()):
@@ -356,7 +359,8 @@ class SerfDelegate(Delegate):
         """
         tags = dict(self.node.config.tags)
         for one in filters:
-            kind, body = (data := from_raw(one, MAX_BYTES))[:1], data[1:]
+            kind = (data := from_raw(one, MAX_BYTES))[:1]
+            body = data[1:]
             if kind == b"\0":
                 names = [decode_text(x, b.MAX_NAME_BYTES) for x in read_names(body)]
                 passes = self.node.name in names
@@ -411,12 +415,15 @@ class Serf(Swim):
 
         Resolves to the responses by member, when all have responded or on timeout.
         """
-        config, (host, port) = self.config, self.ctx.me.address
+        config = self.config
+        (host, port) = self.ctx.me.address
         operation: Operation[dict[str, bytes]] = Operation("query")
-        number, time = self.ctx.rng.getrandbits(31), self.delegate.queries.time
+        number = self.ctx.rng.getrandbits(31)
+        time = self.delegate.queries.time
         round_s = config.gossip_s or config.probe_s
         timeout_s = round_s * retransmit_limit(QUERY_TIMEOUT_MULT, self.size)
-        source, timeout_ns = (b.encode_host(host), port), round(timeout_s * 1e9)
+        source = (b.encode_host(host), port)
+        timeout_ns = round(timeout_s * 1e9)
         texts = to_raw(name.encode()), to_raw(payload), to_raw(self.name.encode())
         query = QueryBody(time, number, *source, *texts, timeout=timeout_ns)
         self.delegate.open_queries[number] = operation, {}
@@ -436,22 +443,26 @@ class Serf(Swim):
     def save(self) -> bytes:
         """Return the membership list, with serf's state in place of the user state."""
         it = self.delegate
-        clocks, recent = (it.intents, it.events, it.queries), [*it.recent.items()]
+        clocks = (it.intents, it.events, it.queries)
+        recent = [*it.recent.items()]
         state = encode(SavedState(clocks, recent, it.replies, it.is_synced))
         return self.codec.encode(replace(self.sync.table(), user_state=state))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
         super().restore(saved)
-        it, data = self.delegate, load_table(saved).user_state
+        it = self.delegate
+        data = load_table(saved).user_state
         if data[:1] == bytes((TYPE_IDS[StateBody],)):  # only a push/pull's state
             old = unpack(data)
             it.events.time = it.events.first_time = old.event_l_time
-            it.intents.time, it.queries.time = old.l_time, old.query_l_time
+            it.intents.time = old.l_time
+            it.queries.time = old.query_l_time
         elif data:
             state = load(data, SavedState)
             it.intents, it.events, it.queries = state.clocks
-            it.replies, it.is_synced = state.replies, state.is_synced
+            it.replies = state.replies
+            it.is_synced = state.is_synced
             it.recent.update(state.recent)
 
     def stop(self) -> None:

@@ -48,7 +48,8 @@ class Sync:
     """One node's push/pull state syncs, over outbound and inbound streams."""
 
     def __init__(self, node: Swim) -> None:
-        self.node, self.ctx = node, node.ctx
+        self.node = node
+        self.ctx = node.ctx
         self.outbound: dict[Address, Exchange] = {}
         self.inbound: dict[Address, Timer] = {}
         self.timer = NO_TIMER
@@ -96,7 +97,8 @@ class Sync:
             self.inbound[peer] = self.ctx.after(stream_s, lambda: self.ctx.close(peer))
 
     def on_closed(self, peer: Address) -> None:
-        exchange, timer = self.outbound.pop(peer, None), self.inbound.pop(peer, None)
+        exchange = self.outbound.pop(peer, None)
+        timer = self.inbound.pop(peer, None)
         if exchange is not None:
             exchange.end(False)
         if timer is not None:
@@ -131,7 +133,8 @@ class Sync:
     def table(self, *, join: bool = False) -> messages.PushPull:
         """Return the full membership list, including this node."""
         own = self.node.own.alive()
-        name, number = own.node, own.incarnation
+        name = own.node
+        number = own.incarnation
         me = messages.Entry(name, own.address, own.meta, number, 0, own.vsn)
         others = (member.entry() for member in self.node.members)
         return messages.PushPull(join, (me, *others), self.node.delegate.state())
@@ -167,12 +170,14 @@ class Exchange:
     """An outbound push/pull; each waiting callback is called once."""
 
     def __init__(self, join: bool, timer: Timer) -> None:
-        self.join, self.timer = join, timer
+        self.join = join
+        self.timer = timer
         self.waiting: list[OnEnd] = []
         self.is_over = self.was_ok = False
 
     def end(self, ok: bool) -> None:
-        self.is_over, self.was_ok = True, ok
+        self.is_over = True
+        self.was_ok = ok
         self.timer.cancel()
         waiting, self.waiting = self.waiting, []
         for on_end in waiting:
@@ -181,7 +186,8 @@ class Exchange:
 
 def update_of(entry: messages.Entry, by: str) -> messages.Claim:
     """Convert a push/pull entry to an update; a dead entry becomes a suspicion."""
-    number, name = entry.incarnation, entry.node
+    number = entry.incarnation
+    name = entry.node
     match STATES[entry.state]:
         case State.ALIVE:
             return messages.Alive(number, name, entry.address, entry.meta, entry.vsn)
@@ -249,13 +255,15 @@ class Joiner:
         node = self.node
         addresses = list(dict.fromkeys([*contacts, *self.saved_peers]))
         addresses = [one for one in addresses if one != node.ctx.me.address]
-        left, joined = len(addresses), not addresses
+        left = len(addresses)
+        joined = not addresses
 
         def on_end(address: Address, ok: bool) -> None:
             nonlocal left, joined
             if not ok:
                 self.rejoiner.on_lost(address)
-            left, joined = left - 1, joined or ok
+            left = left - 1
+            joined = joined or ok
             if not left:
                 end()
 

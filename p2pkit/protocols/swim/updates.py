@@ -35,7 +35,8 @@ class UpdateHandler:
     """The rules by which one node applies membership updates about other members."""
 
     def __init__(self, node: Swim) -> None:
-        self.node, self.members = node, node.members
+        self.node = node
+        self.members = node.members
         self.suspicions: dict[str, Suspicion] = {}
         self.admission = Admission(node)
 
@@ -71,7 +72,8 @@ class UpdateHandler:
     def _admit(self, claim: Alive, *, asked: bool) -> None:
         self.admission.check(claim, asked=asked)
         check_incarnation(claim, 0, self.node.config.max_jump)
-        contact, now = Contact(id_of(claim.node), claim.address), self.node.ctx.now()
+        contact = Contact(id_of(claim.node), claim.address)
+        now = self.node.ctx.now()
         member = Member(claim.node, contact, 0, State.DEAD, now)
         if self.members.up >= self.members.limit:
             self.node.ctx.emit(Dropped("a new member", "raise max_members"))
@@ -85,7 +87,8 @@ class UpdateHandler:
             return
         if claim.address != member.address:
             self.members.move(member, claim.address)
-        member.meta, member.vsn = claim.meta, claim.vsn
+        member.meta = claim.meta
+        member.vsn = claim.vsn
         self._end_suspicion(member)
         self._set_state(member, State.ALIVE, claim)
 
@@ -100,7 +103,8 @@ class UpdateHandler:
                 self.node.gossip.queue.put(claim)
         elif outweighs(claim, member):
             self._end_suspicion(member)
-            node, on_end = self.node, partial(self._on_timeout, member)
+            node = self.node
+            on_end = partial(self._on_timeout, member)
             suspicion = self.suspicions[member.name] = Suspicion(
                 node.ctx, node.config, node.size, claim.by, on_end, brief=brief
             )
@@ -124,7 +128,8 @@ class UpdateHandler:
         """Return whether a live member would have had time to refute by now."""
         if self.node.config.hearsay or not self.node.config.suspicion:
             return True
-        suspicion, now = self.suspicions.get(member.name), self.node.ctx.now()
+        suspicion = self.suspicions.get(member.name)
+        now = self.node.ctx.now()
         if suspicion is None:
             return False
         return now - suspicion.began_s >= self.node.config.probe_s
@@ -144,7 +149,8 @@ class UpdateHandler:
             suspicion.stop()
 
     def _set_state(self, member: Member, state: State, claim: Claim) -> None:
-        now, number = self.node.ctx.now(), claim.incarnation
+        now = self.node.ctx.now()
+        number = claim.incarnation
         self.members.change(member, state, number, now)
         if state is State.DEAD:
             self.node.rejoiner.on_lost(member.address)
@@ -174,7 +180,9 @@ class Suspicion:
         *,
         brief: bool = False,
     ) -> None:
-        self.ctx, self.on_end, self.began_s = ctx, on_end, ctx.now()
+        self.ctx = ctx
+        self.on_end = on_end
+        self.began_s = ctx.now()
         self.needed = 0 if brief else confirmations_needed(config, size)
         self.min_s = min_timeout_s(config, size)
         self.max_s = self.min_s * config.suspicion_max_mult
@@ -242,7 +250,8 @@ class Admission:
     """
 
     def __init__(self, node: Swim) -> None:
-        self.node, self.config = node, node.config
+        self.node = node
+        self.config = node.config
         self.joins = 0  # unsolicited joins since `window_start_s`
         self.window_start_s = 0.0
 
@@ -251,7 +260,8 @@ class Admission:
 
         `asked` is whether it came in a state sync that we started.
         """
-        node, address = self.node, newcomer.address
+        node = self.node
+        address = newcomer.address
         if not address[1] or address == node.ctx.me.address:
             raise RemoteProtocolError("member with an invalid address")
         if node.members.per_address[address] >= MAX_NAMES_PER_ADDRESS:
@@ -260,7 +270,8 @@ class Admission:
             return
         now = node.ctx.now()
         if now - self.window_start_s >= self.config.probe_s:
-            self.window_start_s, self.joins = now, 0
+            self.window_start_s = now
+            self.joins = 0
         if self.joins >= self.config.max_joins:
             raise RemoteProtocolError("too many new members")
         self.joins += 1

@@ -151,13 +151,15 @@ class MemberlistFraming(Framing):
             if start == INCOMPLETE:
                 return INCOMPLETE
             header = kind.read_header(bytes(buffer[1:start]))
-            self.offset, self.remaining = start, header.nodes
+            self.offset = start
+            self.remaining = header.nodes
             self.user_bytes = header.user_state_len
         while self.remaining:
             end = value_end(buffer, self.offset)
             if end == INCOMPLETE:
                 return INCOMPLETE
-            self.offset, self.remaining = end, self.remaining - 1
+            self.offset = end
+            self.remaining = self.remaining - 1
         end = self.offset + self.user_bytes
         return end if end <= len(buffer) else INCOMPLETE
 
@@ -171,8 +173,8 @@ class MemberlistFraming(Framing):
 # Source: T. Welch, "A Technique for High-Performance Data Compression", IEEE Computer
 # 1984; the variant is that of GIF and of Go, with codes of 9 to 12 bits.
 
-CLEAR, END = 256, 257
-"""Control codes: reset the dictionary; end of data."""
+CLEAR = 256  # control code: reset the dictionary
+END = 257  # control code: end of data
 
 FIRST_ENTRY = 258
 
@@ -199,9 +201,11 @@ def lzw_decompress(data: bytes, max_bytes: int) -> bytes:
             if at == len(data):
                 raise RemoteProtocolError("truncated compressed message")
             held |= data[at] << bits
-            bits, at = bits + 8, at + 1
+            bits = bits + 8
+            at = at + 1
         code = held & (1 << table.width) - 1
-        held, bits = held >> table.width, bits - table.width
+        held = held >> table.width
+        bits = bits - table.width
         if code == END:
             return bytes(out)
         if code == CLEAR:
@@ -227,7 +231,9 @@ class _LzwTable:
 
     def write(self, code: int) -> None:
         """Output a code's bytes, and add the next entry to the LZW dictionary."""
-        out, previous, start = self.out, self.previous, len(self.out)
+        out = self.out
+        previous = self.previous
+        start = len(self.out)
         if code < CLEAR:
             out.append(code)
         elif code - FIRST_ENTRY < len(self.entries):

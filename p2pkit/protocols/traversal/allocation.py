@@ -15,7 +15,8 @@ from p2pkit.core.context import BindContext
 from p2pkit.protocols.traversal import stun
 from p2pkit.protocols.traversal.stun import Attribute, Values
 
-PERMISSION_LIFETIME_S, CHANNEL_LIFETIME_S = 300.0, 600.0
+PERMISSION_LIFETIME_S = 300.0
+CHANNEL_LIFETIME_S = 600.0
 
 MAX_DATA_BYTES = 65_456
 """Maximum payload that fits a datagram together with an indication's header."""
@@ -35,7 +36,8 @@ class Allocation:
     granted: tuple[bytes, Values]  # transaction id and response, to retransmit
 
     def __init__(self, ctx: BindContext, listen: Address, max_peers: int) -> None:
-        self.ctx, self.max_peers = ctx, max_peers
+        self.ctx = ctx
+        self.max_peers = max_peers
         self.socket = ctx.bind(listen, self._on_datagram)
         self.expires_s = 0.0
         self.permitted: dict[str, float] = {}  # expiry time by host

@@ -37,8 +37,12 @@ from p2pkit.protocols.traversal.layer import TraversalWrapper
 from p2pkit.protocols.traversal.messages import is_private
 from p2pkit.protocols.traversal.node import Turn
 
-PUBLIC, CONE, SYMMETRIC = "public address", "port-restricted NAT", "symmetric NAT"
-DIRECT, PUNCHED, RELAYED = "direct", "hole punching", "TURN relay"
+PUBLIC = "public address"
+CONE = "port-restricted NAT"
+SYMMETRIC = "symmetric NAT"
+DIRECT = "direct"
+PUNCHED = "hole punching"
+RELAYED = "TURN relay"
 
 SHOWN_CALLS = 4
 """How many of the latest calls are drawn."""
@@ -143,14 +147,17 @@ def _discover_nats(stage: Stage) -> Script:
 
 
 def _discover_nat(node: TraversalWrapper, server: Address) -> Operation[Any]:
-    found, phone = node.traversal_discover(server), node._layer.protocol
+    found = node.traversal_discover(server)
+    phone = node._layer.protocol
     found.then(lambda it: setattr(phone, "nat", "" if it.error else it.result.kind))
     return found
 
 
 def _look(node: TraversalWrapper) -> Look:
     """Report a phone's NAT and the paths of its calls, or another protocol's look."""
-    layer, phone, me = node._layer, node._layer.protocol, node._layer.ctx.me.address
+    layer = node._layer
+    phone = node._layer.protocol
+    me = node._layer.ctx.me.address
     if not isinstance(phone, Phone):
         look = find_description(type(phone))[1].drawing.look
         return look(phone) if look else Look()

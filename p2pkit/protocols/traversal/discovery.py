@@ -26,8 +26,10 @@ from p2pkit.protocols.traversal.stun import Attribute, Binding
 CODEC = stun.StunCodec()
 CHANGE_HOST, CHANGE_PORT = 4, 2
 
-ROUNDS, RESEND_S, TIMEOUT_S = 6, 0.1, 5.0
-"""Rounds, resend interval and timeout of the NAT filtering test; replies get lost."""
+# Rounds, resend interval and timeout of the NAT filtering test; replies get lost.
+ROUNDS = 6
+RESEND_S = 0.1
+TIMEOUT_S = 5.0
 
 
 class Discovered(msgspec.Struct, frozen=True):
@@ -48,14 +50,16 @@ class Discovery:
                 "at the address of one interface"
             )
             raise LocalProtocolError(reason)
-        self.ctx, self.server = ctx, server
+        self.ctx = ctx
+        self.server = server
         self.operation: Operation[Discovered] = Operation("discover")
         self.socket = ctx.bind((ctx.me.address[0], 0), self._on_datagram)
         self.operation.then(lambda _: self.socket.close())
         self.prefix = stun.COOKIE + ctx.rng.randbytes(8)  # of our transaction ids
         self.mapped = self.other = server  # until it answers
         self.unfiltered: set[Address] = set()
-        self.rounds, self.last_reply_s = 0, ctx.now()
+        self.rounds = 0
+        self.last_reply_s = ctx.now()
         self._on_timer()
 
     def _on_timer(self) -> None:
@@ -105,8 +109,10 @@ class Discovery:
         elif answer.get(Attribute.OTHER_ADDRESS) is None:
             self.operation.finish(Discovered(seen, "unknown"))
         elif its_round == self.rounds:
-            self.mapped, self.other = seen, answer.address(Attribute.OTHER_ADDRESS)
-            self.rounds, self.last_reply_s = self.rounds + 1, self.ctx.now()
+            self.other = answer.address(Attribute.OTHER_ADDRESS)
+            self.mapped = seen
+            self.rounds = self.rounds + 1
+            self.last_reply_s = self.ctx.now()
 
     def _nat_type(self, seen_by_other: Address) -> str:
         if seen_by_other != self.mapped:

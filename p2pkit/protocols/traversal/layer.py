@@ -36,9 +36,11 @@ from p2pkit.protocols.traversal.stun import Attribute
 from p2pkit.protocols.traversal.stun_server import StunServer
 from p2pkit.protocols.traversal.turn import Client, TurnServer
 
-MAX_WAITING, MAX_SEARCHES, MAX_UNIDENTIFIED = 128, 4096, 256
-"""Maximum messages queued per path, concurrent path searches, and messages held from
-senders that are not identified yet."""
+# Maximum messages queued per path, concurrent path searches, and messages held from
+# senders that are not identified yet.
+MAX_WAITING = 128
+MAX_SEARCHES = 4096
+MAX_UNIDENTIFIED = 256
 
 RELAY_RECHECK_S = 0.8
 """Seconds without a reply after which a relayed path is rechecked: relays can fail."""
@@ -60,10 +62,12 @@ class Layer:
     def __init__(
         self, ctx: BindContext, config: m.TraversalConfig, kind: Any, settings: Any
     ) -> None:
-        self.driver, self.config = ctx, config
+        self.driver = ctx
+        self.config = config
         self.codec = m.LayerCodec(kind.codec, config)
         self.ctx = ctx = _context(ctx, send=self._transmit)
-        self.stun, self.turn = StunServer(ctx), TurnServer(ctx, config)
+        self.stun = StunServer(ctx)
+        self.turn = TurnServer(ctx, config)
         if config.other and ctx.me.address == config.rendezvous[0]:
             self.stun.bind_alternates(parse_address(config.other))
         self.rendezvous = Rendezvous(ctx, config)
@@ -218,7 +222,8 @@ class TraversalWrapper:
         return Discovery(self._layer.ctx, server).operation
 
     def traversal_path(self, peer: Address) -> Operation[str]:
-        layer, result = self._layer, Operation[str]("path")
+        layer = self._layer
+        result = Operation[str]("path")
         path = layer.paths.path_to(peer)
 
         def finish() -> None:

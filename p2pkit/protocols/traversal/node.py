@@ -25,7 +25,8 @@ class Turn(Protocol):
 
     def __init__(self, ctx: Any, config: TurnConfig | None = None) -> None:
         super().__init__(ctx, self.Config.of(config))
-        self.stun, self.turn = StunServer(ctx), TurnServer(ctx, self.config)
+        self.stun = StunServer(ctx)
+        self.turn = TurnServer(ctx, self.config)
         if self.config.user and self.turn.host.is_unspecified:
             reason = (
                 f"no peer can send to {self.turn.host}: listen at one address, or name "

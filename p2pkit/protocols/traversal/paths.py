@@ -46,8 +46,11 @@ class Paths:
     def __init__(
         self, ctx: Context, config: TraversalConfig, relay: TurnClient
     ) -> None:
-        self.ctx, self.config, self.name = ctx, config, ctx.me.address
-        self.relay, self.secret = relay, ctx.rng.randbytes(16)
+        self.ctx = ctx
+        self.config = config
+        self.name = ctx.me.address
+        self.relay = relay
+        self.secret = ctx.rng.randbytes(16)
         self.by_peer = Recent[Address, Path](config.max_paths)
         self.names = Recent[Route, Address](config.max_paths)
 
@@ -64,7 +67,8 @@ class Paths:
         """Return the peer behind an incoming route, and mark its path as alive."""
         name = self.names.get(route)
         if name is not None and (path := self.path_to(name)).route == route:
-            path.heard_s, path.sent_s = self.ctx.now(), inf
+            path.heard_s = self.ctx.now()
+            path.sent_s = inf
         return name
 
     def send(self, route: Route, message: Any) -> None:
@@ -94,8 +98,10 @@ class Paths:
             return
         if is_new := route != path.route:
             self.ctx.emit(PathFound(peer, route.address, is_relayed))
-        path.route, path.is_relayed = route, is_relayed
-        path.heard_s, path.sent_s = self.ctx.now(), inf
+        path.route = route
+        path.is_relayed = is_relayed
+        path.heard_s = self.ctx.now()
+        path.sent_s = inf
         if is_new or path.timer is None:
             self._bypass_relay(path, self.config.punches if is_new else 1)
         if path.search is not None:

@@ -39,7 +39,9 @@ class Punching:
     """One node's path searches, by hole punching with a relay as the fallback."""
 
     def __init__(self, paths: Paths) -> None:
-        self.ctx, self.config, self.paths = paths.ctx, paths.config, paths
+        self.ctx = paths.ctx
+        self.config = paths.config
+        self.paths = paths
         self.searches: dict[Address, PathSearch] = {}
 
     def find(self, peer: Address) -> PathSearch:
@@ -58,7 +60,8 @@ class Punching:
         if message.relayed is not None:
             self.paths.punch(Route(message.relayed))
         if search := self.searches.get(message.peer):
-            search.introductions, search.silent = search.introductions + 1, 0
+            search.introductions = search.introductions + 1
+            search.silent = 0
             if message.changes_ports or search.introductions >= self.config.punches:
                 self._offer_relay(place, message, search)
 
@@ -84,7 +87,8 @@ class Punching:
             self._request_intro(peer, unanswered)
         # Back off: silence may mean overload, which fast retries would worsen.
         wait_s = self.config.resend_s * BACKOFF**search.silent
-        search.tries, search.silent = search.tries + 1, search.silent + 1
+        search.tries = search.tries + 1
+        search.silent = search.silent + 1
         left_s = search.began_s + self.config.timeout_s - self.ctx.now()
         if wait_s < left_s:
             self.ctx.after(wait_s, partial(self._attempt, peer, search))

@@ -41,7 +41,9 @@ class TurnClient:
     """A TURN client with at most one allocation, shared by all peers."""
 
     def __init__(self, ctx: Context, config: TraversalConfig, codec: Codec) -> None:
-        self.ctx, self.config, self.codec = ctx, config, codec
+        self.ctx = ctx
+        self.config = config
+        self.codec = codec
         self.requests = Requests(
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s / 2
         )
@@ -49,7 +51,8 @@ class TurnClient:
         self.server: Address | None = None
         self.address: Address | None = None  # our relayed address
         self.permitted = Recent[str, float](config.max_paths)  # hosts, and since when
-        self._nonce, self._used_s = b"", 0.0
+        self._nonce = b""
+        self._used_s = 0.0
         self._failed = Recent[Address, float](MAX_FAILED_RELAYS)  # relays, and when
         self._expected = Recent[Address, Callable[[Address], None]](config.max_peers)
         self._timer = NO_TIMER
@@ -58,7 +61,8 @@ class TurnClient:
         self, peer: Address, relays: Sequence[Address], then: Callable[[Address], None]
     ) -> None:
         """Let `peer` send to our relayed address; then pass that address to `then`."""
-        self._used_s, is_asked = self.ctx.now(), peer in self._expected
+        self._used_s = self.ctx.now()
+        is_asked = peer in self._expected
         self._expected.put(peer, then)
         if self.server is None:
             self.server = min(relays, key=lambda one: self._failed.get(one, -inf))
@@ -97,7 +101,9 @@ class TurnClient:
         self.requests.stop()
         self.permitted.clear()
         self._expected.clear()
-        self.server, self.address, self._nonce = None, None, b""
+        self.server = None
+        self.address = None
+        self._nonce = b""
 
     def _on_failure(self) -> None:
         if self.server is not None:

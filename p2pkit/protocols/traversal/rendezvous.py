@@ -17,15 +17,18 @@ from p2pkit.protocols.traversal import messages as m
 EXPIRY_PERIODS = 3.5
 """Keep-alive periods of silence after which a registration expires."""
 
-MAX_RELAYS, RELAYS_OFFERED = 128, 3
+MAX_RELAYS = 128
+RELAYS_OFFERED = 3
 
-REGISTRATIONS, MAX_SERVERS = 3, 8
-"""How many rendezvous nodes a node stays registered at, and how many it tries."""
+# How many rendezvous nodes a node stays registered at, and how many it tries.
+REGISTRATIONS = 3
+MAX_SERVERS = 8
 
 
 def rendezvous_servers(name: Address, config: m.TraversalConfig) -> list[Address]:
     """Return a node's rendezvous servers, best first; a hash spreads the load."""
-    nodes, first = config.rendezvous, crc32(repr(name).encode())
+    nodes = config.rendezvous
+    first = crc32(repr(name).encode())
     count = min(MAX_SERVERS, len(nodes))
     return [nodes[(first + i) % len(nodes)] for i in range(count)]
 
@@ -34,7 +37,8 @@ class Rendezvous:
     """The rendezvous server: it records registrations and introduces peers."""
 
     def __init__(self, ctx: Context, config: m.TraversalConfig) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.clients = Recent[Address, tuple[Address, float]](config.max_paths)
         self.reachable = Recent[Address, None](MAX_RELAYS)
 
@@ -72,7 +76,8 @@ class Registration:
     """A node's keep-alive registration at its first live rendezvous servers."""
 
     def __init__(self, ctx: Context, config: m.TraversalConfig) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.servers = rendezvous_servers(ctx.me.address, config)
         self.silent: set[Address] = set()  # since the last keep-alive
         self._wait_s = config.resend_s

@@ -19,10 +19,14 @@ from p2pkit.core import Address, Context, FrameTooLarge, RemoteProtocolError
 from p2pkit.core.driver import MAX_STREAMS, WRITE_QUEUE_BYTES, framing_of
 from p2pkit.protocols.traversal.messages import Segment, StreamReset
 
-SEGMENT_BYTES, MAX_WINDOW = 1200, 64
+SEGMENT_BYTES = 1200
+MAX_WINDOW = 64
 
-MIN_RESEND_S, MAX_RESEND_S, IDLE_S, TIMEOUT_S = 0.2, 2.0, 8.0, 30.0
-"""Stream timers; keep-alives after `IDLE_S` hold NAT mappings and find dead peers."""
+# Stream timers; keep-alives after `IDLE_S` hold NAT mappings and find dead peers.
+MIN_RESEND_S = 0.2
+MAX_RESEND_S = 2.0
+IDLE_S = 8.0
+TIMEOUT_S = 30.0
 
 
 class Stream:
@@ -31,15 +35,21 @@ class Stream:
     def __init__(
         self, owner: Streams, peer: Address, number: int, address: Address
     ) -> None:
-        self.owner, self.ctx = owner, owner.ctx
-        self.peer, self.number, self.address = peer, number, address
+        self.owner = owner
+        self.ctx = owner.ctx
+        self.peer = peer
+        self.number = number
+        self.address = address
         self.framing = owner.framing.start()
-        self.unsent, self.inbox = bytearray(), bytearray()
+        self.unsent = bytearray()
+        self.inbox = bytearray()
         self.unacked: deque[tuple[bytes, bool, float]] = deque()  # data, last, sent at
         self.out_of_order: dict[int, Segment] = {}
         self.acked = self.expected = self.duplicate_acks = self.recover = 0
-        self.window, self.threshold = 4.0, float(MAX_WINDOW)
-        self.round_trip_s, self.received_s = MIN_RESEND_S, self.ctx.now()
+        self.window = 4.0
+        self.threshold = float(MAX_WINDOW)
+        self.round_trip_s = MIN_RESEND_S
+        self.received_s = self.ctx.now()
         self.is_closing = self.has_sent_last = False
         self.timer = self.ctx.after(IDLE_S, self._on_timer)
         self._push(b"")
@@ -74,7 +84,8 @@ class Stream:
                 self.unacked.popleft()
                 growth = 1 if self.window < self.threshold else 1 / self.window
                 self.window = min(self.window + growth, MAX_WINDOW)
-            self.acked, self.duplicate_acks = segment.ack, 0
+            self.acked = segment.ack
+            self.duplicate_acks = 0
             if self.acked < self.recover:
                 self._transmit(0)
             self._reset_timer()
@@ -125,8 +136,10 @@ class Streams:
     def __init__(
         self, ctx: Context, kind: Any, put: Callable[[Address, Any], None]
     ) -> None:
-        self.ctx, self.transmit = ctx, put
-        self.codec, self.framing = kind.codec, framing_of(kind)
+        self.ctx = ctx
+        self.transmit = put
+        self.codec = kind.codec
+        self.framing = framing_of(kind)
         self.open: dict[Address, Stream] = {}  # streams visible to the protocol
         # Including those still draining
         self.ends: dict[tuple[Address, int], Stream] = {}

@@ -20,8 +20,11 @@ from p2pkit.core import Address, Framing, Message, RemoteProtocolError
 COOKIE = bytes.fromhex("2112a442")
 HEADER_BYTES = 20
 
-REQUEST, INDICATION, SUCCESS, ERROR = 0x000, 0x010, 0x100, 0x110
-"""Message classes, as their two bits are placed in the message type field."""
+# Message classes, as their two bits are placed in the message type field.
+REQUEST = 0x000
+INDICATION = 0x010
+SUCCESS = 0x100
+ERROR = 0x110
 
 CHANNELS = range(0x4000, 0x8000)
 """Channel numbers: RFC 8656 ends at 0x4FFF, but RFC 5766 clients use them all."""
@@ -214,17 +217,21 @@ class StunCodec:
         return _with_length(data, 0)
 
     def decode(self, data: bytes) -> Stun | ChannelData:
-        first, length = int.from_bytes(data[:2]), int.from_bytes(data[2:4])
+        first = int.from_bytes(data[:2])
+        length = int.from_bytes(data[2:4])
         if first in CHANNELS and 0 <= len(data) - 4 - length < 4:
             return ChannelData(first, data[4 : 4 + length])
         method = METHODS.get(first & ~ERROR)
         if method is None or length % 4 or len(data) != HEADER_BYTES + length:
             raise RemoteProtocolError("not STUN")
-        attributes, signed, at = [], b"", HEADER_BYTES
+        attributes = []
+        signed = b""
+        at = HEADER_BYTES
         integrity: int = Attribute.MESSAGE_INTEGRITY
         while at < len(data):
             name, size = struct.unpack_from("!HH", data, at)
-            value, end = data[at + 4 : at + 4 + size], at + 4 + size + -size % 4
+            value = data[at + 4 : at + 4 + size]
+            end = at + 4 + size + -size % 4
             if end > len(data):
                 raise RemoteProtocolError("malformed STUN attribute")
             if name == Attribute.FINGERPRINT:
@@ -233,9 +240,11 @@ class StunCodec:
             elif not signed:  # attributes after the signature are unauthenticated
                 attributes.append((name, value))
                 if name in DIGESTS:
-                    integrity, signed = name, _with_length(data[:at], 4 + size)
+                    integrity = name
+                    signed = _with_length(data[:at], 4 + size)
             at = end
-        kind, tid = first & ERROR, data[4:20]
+        kind = first & ERROR
+        tid = data[4:20]
         return method(kind, tid, tuple(attributes), b"", integrity, signed)
 
 

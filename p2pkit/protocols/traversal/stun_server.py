@@ -34,7 +34,9 @@ class StunServer:
     """A STUN server on one address, or on all four pairs of two hosts and ports."""
 
     def __init__(self, ctx: BindContext) -> None:
-        self.ctx, self.first, self.other = ctx, ctx.me.address, ctx.me.address
+        self.ctx = ctx
+        self.first = ctx.me.address
+        self.other = ctx.me.address
         self.sockets: dict[Address, Socket] = {}
 
     def bind_alternates(self, other: Address) -> None:
@@ -46,7 +48,8 @@ class StunServer:
             self.sockets[at] = self.ctx.bind(at, partial(self._on_datagram, at))
 
     def answer(self, at: Address, client: Address, request: Binding) -> None:
-        change, unknown = request.number(Attribute.CHANGE_REQUEST), request.unknown
+        change = request.number(Attribute.CHANGE_REQUEST)
+        unknown = request.unknown
         if change and not self.sockets:
             unknown += Attribute.CHANGE_REQUEST.to_bytes(2)
         if unknown:

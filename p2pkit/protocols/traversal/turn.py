@@ -21,9 +21,13 @@ from p2pkit.protocols.traversal.allocation import Allocation, RequestRejected
 from p2pkit.protocols.traversal.messages import Allocated, TurnConfig
 from p2pkit.protocols.traversal.stun import Attribute, Stun, Values
 
-LIFETIME_S, MAX_LIFETIME_S, NONCE_LIFETIME_S = 600, 3600, 3600
-RESERVED_S, SWEEP_S = 30, 1.0
-UDP, PORT_TRIES = 17, 32
+LIFETIME_S = 600
+MAX_LIFETIME_S = 3600
+NONCE_LIFETIME_S = 3600
+RESERVED_S = 30
+SWEEP_S = 1.0
+UDP = 17
+PORT_TRIES = 32
 
 
 class Client(NamedTuple):
@@ -37,7 +41,8 @@ class TurnServer:
     """One node's TURN server and its allocations."""
 
     def __init__(self, ctx: BindContext, config: TurnConfig) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.host = ip_address(config.relay_host or ctx.me.address[0])
         self.key = stun.long_term_key(config.user, config.realm, config.password)
         self.secret = ctx.rng.randbytes(16)
@@ -62,7 +67,8 @@ class TurnServer:
 
     def _challenge(self, client: Client, request: Stun) -> Stun | None:
         """Return the error response for an unauthenticated request, else None."""
-        user, nonce = request.get(Attribute.USERNAME), request.get(Attribute.NONCE)
+        user = request.get(Attribute.USERNAME)
+        nonce = request.get(Attribute.NONCE)
         if not self.config.user:
             return request.answer({}, error=403)
         if request.signed and None in (user, nonce, request.get(Attribute.REALM)):
@@ -149,7 +155,8 @@ class TurnServer:
         if len(self.allocations) + count > self.config.max_allocations:
             raise RequestRejected(508)
         for _ in range(PORT_TRIES):
-            first, opened = self.ctx.rng.randrange(49_152, 65_536, 2 if even else 1), []
+            first = self.ctx.rng.randrange(49_152, 65_536, 2 if even else 1)
+            opened = []
             with suppress(TransportError):
                 for port in range(first, first + count):
                     at = str(self.host), port

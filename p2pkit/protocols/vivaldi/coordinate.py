@@ -135,7 +135,8 @@ class Position:
     """
 
     def __init__(self, config: VivaldiConfig, rng: Rng) -> None:
-        self.config, self.rng = config, rng
+        self.config = config
+        self.rng = rng
         self.coordinate = self.origin = origin(config)
         window = config.adjustment_window
         self._residuals_s = deque([0.0] * window, window)
@@ -150,7 +151,8 @@ class Position:
             self._apply_gravity()
 
     def _apply_spring(self, other: Coordinate, rtt_s: float) -> None:
-        config, own = self.config, self.coordinate
+        config = self.config
+        own = self.coordinate
         residual_s = rtt_s - distance_s(own, other)
         weight = own.error / max(own.error + other.error, EPSILON_S)
         gain = config.ce * weight

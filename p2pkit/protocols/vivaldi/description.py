@@ -25,7 +25,9 @@ from p2pkit.protocols.vivaldi.node import Vivaldi
 
 PING = "round trip: measured (predicted)"
 PLANE = "network coordinates: distance predicts latency"
-GOOD, FAIR, POOR = "error under 10 %", "under 25 %", "larger"
+GOOD = "error under 10 %"
+FAIR = "under 25 %"
+POOR = "larger"
 SPRINGS = 2  # to how many of its nearest peers a node's measurements are drawn
 MIN_SPRING_S = 0.05  # a shorter one has no room for its label
 UNIT_S = 0.08  # from the center of the picture to its edge

@@ -11,7 +11,8 @@ from p2pkit.systems.bitcoin.attacks import SelfishMiner
 from p2pkit.systems.bitcoin.experiments import runs
 from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin, BlockAccepted
 
-SALES, BLOCKS = 12, 300
+SALES = 12
+BLOCKS = 300
 
 
 def _count_mined(trace: Iterable[Record], miner: str) -> int:
@@ -73,8 +74,10 @@ def mining(seed: int, attacked: bool, share: float, selfish: bool) -> Outcome:
     return Outcome(honest_lost / _count_mined(net.trace, "n00"), pool_lost, honest_lost)
 
 
-LOST, STALE = "share of sales that lose the payment", "share of honest blocks orphaned"
-SALE_UNITS, MINING_UNITS = ("blocks", "confirmations"), ("blocks lost", "blocks lost")
+LOST = "share of sales that lose the payment"
+STALE = "share of honest blocks orphaned"
+SALE_UNITS = ("blocks", "confirmations")
+MINING_UNITS = ("blocks lost", "blocks lost")
 
 ATTACKS = [
     Attack("Bitcoin", "race", LOST, measure_sales, {"sell": runs.race, "z": 0},

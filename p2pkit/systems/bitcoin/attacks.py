@@ -17,12 +17,14 @@ class SelfishStrategy:
     """The withholding strategy: after each block, returns the height to publish."""
 
     def __init__(self) -> None:
-        self.public, self.is_tied = 0, False
+        self.public = 0
+        self.is_tied = False
 
     def on_own_block(self, own: int) -> int:
         """Withhold a block that we mined, unless it decides a tie."""
         if self.is_tied:
-            self.public, self.is_tied = own, False
+            self.public = own
+            self.is_tied = False
         return self.public
 
     def on_honest_block(self, own: int, theirs: int) -> int:
@@ -42,7 +44,9 @@ class SelfishRelay(Relay):
 
     def accept(self, block: Block, sender: Address | None = None) -> list[Block]:
         """Accept a block, and announce the blocks that the strategy releases."""
-        chain, shown, own = self.chain, self.strategy.public, self.chain.tip.height
+        chain = self.chain
+        shown = self.strategy.public
+        own = self.chain.tip.height
         joined = super().accept(block, sender)
         height = chain.entries[block.header.hash].height
         if sender:

@@ -30,14 +30,19 @@ def block_tree(
 
     Each block is labeled with the first node to have it, each tip with its node count.
     """
-    tree, is_new, ax = _tree(trace), ax is None, axes_or_new(ax)
-    top, tips = max(x.height for x in tree.blocks.values()), Counter(tree.tips.values())
+    tree = _tree(trace)
+    is_new = ax is None
+    ax = axes_or_new(ax)
+    top = max(x.height for x in tree.blocks.values())
+    tips = Counter(tree.tips.values())
     shown = {name: x for name, x in tree.blocks.items() if x.height > top - heights}
     if min(x.height for x in tree.blocks.values()) >= top - heights:
         check_kinds(trace, EVENTS)  # else the dropped blocks are below those shown
     followed = {name for tip in tips for name in tree.branch(tip)}
     for name, one in shown.items():
-        x, y, alpha = one.height, -one.lane, 1.0 if name in followed else 0.3
+        x = one.height
+        y = -one.lane
+        alpha = 1.0 if name in followed else 0.3
         if parent := shown.get(one.parent):
             ax.plot([x - 1, x], [-parent.lane, y], color="black", alpha=alpha, zorder=0)
         color = block_color(one.number)
@@ -58,7 +63,8 @@ def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     """Draw each node's tip as a band of colors, with forks and reorganizations."""
     check_kinds(trace, EVENTS)
     records = kept(trace)
-    tree, ax = _tree(records), axes_or_new(ax)
+    tree = _tree(records)
+    ax = axes_or_new(ax)
     moves: dict[str, list[tuple[float, str]]] = {name: [] for name in sorted(tree.tips)}
     for one in records:
         match one.event:

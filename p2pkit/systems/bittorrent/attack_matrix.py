@@ -19,7 +19,9 @@ from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 from p2pkit.systems.bittorrent.protocol.upload import Uploader
 from p2pkit.systems.bittorrent.trial import trust_pieces
 
-FILE_BYTES, PIECE_BYTES, UPLOAD = 1 << 20, 1 << 16, 100_000
+FILE_BYTES = 1 << 20
+PIECE_BYTES = 1 << 16
+UPLOAD = 100_000
 LEECHERS = 5
 
 LIMIT_S = 90.0
@@ -53,7 +55,8 @@ class FirstComeFirstServed(Uploader):
 
 def _remove_defenses(peer: Any, without: tuple[str, ...]) -> None:
     """Patch out the named defenses of a BitTorrent peer; no setting disables them."""
-    exchange, content = peer.exchange, peer.exchange.content
+    exchange = peer.exchange
+    content = peer.exchange.content
     if "hashes" in without:
         trust_pieces(exchange)
     if "bans" in without:
@@ -79,14 +82,16 @@ def swarm_download(
     For polluters, the harm is the share of pieces that end up corrupt; for other
     attackers it is the mean download time.
     """
-    arena, data = AttackNetwork(seed), seeded(seed, "content").randbytes(FILE_BYTES)
+    arena = AttackNetwork(seed)
+    data = seeded(seed, "content").randbytes(FILE_BYTES)
     torrent = describe_bytes("content", data, PIECE_BYTES)
     seeder, *leechers = peers = [
         arena.add(BitTorrent, max_upload=UPLOAD, **settings)
         for _ in range(1 + LEECHERS)
     ]
     seeder.take_part(torrent, MemoryStore(data), (1 << torrent.count) - 1)
-    stores, done_s = [MemoryStore(FILE_BYTES) for _ in leechers], list[float]()
+    stores = [MemoryStore(FILE_BYTES) for _ in leechers]
+    done_s = list[float]()
     for peer, store in zip(leechers, stores, strict=True):
         peer.take_part(torrent, store).then(lambda _: done_s.append(arena.sim.now()))
     for peer in peers:
@@ -107,8 +112,10 @@ def swarm_download(
 
 def swarm_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the share of a minute's data that goes to 4 free riders among 12."""
-    arena, data = AttackNetwork(seed), seeded(seed, "content").randbytes(4 * FILE_BYTES)
-    torrent, peers = describe_bytes("content", data, PIECE_BYTES), list[Any]()
+    arena = AttackNetwork(seed)
+    data = seeded(seed, "content").randbytes(4 * FILE_BYTES)
+    torrent = describe_bytes("content", data, PIECE_BYTES)
+    peers = list[Any]()
     for number in range(13):
         rides = attacked and number > 8
         rule = {"choking": "free-rider"} if rides else settings
@@ -124,7 +131,8 @@ def swarm_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
     return attackers_share(arena)
 
 
-TIME, RIDER_SHARE = "download time in seconds", "free riders' share of the data"
+TIME = "download time in seconds"
+RIDER_SHARE = "free riders' share of the data"
 TIMEOUT = {"patience_s": 60.0}
 
 ATTACKS = [

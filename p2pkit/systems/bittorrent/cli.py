@@ -82,7 +82,8 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
     if len(share) > 1:
         reason = "a node shares one torrent: put the files into one folder"
         raise LocalProtocolError(reason)
-    path, version = share[0].resolve(), plan.config.version
+    path = share[0].resolve()
+    version = plan.config.version
     with _progress_bar("reading", share[0].name) as bar:
         files = _files_to_share(path)
         metainfo, store = torrents.describe_path(path, bar.update, version, files)
@@ -92,7 +93,8 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
     @asynccontextmanager
     async def seeding(node: NetNode) -> AsyncIterator[dict[str, Any]]:
         node.protocol.take_part(metainfo, store, (1 << metainfo.count) - 1)
-        problems, address = ProblemReporter(), node.me.address
+        problems = ProblemReporter()
+        address = node.me.address
         dht = join_dht(node, plan.bootstrap, problems)
         magnet = metainfo.magnet([] if address[0] in WILDCARD_HOSTS else [address])
         fields = {"torrent": torrent, "magnet": magnet, "dht": core.format_address(dht)}
@@ -121,7 +123,8 @@ def _torrent_path(path: Path) -> Path:
 
 def _write_torrent(path: Path, metainfo: Metainfo) -> str:
     """Write the torrent next to its content; never overwrite a third-party one."""
-    beside, torrent = _torrent_path(path), metainfo.torrent()
+    beside = _torrent_path(path)
+    torrent = metainfo.torrent()
     if beside.exists() and beside.read_bytes() != torrent:
         made_by = untrusted.decode_dict(beside.read_bytes()).get(b"created by")
         if made_by != b"p2pkit":
@@ -144,7 +147,8 @@ def run_get(
 
     With `http`, also serve media players at that address until a signal arrives.
     """
-    wanted, player = _read(torrent), parse_address(http) if http else None
+    wanted = _read(torrent)
+    player = parse_address(http) if http else None
     contacts = [parse_address(one) for one in peers]
     if isinstance(wanted, Magnet):
         contacts += wanted.peers
@@ -198,14 +202,18 @@ class Downloader:
         outside: bool,
         http: Address | None = None,
     ) -> None:
-        self.contacts, self.trackers, self.nodes = contacts, trackers, nodes
-        self.outside, self.http = outside, http
+        self.contacts = contacts
+        self.trackers = trackers
+        self.nodes = nodes
+        self.outside = outside
+        self.http = http
         self._videos: VideoServer | None = None
         self._servers = AsyncExitStack()
         self._on_piece: Callable[[int], object] = lambda index: None
         self._ended = asyncio.Event()
         self._crash: core.Crashed | None = None
-        self._problems, self._is_searching = ProblemReporter(), False
+        self._problems = ProblemReporter()
+        self._is_searching = False
         self._sources = {f"tracker {url}" for url in trackers}
 
     async def get(self, wanted: Magnet | Metainfo, folder: Path) -> None:
@@ -213,7 +221,8 @@ class Downloader:
         listen = _unique_loopback([*self.contacts, *self.nodes])
         if self.outside:
             listen = WILDCARD_HOSTS[":" in listen[0]], 0
-        seed, outside = secrets.randbits(64), self.outside
+        seed = secrets.randbits(64)
+        outside = self.outside
         on_signals(asyncio.current_task().cancel)  # type: ignore[union-attr,arg-type]
         async with (
             Network(seed=seed, on_record=self._on_record, outside=outside) as network,
@@ -227,7 +236,8 @@ class Downloader:
                 metainfo = await self._fetch_metadata(wanted, node)
             store = self._servers.enter_context(torrents.open_store(metainfo, folder))
             fetched = await self._fetch_pieces(metainfo, store, node)
-            path, stopped = torrents.finalize(metainfo, store), Operation[None]("play")
+            path = torrents.finalize(metainfo, store)
+            stopped = Operation[None]("play")
             on_signals(lambda: stopped.finish(None))
             sizes = {"bytes": metainfo.length, "fetched": fetched}
             say(json.dumps({"event": "complete", "path": str(path), **sizes}))
@@ -243,8 +253,9 @@ class Downloader:
         node.protocol.is_private = isinstance(wanted, Metainfo) and wanted.is_private
         await self._start_discovery(node)
         metainfo: Metainfo = await self._wait_for(learned, node.protocol)
-        for note in metainfo.notes if link is wanted else ():
-            warn(note)
+        if link is wanted:
+            for note in metainfo.notes:
+                warn(note)
         return replace(metainfo, web_seeds=wanted.web_seeds)
 
     async def _serve(self, node: BitTorrent, http: Address) -> None:

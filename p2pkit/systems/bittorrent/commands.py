@@ -37,5 +37,6 @@ def play(
     """
     from p2pkit.systems.bittorrent.cli import run_get
 
-    peers, nodes = peer or (), bootstrap or ()
+    peers = peer or ()
+    nodes = bootstrap or ()
     run_get(torrent, into, peers, nodes, outside=allow_outside, http=http)

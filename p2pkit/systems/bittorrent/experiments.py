@@ -120,7 +120,8 @@ def spread(
         rule = "free-rider" if i > leechers - free_riders else choking
         max_upload = BLOCK_SHARE * (upload if i else server)
         config = BitTorrentConfig(picking=picking, choking=rule, max_upload=max_upload)
-        name, listen = f"n{i:02}", (f"127.1.0.{i + 1}", PORT)
+        name = f"n{i:02}"
+        listen = (f"127.1.0.{i + 1}", PORT)
         nodes.append(sim.add(name, BitTorrent, listen, config=config))
     peers = [one.protocol for one in nodes]
     done_s: dict[int, float] = {}
@@ -171,9 +172,11 @@ def steady_interest(
     config = BitTorrentConfig(picking=picking, max_upload=BLOCK_SHARE * upload)
     gap_s = size / upload / leechers
     samples = max(1, round(gap_s / SAMPLE_PERIOD_S))
-    present, seen = list[SimNode](), list[float]()  # the seeder is the first
+    present = list[SimNode]()  # the seeder is the first
+    seen = list[float]()
     for i in range(2 * leechers + 1):
-        listen, known = (f"127.1.0.{i + 1}", PORT), [one.me.address for one in present]
+        listen = (f"127.1.0.{i + 1}", PORT)
+        known = [one.me.address for one in present]
         present.append(sim.add(f"n{i:03}", BitTorrent, listen, config=config))
         peer = present[-1].protocol
         if i:

@@ -12,7 +12,8 @@ from p2pkit.systems.bittorrent.protocol.pieces import describe_bytes
 
 Selection = Literal["rarest-first", "in-order"]
 
-PIECES, PIECE_BYTES = 40, 1 << 15
+PIECES = 40
+PIECE_BYTES = 1 << 15
 UPLOAD_RATE = 2 * PIECE_BYTES
 """Bytes/s that each peer can send: twice the bit rate, at a piece per second."""
 

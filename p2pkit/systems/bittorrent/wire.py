@@ -18,10 +18,12 @@ def types(payload: ByteSlices) -> Types:
     found = Types.unknown(len(payload), [*names, "KeepAlive", "Handshake"])
     codes, min_len, max_len = (np.full(256, UNKNOWN, np.int64) for _ in range(3))
     for code, (number, kind) in enumerate(messages.MESSAGE_TYPES.items()):
-        codes[number], min_len[number] = code, messages.FORMATS[kind].size
+        codes[number] = code
+        min_len[number] = messages.FORMATS[kind].size
         has_tail = messages.ends_in_bytes(kind)
         max_len[number] = np.iinfo(np.int64).max if has_tail else min_len[number]
-    first, length = payload.byte(0), payload.length
+    first = payload.byte(0)
+    length = payload.length
     fits = (length >= min_len[first]) & (length <= max_len[first])
     found.codes[:] = np.where(fits, codes[first], UNKNOWN)
     found.codes[length == 0] = found.code("KeepAlive")

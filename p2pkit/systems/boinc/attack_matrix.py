@@ -17,14 +17,16 @@ def measure_cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> O
     settings |= {flaw: 0.2} if attacked else {}
     outcome, db, cheats = experiments.project(WORK_UNITS, 25, seed, **settings)
     tasks = db.tasks.values()
-    by_cheats, harm = sum(one.host in cheats for one in tasks), outcome.wrong
+    by_cheats = sum(one.host in cheats for one in tasks)
+    harm = outcome.wrong
     if flaw == "greedy":
         paid = [one.credit for one in tasks if one.credit]
         harm = 1 - len(paid) * BoincConfig().gflop / sum(paid)
     return Outcome(max(0.0, harm), by_cheats, outcome.cost * WORK_UNITS - by_cheats)
 
 
-WRONG, TASKS = "share of wrong results accepted", ("tasks", "tasks")
+WRONG = "share of wrong results accepted"
+TASKS = ("tasks", "tasks")
 CHECKS: dict[str, dict[str, Any]] = {
     "quorum of 2": {"quorum": 2},
     "quorum of 4": {"quorum": 4},

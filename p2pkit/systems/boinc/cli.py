@@ -77,7 +77,8 @@ def read_jobs(path: Path) -> Jobs:
     """Read a file that defines ``inputs`` and ``job`` (or a single function)."""
     data = path.read_bytes()
     module = sys.modules["boinc_jobs"] = ModuleType("boinc_jobs")
-    module.__file__, names = str(path), vars(module)
+    module.__file__ = str(path)
+    names = vars(module)
     try:
         is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         source = decode_source(data.decode("utf-16").encode() if is_wide else data)
@@ -106,7 +107,8 @@ def read_jobs(path: Path) -> Jobs:
 
 def _report_results(node: NetNode, folder: Path, current: str) -> None:
     """Print each result after its event, and write a file per finished batch."""
-    db, pass_on = node.protocol.project.db, node.network.on_record
+    db = node.protocol.project.db
+    pass_on = node.network.on_record
     assert pass_on is not None
     written: set[str] = set()
 
@@ -115,7 +117,8 @@ def _report_results(node: NetNode, folder: Path, current: str) -> None:
             return
         written.add(batch)
         name = "results" if batch == current else f"results-{batch}"
-        path, new = folder / f"{name}.jsonl", folder / f"{name}.new"
+        path = folder / f"{name}.jsonl"
+        new = folder / f"{name}.new"
         lines = [_result_row(unit) for unit in db.units_of(batch)]
         new.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
         new.replace(path)

@@ -11,8 +11,9 @@ from p2pkit.systems.boinc.protocol import Boinc, BoincConfig
 from p2pkit.systems.boinc.protocol.database import Database
 from p2pkit.systems.boinc.protocol.machine import Machine, assign_kinds
 
-SAMPLES, AMPLITUDE = 512, 0.6
-"""Length of a recording, and a tone's amplitude in noise of standard deviation 1."""
+# Length of a recording, and a tone's amplitude in noise of standard deviation 1.
+SAMPLES = 512
+AMPLITUDE = 0.6
 
 
 def sky(recordings: int, tones: dict[int, int], seed: int = 7) -> list[Any]:
@@ -51,15 +52,18 @@ def project(
     units: int, hosts: int, seed: int, **settings: Any
 ) -> tuple[Outcome, Database, set[int]]:
     """Simulate a project; return its outcome, database and faulty hosts' names."""
-    config, rng = BoincConfig.of(**settings), seeded(seed, "crowd")
+    config = BoincConfig.of(**settings)
+    rng = seeded(seed, "crowd")
     ctx: Any = MockContext(seed, Boinc.codec, 0)
     node = Boinc(ctx, config)
     node.bootstrap([])
     inputs = [b"%d.5" % i for i in range(units)]
     batch = node.submit(b"compute = lambda data: data", inputs)
     assert node.project is not None
-    db, validator = node.project.db, node.project.validator
-    scheduler, crowd = validator.scheduler, []
+    db = node.project.db
+    validator = node.project.validator
+    scheduler = validator.scheduler
+    crowd = []
     for i, kind in enumerate(assign_kinds(config, hosts)):
         machine = Machine(config, rng)
         machine.kind = kind

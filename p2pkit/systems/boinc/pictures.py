@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
     from p2pkit.systems.boinc.protocol.database import Task
 
-BLUE, RED, GRAY, ORANGE = "#31688e", "#cc3311", "#c2c7cf", "#e69f00"
+BLUE = "#31688e"
+RED = "#cc3311"
+GRAY = "#c2c7cf"
+ORANGE = "#e69f00"
 
 BAR_STYLES = {
     "valid": (BLUE, "", ("valid",)),
@@ -60,7 +63,8 @@ def tasks(report: Any, ax: Axes | None = None) -> Axes:
 
 def states(report: Any, ax: Axes | None = None) -> Axes:
     """Plot the work units that are unsent, sent, awaiting a quorum and done."""
-    ax, units = ax or axes(), report.units
+    ax = ax or axes()
+    units = report.units
     times_s = np.linspace(report.began_s, report.ended_s, 400)
     # When each unit reached a stage; one that has ended is past all of them.
     stages: dict[str, list[float]] = defaultdict(list)
@@ -72,7 +76,8 @@ def states(report: Any, ax: Axes | None = None) -> Axes:
         stages["awaits a quorum"].append(min([end_s, *(x.ended_s for x in votes)]))
         stages["sent"].append(min([end_s, *(x.sent_s for x in unit.tasks)]))
         stages["unsent"].append(report.began_s)
-    x, below = (times_s - report.began_s) / _time_axis(ax, report), np.zeros(400, int)
+    x = (times_s - report.began_s) / _time_axis(ax, report)
+    below = np.zeros(400, int)
     colors = BLUE, RED, ORANGE, GRAY, "#eef1f5"
     for (label, reached_s), color in zip(stages.items(), colors, strict=False):
         above = np.searchsorted(sorted(reached_s), times_s, side="right")
@@ -86,10 +91,12 @@ def states(report: Any, ax: Axes | None = None) -> Axes:
 
 def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
     """Draw a marker per work unit: correct, correct despite a bad result, or wrong."""
-    wrong, size = set(report.wrong(truth)), len(report.units)
+    wrong = set(report.wrong(truth))
+    size = len(report.units)
     failed = {unit.index for unit in report.units if unit.state != "accepted"}
     caught = {one.index for one in report.units if one.tasks_in("invalid")}
-    ax, width = ax or axes(height=2.4), 10 * ceil(sqrt(3 * size) / 10) or 1
+    ax = ax or axes(height=2.4)
+    width = 10 * ceil(sqrt(3 * size) / 10) or 1
     for label, some, color, marker in (
         ("right", set(range(size)) - caught - wrong - failed, GRAY, "s"),
         ("right, a lie was caught", caught - wrong - failed, BLUE, "s"),
@@ -98,7 +105,8 @@ def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
     ):
         if some:
             rows, columns = np.divmod(sorted(some), width)
-            text, area = f"{label}: {len(some)}", min(120, (280 / width) ** 2)
+            text = f"{label}: {len(some)}"
+            area = min(120, (280 / width) ** 2)
             ax.scatter(columns, rows * width, area, color, marker=marker, label=text)
     ax.set_ylim((ceil(size / width) - 0.4) * width, -0.6 * width)
     ax.locator_params(integer=True)
@@ -108,7 +116,8 @@ def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
 
 def credit(report: Any, ax: Axes | None = None) -> Axes:
     """Draw each host's credit against the work it returned; fair is the diagonal."""
-    ax, paid = ax or axes(), defaultdict[int, float](float)
+    ax = ax or axes()
+    paid = defaultdict[int, float](float)
     returned = Counter[int]()
     for task in _tasks(report):
         paid[task.host] += task.credit / report.gflop

@@ -177,7 +177,8 @@ _idle_workers: list[Popen[bytes]] = []
 
 def run_in_worker(ctx: Context, program: bytes, data: bytes) -> Operation[bytes]:
     """Run a program in a worker process, without blocking the event loop."""
-    loop, operation = asyncio.get_running_loop(), Operation[bytes]("compute")
+    loop = asyncio.get_running_loop()
+    operation = Operation[bytes]("compute")
 
     def wait() -> None:
         try:

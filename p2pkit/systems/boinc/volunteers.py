@@ -97,7 +97,8 @@ class Project(Closing):
         if require_int("volunteers", volunteers) < 0:
             reason = f"a project has 0 volunteers or more, not {volunteers}"
             raise ClusterError(reason)
-        self._is_real, self._progress = carrier != "virtual", progress
+        self._is_real = carrier != "virtual"
+        self._progress = progress
         if self._is_real and options.get("vanishing") and "config" not in options:
             options.setdefault("deadline_s", 5.0)  # the default is ten real minutes
         kind = service.BoincWithWorkers if self._is_real else Boinc
@@ -139,10 +140,13 @@ class Project(Closing):
             If an input has no result; its ``results`` has all the others.
         """
         limit_s = inf if timeout_s is None else require_seconds("timeout_s", timeout_s)
-        server, began_s = self.cluster[0], self.cluster.now()
-        program, files = service.program_of(function), service.encode_inputs(inputs)
+        server = self.cluster[0]
+        began_s = self.cluster.now()
+        program = service.program_of(function)
+        files = service.encode_inputs(inputs)
         batch = server.submit(program, files)
-        self._latest, why = (batch, began_s), "it was interrupted"
+        self._latest = (batch, began_s)
+        why = "it was interrupted"
         try:
             why = self._wait(batch, len(files), self.cluster.now() + limit_s)
         finally:
@@ -156,7 +160,8 @@ class Project(Closing):
         if self._latest is None:
             reason = "there is nothing to report yet: call map first"
             raise ClusterError(reason)
-        (batch, began_s), server = self._latest, self.cluster[0]
+        (batch, began_s) = self._latest
+        server = self.cluster[0]
         units = server.units(batch)
         return Report(
             units,
@@ -197,8 +202,10 @@ class Project(Closing):
 
     def _wait(self, batch: str, size: int, until_s: float) -> str:
         """Wait for a batch; return why it was abandoned, or "" if it finished."""
-        cluster, config = self.cluster, self.cluster.config
-        left, changed_s = size, cluster.now()
+        cluster = self.cluster
+        config = self.cluster.config
+        left = size
+        changed_s = cluster.now()
         with closing(progress_bar(self._progress, "computing", size, "unit")) as bar:
             while left:
                 if (rest_s := until_s - cluster.now()) <= 0:
@@ -209,7 +216,8 @@ class Project(Closing):
                 if quiet_s < config.allowed_s and cluster[0].state != "alive":
                     continue  # a fault plan may restart it
                 if ended := left - cluster[0].left(batch):
-                    left, changed_s = left - ended, cluster.now()
+                    left = left - ended
+                    changed_s = cluster.now()
                     bar.update(ended)
                 elif quiet_s > 4 * config.poll_s and (why := self._why_stuck(quiet_s)):
                     return why

@@ -22,7 +22,8 @@ def _add_peers(
     arena: AttackNetwork, attackers: int, own: Any, **settings: Any
 ) -> list[Any]:
     """Add a server and six peers; the last `attackers` use the settings `own`."""
-    server, peers = arena.add(Ed2kServer).ctx.me.address, []
+    server = arena.add(Ed2kServer).ctx.me.address
+    peers = []
     settings |= {"part_bytes": 10_240, "credit_bytes": 1100, "max_upload": 10_000.0}
     for number in range(6):
         attacks = number >= 6 - attackers
@@ -34,7 +35,8 @@ def _add_peers(
 
 def free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
     """Measure the share of a minute's data that goes to 3 free riders among 6."""
-    arena, rng = AttackNetwork(seed), seeded(seed, "content")
+    arena = AttackNetwork(seed)
+    rng = seeded(seed, "content")
     peers = _add_peers(arena, 3 * attacked, {"slots": 0}, slots=1, **settings)
     links = [peer.share("file", rng.randbytes(300_000)) for peer in peers[:3]]
     arena.sim.advance(1)
@@ -54,16 +56,20 @@ class _AnyHash:
 
 def pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     """Measure the share of wrong downloads when one of two sources sends zeros."""
-    arena, data = AttackNetwork(seed), seeded(seed, "content").randbytes(60_000)
+    arena = AttackNetwork(seed)
+    data = seeded(seed, "content").randbytes(60_000)
     source, *downloaders, polluter = _add_peers(arena, attacked, {})
     link = source.share("file", data)
     polluter.share("file", data)
-    for file in polluter.files.values() if attacked else ():
-        file.store.write(0, bytes(len(data)))
+    if attacked:
+        for file in polluter.files.values():
+            file.store.write(0, bytes(len(data)))
     arena.sim.advance(1)
     downloads = [one.download(link) for one in downloaders]
-    for file in () if hashes else (x for it in downloaders for x in it.files.values()):
-        file.hashes = [_AnyHash()] * 6
+    if not hashes:
+        for downloader in downloaders:
+            for file in downloader.files.values():
+                file.hashes = [_AnyHash()] * 6
     arena.sim.run_until(lambda: all(one.done for one in downloads), LIMIT_S)
     return arena.outcome(fmean(not x.done or x.result != data for x in downloads))
 

@@ -67,7 +67,8 @@ def run_get(
     for address in (*servers, *sources):
         high_id(address[0])  # refuses IPv6
         require_loopback(address, outside=outside)
-    path, fetched = folder / link.name, 0
+    path = folder / link.name
+    fetched = 0
     if not service.has_content(path, link):
         if not servers and not sources:
             reason = (
@@ -85,7 +86,8 @@ async def _fetch(
     file: File, servers: Sequence[Address], sources: Sequence[Address], *, outside: bool
 ) -> int:
     """Complete a file; return the number of bytes that came from the network."""
-    fetched, ended = 0, Operation[None]("get")
+    fetched = 0
+    ended = Operation[None]("get")
 
     def on_record(record: core.Record) -> None:
         nonlocal fetched
@@ -110,7 +112,8 @@ async def _fetch(
 
     listen = "0.0.0.0" if outside else "127.0.0.1", 0
     network = Network(seed=secrets.randbits(256), on_record=on_record, outside=outside)
-    size, config = file.link.size_bytes, protocol.EdonkeyConfig(role="peer")
+    size = file.link.size_bytes
+    config = protocol.EdonkeyConfig(role="peer")
     bar = tqdm(desc="getting", total=size, unit="B", unit_scale=True, disable=None)
     with bar:
         async with network:

@@ -81,7 +81,8 @@ def open_part_file(link: Ed2kLink, folder: Path) -> Iterator[File]:
 
     It holds only content, at the final offsets: hashing shows which parts are present.
     """
-    target, part = folder / link.name, folder / f"{link.hash.hex().upper()}.part"
+    target = folder / link.name
+    part = folder / f"{link.hash.hex().upper()}.part"
     _require_unused(target)
     folder.mkdir(parents=True, exist_ok=True)
     if part.is_symlink() or (part.exists() and not part.is_file()):
@@ -103,7 +104,8 @@ def open_part_file(link: Ed2kLink, folder: Path) -> Iterator[File]:
 
 
 def _require_disk_space(link: Ed2kLink, part: Path) -> None:
-    present, free = part.stat().st_size, shutil.disk_usage(part.parent).free
+    present = part.stat().st_size
+    free = shutil.disk_usage(part.parent).free
     if present > link.size_bytes:
         reason = f"{part} is larger than the link says: fix the link or remove it"
         raise LocalProtocolError(reason)

@@ -48,7 +48,8 @@ class ResponseBuilder:
     """Builds the response to one request."""
 
     def __init__(self, node: NetNode, request: Request) -> None:
-        self.node, self.request = node, request
+        self.node = node
+        self.request = request
         self.blocks: Blocks = node.protocol.blocks
         self.options = _parse_accept(request.header("accept")) | request.query
         self.may_fetch = "only-if-cached" not in request.header("cache-control")

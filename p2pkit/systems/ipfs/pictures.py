@@ -16,7 +16,9 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 MAX_BLOCKS = 100
-OLD_FILL, NEW_FILL, EDGE_COLOR = "#e8eef4", "#f0a848", "#31688e"
+OLD_FILL = "#e8eef4"
+NEW_FILL = "#f0a848"
+EDGE_COLOR = "#31688e"
 
 
 def dag(
@@ -35,7 +37,8 @@ def dag(
         )
         raise LocalProtocolError(reason)
     nodes = {cid: blocks.node(cid) for cid in cids}
-    old, places = set(walk(blocks, before or root)), _block_positions(nodes)
+    old = set(walk(blocks, before or root))
+    places = _block_positions(nodes)
     columns, rows = (max(along) + 1 for along in zip(*places.values(), strict=True))
     ax = ax or axes(width=2.9 * columns, height=0.8 + 0.36 * rows)
     ax.set(xlim=(-0.3, columns - 0.7), ylim=(rows - 0.4, -0.6))
@@ -69,7 +72,8 @@ def dag(
                 zorder=1,
             )
             names = [one.name for one in node.links if one.cid == child and one.name]
-            (x, y), (to_x, to_y) = places[cid], places[child]
+            (x, y) = places[cid]
+            (to_x, to_y) = places[child]
             ax.text(
                 (x + to_x) / 2,
                 (y + to_y) / 2,

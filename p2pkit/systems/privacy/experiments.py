@@ -62,8 +62,9 @@ class SpiedNetwork(GossipNetwork):
         self.honest = [one for one in self.nodes if one.name not in self.spies]
         if issubclass(protocol, Onion):
             addresses = [one.me.address for one in self.nodes]
-            for node in self.nodes if options.get("links") else ():
-                node.protocol.add_relays(addresses)
+            if options.get("links"):
+                for node in self.nodes:
+                    node.protocol.add_relays(addresses)
             self.sim.advance(1)
         self.log.clear()
 
@@ -145,18 +146,19 @@ def first_spy(
         events = (one.event for one in world.log)
         return any(isinstance(one, Heard) and one.what == rumor for one in events)
 
-    for node in world.honest if world.spies else ():
-        rumor = rumor_id(_rumor(node))
-        node.protocol.publish(_rumor(node))
-        world.sim.run_until(is_seen, LIMIT_S)
-        entry, _ = _observed_ends(world.log)
-        if sender := entry or blame(world.log, world.spies).get(rumor):
-            blamed[rumor] = sender
-        # The guess is made, so drop the rest of the broadcast, which is most of it.
-        world.plan.link = Link(loss=1.0)
-        world.sim.advance(LIMIT_S)
-        world.plan.link = working
-        world.log.clear()
+    if world.spies:
+        for node in world.honest:
+            rumor = rumor_id(_rumor(node))
+            node.protocol.publish(_rumor(node))
+            world.sim.run_until(is_seen, LIMIT_S)
+            entry, _ = _observed_ends(world.log)
+            if sender := entry or blame(world.log, world.spies).get(rumor):
+                blamed[rumor] = sender
+            # The guess is made, so drop the rest of the broadcast, which is most of it.
+            world.plan.link = Link(loss=1.0)
+            world.sim.advance(LIMIT_S)
+            world.plan.link = working
+            world.log.clear()
     return accuracy(blamed, {rumor_id(_rumor(x)): x.me.address for x in world.honest})
 
 
@@ -198,7 +200,8 @@ def broadcast_cost(
         raise LabError(reason)
     links = topologies.regular(nodes, degree, seed)
     world = SpiedNetwork(protocol, nodes, seed, 0.0, links=links, **settings)
-    setup_bytes, took_s = world.sent_bytes(), []
+    setup_bytes = world.sent_bytes()
+    took_s = []
     for node in seeded(seed, "sources").sample(world.nodes, rumors):
         began_s = world.sim.scheduler.now_s
         world.records.clear()
@@ -237,14 +240,16 @@ def crowds(
     return fmean(sum(is_seen() for _ in range(paths)) > 1 for _ in range(senders))
 
 
-ENTRY_BYTES, EXIT_BYTES = 806, 644
-"""An onion's size with four layers and with two; it reveals a relay's position."""
+# An onion's size with four layers and with two; it reveals a relay's position.
+ENTRY_BYTES = 806
+EXIT_BYTES = 644
 
 
 def _observed_ends(log: Iterable[Record]) -> tuple[Address | None, Address | None]:
     """Return a circuit's sender and destination, as far as spies saw them."""
     seen = {x.event.size_bytes: x.event for x in log if isinstance(x.event, Relayed)}
-    entry, last = seen.get(ENTRY_BYTES), seen.get(EXIT_BYTES)
+    entry = seen.get(ENTRY_BYTES)
+    last = seen.get(EXIT_BYTES)
     return entry.previous if entry else None, last.next if last else None
 
 
@@ -288,7 +293,8 @@ def hop_views(
     `packets` is a capture of one `Onion.send`; `path` is its relays and destination.
     """
     nodes = {one.address: one for one in cluster.alive}
-    messages, rows = packets.messages(), []
+    messages = packets.messages()
+    rows = []
     ends = messages[["source", "destination"]]
     for node in (nodes[address] for address in path):
         own = messages[ends.isin([node.name]).any(axis=1)]
@@ -328,20 +334,25 @@ def lookups(
     random proxy, which looks it up. Spies must then also run the entry relay, and match
     both by timing. The cost counts the receipt as the reply.
     """
-    rng, spying = seeded(seed, "lookups"), _spies(seed, nodes, spies)
+    rng = seeded(seed, "lookups")
+    spying = _spies(seed, nodes, spies)
     relays = SpiedNetwork(Onion, nodes, seed, spies) if onion else None
     setup_bytes = relays.sent_bytes() if relays else 0
-    exposed, took_s, sent_bytes = 0, 0.0, 0
+    exposed = 0
+    took_s = 0.0
+    sent_bytes = 0
     # Fixed timers: round trips measured before the latency is set would cause resends.
     with settled_cluster(Kademlia, nodes, seed, min_timeout_s=LIMIT_S) as dht:
         dht.link(latency=Constant(LATENCY_S))
         spy_ids = {dht[one].id for one in spying}
         for _ in range(count):
             user = asker = rng.choice([i for i in range(nodes) if i not in spying])
-            key, knows_user = rng.getrandbits(ID_BITS), True
+            key = rng.getrandbits(ID_BITS)
+            knows_user = True
             if relays:
                 asker = rng.choice([i for i in range(nodes) if i != user])
-                sender, proxy = relays.nodes[user], relays.nodes[asker]
+                sender = relays.nodes[user]
+                proxy = relays.nodes[asker]
                 relays.log.clear()
                 took_s -= relays.sim.scheduler.now_s
                 sent = sender.protocol.send(proxy.me.address, key.to_bytes(20))
@@ -349,7 +360,8 @@ def lookups(
                 took_s += relays.sim.scheduler.now_s
                 key = int.from_bytes(proxy.protocol.inbox[-1])
                 knows_user = _observed_ends(relays.log)[0] == sender.me.address
-            began_s, before_bytes = dht.now(), _bytes_of(dht[asker])
+            began_s = dht.now()
+            before_bytes = _bytes_of(dht[asker])
             dht[asker].lookup(key)
             took_s += dht.now() - began_s
             sent_bytes += _bytes_of(dht[asker]) - before_bytes

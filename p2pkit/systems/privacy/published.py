@@ -36,7 +36,8 @@ CROWDS = {
 """By (honest members, spies): probability of seeing the sender twice in 3 to 6
 paths."""
 
-ONION_NODES, ROUNDS = 30, 8
+ONION_NODES = 30
+ROUNDS = 8
 
 
 class StrictRow(Row):
@@ -64,7 +65,8 @@ def rows(
     of ``crowds``, compromised ``circuits``, and the ``capture`` of an onion on real
     sockets. `spies` is their share of the nodes, or several shares.
     """
-    for share in [spies] if isinstance(spies, int | float) else spies or ():
+    shares = [spies] if isinstance(spies, int | float) else spies or ()
+    for share in shares:
         if not 0.01 <= share <= 0.8:
             reason = f"spies={share}: give a share of the nodes from 0.01 to 0.8"
             raise LabError(reason)
@@ -75,7 +77,8 @@ def _measure_line(options: ExperimentOptions) -> Iterator[Row]:
     for share in options.spies or SPY_SHARES:
         p = round(500 * share) / 500
         found = [experiments.line(seed, p) for seed in options.seeds(ceil(6 / p))]
-        setting, law = f"Dandelion on a line of 500, {p:.0%} spies", p * p / (1 - p)
+        setting = f"Dandelion on a line of 500, {p:.0%} spies"
+        law = p * p / (1 - p)
         precision, recall = zip(*found, strict=True)
         expected = law * log(1 / p), "p^2 ln(1/p) / (1 - p)"
         yield _row(setting, "precision", precision, *expected, GATE_10PCT)
@@ -99,7 +102,8 @@ def _measure_diffusion(options: ExperimentOptions) -> Iterator[Row]:
 
 
 def _measure_crowds(options: ExperimentOptions) -> Iterator[Row]:
-    gate, source = Tolerance(0.05, 0.05, grain=0.0005), "Shmatikov, PRISM case study"
+    gate = Tolerance(0.05, 0.05, grain=0.0005)
+    source = "Shmatikov, PRISM case study"
     for (honest, spies), table in CROWDS.items():
         setting = f"Crowds (a model), {honest} honest and {spies} corrupt members"
         for paths, published in enumerate(table, 3):
@@ -111,11 +115,13 @@ def _measure_crowds(options: ExperimentOptions) -> Iterator[Row]:
 
 def _measure_circuits(options: ExperimentOptions) -> Iterator[Row]:
     for p in options.spies or (0.3,):
-        c, n = round(p * ONION_NODES), ONION_NODES - 2  # the endpoints are not relays
+        c = round(p * ONION_NODES)
+        n = ONION_NODES - 2  # the endpoints are not relays
         if c < 2:
             reason = f"spies={p} is {c} of {ONION_NODES} nodes: a circuit has two ends"
             raise LabError(reason)
-        entry, last = c / n, (c - 1) / (n - 1)
+        entry = c / n
+        last = (c - 1) / (n - 1)
         both = entry * last
         laws = {
             False: (1 - (1 - both) ** ROUNDS, "1 - (1 - q)^r"),
@@ -130,17 +136,21 @@ def _measure_circuits(options: ExperimentOptions) -> Iterator[Row]:
             found = [run(seed, p, guards) for seed in seeds]
             how = "with" if guards else "without"
             setting = f"onion routing {how} guards, c = {c} of n = {n}, r = {ROUNDS}"
-            shares, q = [x.compromised for x in found], (both, "q = c/n (c-1)/(n-1)")
+            shares = [x.compromised for x in found]
+            q = (both, "q = c/n (c-1)/(n-1)")
             yield _row(setting, "circuits compromised", shares, *q, GATE_10PCT)
             exposed = [one.exposed[-1] for one in found]
             yield _row(setting, "users exposed", exposed, *law, GATE_10PCT)
 
 
 def _measure_capture(options: ExperimentOptions) -> Iterator[Row]:
-    both_ends, payload, delivered = [], [], []
+    both_ends = []
+    payload = []
+    delivered = []
     with Cluster(Onion, 8, 2, seed=options.seed, progress="none") as cluster:
         for number in range(options.runs or 8):
-            sender, to = cluster[number % 8], cluster[(number + 3) % 8]
+            sender = cluster[number % 8]
+            to = cluster[(number + 3) % 8]
             message = b"secret number %d" % number
             with redirect_stdout(io.StringIO()), cluster.capture(strict=True) as seen:
                 path = [*sender.send(to.address, message), to.address]

@@ -54,7 +54,8 @@ def prepare(plan: NodePlan, *, state: Path | None = None) -> Service:
     async def service(node: NetNode) -> AsyncIterator[dict[str, Any]]:
         for disk in disks:
             node.protocol.restore(disk.data)
-        saved, ended = await save(node, b""), asyncio.Event()
+        saved = await save(node, b"")
+        ended = asyncio.Event()
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(

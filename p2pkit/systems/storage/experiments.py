@@ -77,7 +77,8 @@ def sampled_unavailability(
     """
     places = placement(cluster).values()
     holds = np.array([[n.name in one for one in places] for n in cluster], np.float32)
-    rng, shares = np.random.default_rng(cluster.seed), []
+    rng = np.random.default_rng(cluster.seed)
+    shares = []
     for _ in range(BATCHES):
         up = rng.random((-(-outages // BATCHES), len(cluster)), np.float32) >= down
         reachable = np.einsum("on,nv", up.astype(np.float32), holds)
@@ -106,7 +107,8 @@ class Outage(NamedTuple):
 
 def outage(cluster: Cluster, values: Mapping[Id, bytes], kill: int) -> Outage:
     """Kill `kill` random nodes permanently, and wait for eager repair to finish."""
-    k, n = cluster.config.k, cluster.config.n
+    k = cluster.config.k
+    n = cluster.config.n
     if not 0 <= kill <= len(cluster.alive) - n:
         reason = f"repair needs {n} nodes that stay alive: kill fewer than {kill}"
         raise LabError(reason)
@@ -153,7 +155,9 @@ def under_churn(
     **settings: Any,
 ) -> Survival:
     """Run a `Storage` whose nodes restart empty every `lifetime_s` on average."""
-    size, rng, fragments = 24_000, seeded(seed, "churn"), []
+    size = 24_000
+    rng = seeded(seed, "churn")
+    fragments = []
 
     def moved_by(node: Any) -> int:
         sent = node.counters.sent
@@ -162,7 +166,8 @@ def under_churn(
     settings.setdefault("round_s", 2.0)
     with settled_cluster(Storage, nodes, seed, **settings) as cluster:
         stored = fill(cluster, values, size)
-        moved, began_s = -sum(map(moved_by, cluster)), cluster.now()
+        moved = -sum(map(moved_by, cluster))
+        began_s = cluster.now()
         for second in range(1, seconds + 1):
             for node in cluster:
                 if rng.random() < -expm1(-1 / lifetime_s):
@@ -182,7 +187,8 @@ def broken_promises(
     runs = list(seeds)
 
     def count(name: str) -> dict[str, Any]:
-        trial, broken = register_trial(**stores[name]), dict.fromkeys(GUARANTEES, 0)
+        trial = register_trial(**stores[name])
+        broken = dict.fromkeys(GUARANTEES, 0)
         for seed in runs:
             played = trial.play(seed)
             no_crash, *verdicts = played.verdicts

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
     from p2pkit.systems.storage.dynamo import Reading
 
-PARITY, LOST = "#f2c078", "#cc3311"
+PARITY = "#f2c078"
+LOST = "#cc3311"
 CENTERED: dict[str, Any] = {"ha": "center", "va": "center"}
 MAX_ROWS = 40
 MAX_VALUE_CHARS = 24
@@ -32,7 +33,9 @@ def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
 
     Dark squares are the data itself, light ones parity; hatched nodes are down.
     """
-    k, n, left = cluster.config.k, cluster.config.n, fragments_left(cluster)
+    k = cluster.config.k
+    n = cluster.config.n
+    left = fragments_left(cluster)
     rows = list(placement(cluster).items())[:MAX_ROWS]
     columns = {node.name: x for x, node in enumerate(cluster)}
     ax = ax or axes(max(7.0, 0.3 * len(columns)), 0.8 + 0.32 * len(rows))

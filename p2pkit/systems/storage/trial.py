@@ -90,7 +90,9 @@ def replicas_agree(run: Any) -> Verdict:
 def replaces_what_was_read(run: Any) -> Verdict:
     """Check that a value is replaced if and only if a client read it and then wrote."""
     read: dict[int, Any] = {}
-    written, maybe_replaced, replaced = list[Call](), set[bytes](), set[bytes]()
+    written = list[Call]()
+    maybe_replaced = set[bytes]()
+    replaced = set[bytes]()
     for call in run.history:
         if call.verb == "get" and call.outcome == "ok":
             read[call.node] = call.result.values
@@ -128,7 +130,8 @@ SIBLINGS_TRIAL = Trial(
 def counts_every_increment(run: Any) -> Verdict:
     """Check that each node's counter equals the sum of all increments."""
     done = [x for x in run.history if (x.verb, x.outcome) == ("increment", "ok")]
-    total, counts = sum(one.args[1] for one in done), [n.count(KEY) for n in run.alive]
+    total = sum(one.args[1] for one in done)
+    counts = [n.count(KEY) for n in run.alive]
     detail = f"Clients added {total}, and nodes have {counts}."
     claim = "every increment counts once"
     return Verdict(claim, counts.count(total), len(counts), detail)

@@ -8,7 +8,9 @@ from p2pkit.systems.streaming.protocol import Stream
 
 def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     """Measure the share of segments that 8 viewers lose to 3 polluters."""
-    arena, rng, played = AttackNetwork(seed), seeded(seed, "show"), list[bytes]()
+    arena = AttackNetwork(seed)
+    rng = seeded(seed, "show")
+    played = list[bytes]()
     source, *viewers = nodes = [arena.add(Stream) for _ in range(9)]
     nodes += [arena.add(StreamPolluter, attacks=True) for _ in range(3 * attacked)]
     for relay in (one.spreading for one in viewers):

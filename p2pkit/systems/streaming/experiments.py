@@ -96,7 +96,8 @@ def show(
     configs = [
         StreamConfig.of(**{"upload": MAX_UTILIZATION * x} | settings) for x in lines
     ]
-    crowd, rng = UploadNetwork(Stream, configs, lines, seed), seeded(seed, "failure")
+    crowd = UploadNetwork(Stream, configs, lines, seed)
+    rng = seeded(seed, "failure")
     camera, *audience = crowd.nodes
 
     def until_the_end() -> None:

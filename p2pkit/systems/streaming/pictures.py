@@ -34,14 +34,17 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
             "no viewer has a segment yet: have a node film() or publish(), and wait"
         )
         raise LocalProtocolError(reason)
-    ax, names = ax or axes(height=4.0), sorted(rows)
+    ax = ax or axes(height=4.0)
+    names = sorted(rows)
     first_s = min(row[0][0] for row in rows.values())
     last_s = max(row[-1][0] for row in rows.values())
     full_s = max(_buffer_level_s(x) for row in rows.values() for _, x in row) or 1.0
     for y, name in enumerate(names):
-        ends_s, outline = [at_s for at_s, _ in rows[name][1:]], []
+        ends_s = [at_s for at_s, _ in rows[name][1:]]
+        outline = []
         for (at_s, event), end_s in zip(rows[name], [*ends_s, last_s], strict=True):
-            x, level_s = at_s - first_s, _buffer_level_s(event)
+            x = at_s - first_s
+            level_s = _buffer_level_s(event)
             played_s = min(level_s, end_s - at_s)
             outline += [(x, 0.0), (x, level_s), (x + played_s, level_s - played_s)]
             if isinstance(event, Stalled):

@@ -60,11 +60,15 @@ class Camera:
     """
 
     def __init__(self, path: Path, node: Stream, warn: Callable[[str], None]) -> None:
-        self.path, self.relay, self._warn = path, node.spreading, warn
+        self.path = path
+        self.relay = node.spreading
+        self._warn = warn
         self.now = node.ctx.now
         self.folder = (path if path.is_dir() else path.parent).resolve()
         self._next: int | None = None  # in the camera's numbering
-        self._due_s, self._duration_s, self._last_segment_s = -inf, 1.0, self.now()
+        self._due_s = -inf
+        self._duration_s = 1.0
+        self._last_segment_s = self.now()
         self._follows_gap = self._is_live = self._rewound = False
         self._target_s = 0
         self._last_seen_s: dict[str, float] = {}
@@ -89,7 +93,8 @@ class Camera:
         for item in playlist.items[self._next - playlist.first :]:
             if self.now() < self._due_s:
                 return
-            self._next, self._last_segment_s = self._next + 1, self.now()
+            self._next = self._next + 1
+            self._last_segment_s = self.now()
             await self._publish(file.parent, playlist, item)
         deadline_s = self._last_segment_s + 5 + 2 * self._duration_s
         if playlist.has_ended and self._is_live:
@@ -101,12 +106,14 @@ class Camera:
 
     def _next_sequence(self, playlist: hls.Playlist) -> int:
         """Return the next segment number; a live playlist starts near its end."""
-        first, end = playlist.first, playlist.first + len(playlist.items)
+        first = playlist.first
+        end = playlist.first + len(playlist.items)
         start = first if playlist.has_ended else max(first, end - m.BACKLOG)
         if self._next is None:
             return start
         # A playlist that is shorter on only one poll may be partly written.
-        went_back, self._rewound = self._rewound, end < self._next
+        went_back = self._rewound
+        self._rewound = end < self._next
         if went_back and self._rewound:
             problem = SourceError(self.path, "has started anew")
             self._report(problem, "the show follows it")
@@ -140,7 +147,8 @@ class Camera:
             self._report(late, "players may stall; make key frames at a fixed interval")
         segment = init + data
         self.relay.publish(segment, duration_s, len(init), follows_gap, self._target_s)
-        self._follows_gap, self._is_live = False, True
+        self._follows_gap = False
+        self._is_live = True
         self._due_s = max(self._due_s, self.now() - m.BACKLOG * duration_s) + duration_s
 
     def _check_timing(self, playlist: hls.Playlist, item: hls.PlaylistItem) -> None:
@@ -243,7 +251,8 @@ class PlayerServer:
     """Serves a player: the HTML page, the playlist and the segments."""
 
     def __init__(self, node: Stream) -> None:
-        self.playlist, self._is_ready = hls.LivePlaylist(), asyncio.Event()
+        self.playlist = hls.LivePlaylist()
+        self._is_ready = asyncio.Event()
         node.spreading.playback.on_segment = self._on_segment
 
     def _on_segment(self, segment: Segment) -> None:

@@ -11,7 +11,8 @@ from p2pkit.systems.updates.protocol import Updates
 
 def sybil_vote_attack(seed: int, attacked: bool, signed: bool) -> Outcome:
     """Measure the share of machines that install a fake that 3 of 5 sources offer."""
-    arena, secret = AttackNetwork(seed), seeded(seed, "publisher").randbytes(32)
+    arena = AttackNetwork(seed)
+    secret = seeded(seed, "publisher").randbytes(32)
     key = public_key(secret).hex() if signed else ""
     honest = [arena.add(Updates, key=key) for _ in range(8)]
     sybils = [arena.add(Updates, attacks=True) for _ in range(3 * attacked)]

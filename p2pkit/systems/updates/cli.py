@@ -79,7 +79,8 @@ async def _rescan_loop(
     node: Updates, shelf: PackageScanner, store: DiskStore, secret: bytes
 ) -> None:
     """Rescan the folders and offer their packages; a publisher signs each change."""
-    depot, before = node.spreading, None
+    depot = node.spreading
+    before = None
     while True:
         release = depot.trust.release
         if secret and (release is None or release.entries != depot.directory.shared):

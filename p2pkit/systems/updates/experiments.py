@@ -94,13 +94,17 @@ def rollout(
         crowd, release = _build_fleet(machines, seed)
         release(patch)
     else:
-        kind, count = HyParView if way == "flood" else Gossiper, machines + 1
+        kind = HyParView if way == "flood" else Gossiper
+        count = machines + 1
         config = HyParViewConfig(shuffle_s=2 * LIMIT_S)
         crowd = UploadNetwork(kind, [config] * count, [PATCH_BYTES] * count, seed)
         crowd.nodes[0].protocol.broadcast(patch)
-        for node in crowd.nodes if way == "gossip" else ():
-            node.protocol.spreading.poll()
-    began_s, publisher, times_s = crowd.sim.now(), crowd.nodes[0].name, list[float]()
+        if way == "gossip":
+            for node in crowd.nodes:
+                node.protocol.spreading.poll()
+    began_s = crowd.sim.now()
+    publisher = crowd.nodes[0].name
+    times_s = list[float]()
     while len(times_s) < machines and crowd.sim.now() < began_s + LIMIT_S:
         crowd.advance(1)
         came = [*crowd.events(Fetched), *crowd.events(Delivered)]
@@ -128,10 +132,12 @@ def replay(
     crowd.advance(3)
     release(b"mended")
     crowd.advance(3)
-    for one in () if versions else others:
-        one.spreading.trust.is_newer = lambda _: True
-    for peer in replayer.views.active if replayed else ():
-        replayer.links.send(peer, old)
+    if not versions:
+        for one in others:
+            one.spreading.trust.is_newer = lambda _: True
+    if replayed:
+        for peer in replayer.views.active:
+            replayer.links.send(peer, old)
     crowd.advance(3)
     return sum(one.read("patch") == b"with a hole" for one in others), crowd
 
@@ -140,7 +146,8 @@ def _build_fleet(
     machines: int, seed: int
 ) -> tuple[UploadNetwork, Callable[[bytes], Any]]:
     """Return machines that follow a publisher, and a function to release a patch."""
-    secret, count = seeded(seed, "publisher").randbytes(32), machines + 1
+    secret = seeded(seed, "publisher").randbytes(32)
+    count = machines + 1
     key = public_key(secret).hex()
     config = UpdatesConfig(key=key, follow=True, shuffle_s=2 * LIMIT_S)
     crowd = UploadNetwork(Updates, [config] * count, [PATCH_BYTES] * count, seed)

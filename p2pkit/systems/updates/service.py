@@ -35,7 +35,8 @@ class DiskStore(BlockStore):
     """A store that reads shared files in place and writes fetched ones to `cache`."""
 
     def __init__(self, cache: Path) -> None:
-        self.cache, self.shared = cache, dict[bytes, Path]()
+        self.cache = cache
+        self.shared = dict[bytes, Path]()
 
     def read(self, entry: Entry, index: int) -> bytes:
         """Read a block from disk; return empty bytes if its file is missing."""
@@ -64,7 +65,8 @@ class PackageScanner:
     """Scans folders for packages; a file is read again only when it changes."""
 
     def __init__(self, roots: Sequence[Path], warn: Callable[[str], None]) -> None:
-        self.roots, self._warn = roots, warn
+        self.roots = roots
+        self._warn = warn
         self._cache: dict[tuple[Path, int, int], Entry | None] = {}
 
     def scan(self) -> dict[Entry, Path]:
@@ -147,7 +149,8 @@ class Mirror:
     """Serves a pip index under ``/simple/`` and a flat apt repository."""
 
     def __init__(self, node: NetNode, warn: Callable[[str], None]) -> None:
-        self.network, self._warn = node.network, warn
+        self.network = node.network
+        self._warn = warn
         self.node: Updates = node.protocol
         self.repo = self.node.spreading
         self._disputed = Recent[str, None](1 << 14)
@@ -172,7 +175,8 @@ class Mirror:
 
     async def _entries(self) -> list[Entry]:
         """Wait for a pending join, refresh, and return the available packages."""
-        node, trust = self.node, self.repo.trust
+        node = self.node
+        trust = self.repo.trust
         timeout_s = node.config.patience_s
         await self.network.run_until(lambda: not node.joining.operation, timeout_s)
         await self.network.run(node.refresh(), 10 * timeout_s)
@@ -208,7 +212,8 @@ class Mirror:
             entry = self.node.entry(name)
         except LocalProtocolError as error:
             return text(404, str(error))
-        fetched, size = self.node.fetch(name), block_bytes(entry.size)
+        fetched = self.node.fetch(name)
+        size = block_bytes(entry.size)
         held = self.repo.stored[entry.id][1]
 
         async def block(index: int) -> bytes:

@@ -27,8 +27,11 @@ PORT = 15154
 """Ids are hashes of addresses. With this port nine nodes lie well apart, and their
 first six bits give the same fingers as the whole ids."""
 
-ASKER, OWNER, KNOWS = "looks up the key", "owns the key", "finger or successor"
-REQUEST, REPLY = "request", "reply"
+ASKER = "looks up the key"
+OWNER = "owns the key"
+KNOWS = "finger or successor"
+REQUEST = "request"
+REPLY = "reply"
 
 
 class _Links(NamedTuple):
@@ -51,7 +54,8 @@ class _ChordStory:
     """The state that the slides draw, and the parts of the guide."""
 
     def __init__(self, stage: Stage, sent: list[Sent]) -> None:
-        self.stage, self.sent = stage, sent
+        self.stage = stage
+        self.sent = sent
         self.nodes = {one.name: one for one in stage.alive}
         self.links: dict[str, _Links] = {}
         # Clear of the nodes, and at the ring's sides, where its label has room
@@ -147,7 +151,8 @@ class _ChordStory:
 
     def tell_lookup(self) -> Script:
         """Tell each request of a lookup; return the node before the key."""
-        asker, key = self.asker, self.position
+        asker = self.asker
+        key = self.position
         asked, found = yield from self.look_up()
         for before, peer in pairwise([asker, *asked]):
             expect(
@@ -196,7 +201,8 @@ class _ChordStory:
         return [(type(x.message), x.source, x.target) for x in self.sent[start:]]
 
     def crash_and_repair(self, before: str) -> Script:
-        victim, heir = self.owner, self.successor(self.owner)
+        victim = self.owner
+        heir = self.successor(self.owner)
         yield self.nodes[victim].kill()
         self.owner = heir
         yield from self.read_links()

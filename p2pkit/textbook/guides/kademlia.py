@@ -32,8 +32,11 @@ those bits alone order the nodes by distance."""
 MAX_VALUES = 100
 """Tries to find a value that takes several hops."""
 
-ASKER, KNOWN, HOLDS = "looks up the key", "known to that node", "holds the value"
-REQUEST, REPLY = "request", "reply"
+ASKER = "looks up the key"
+KNOWN = "known to that node"
+HOLDS = "holds the value"
+REQUEST = "request"
+REPLY = "reply"
 
 
 def _prefix(node_id: int) -> int:
@@ -56,9 +59,11 @@ class _KademliaStory:
     """The state that the slides draw, and the parts of the guide."""
 
     def __init__(self, stage: Stage, sent: list[Sent]) -> None:
-        self.stage, self.sent = stage, sent
+        self.stage = stage
+        self.sent = sent
         self.nodes = {one.name: one for one in stage.alive}
-        self.value, self.key = b"", hash_of(b"")
+        self.value = b""
+        self.key = hash_of(b"")
         self.holders: list[str] = []
         self.asker = ""
         self.known: list[str] = []
@@ -119,8 +124,10 @@ class _KademliaStory:
             {k: Look("gray", _bits(_prefix(x.id))) for k, x in self.nodes.items()},
         )
         ranked = self.closest_first(self.nodes)
-        key, example = _bits(_prefix(self.key)), ranked[2]
-        own, distance = _bits(_prefix(self.nodes[example].id)), self.distance(example)
+        key = _bits(_prefix(self.key))
+        example = ranked[2]
+        own = _bits(_prefix(self.nodes[example].id))
+        distance = self.distance(example)
         yield self.slide(
             f"A value has a key, here {key}, and a node's distance d to it is the "
             f"XOR of id and key: for {example}, {own} "
@@ -160,7 +167,8 @@ class _KademliaStory:
 
         The slides begin with the request to `tell_from`, or else with the first.
         """
-        asker, start = self.asker, len(self.sent)
+        asker = self.asker
+        start = len(self.sent)
         self.known = yield from self.contacts_of(self.nodes[asker])
         yield self.nodes[asker].get(self.key)
         sent = self.sent[start:]
@@ -245,11 +253,13 @@ class _KademliaStory:
         )
 
     def repair(self) -> Script:
-        [holder], start = self.holders, len(self.sent)
+        [holder] = self.holders
+        start = len(self.sent)
         yield self.nodes[holder].maintain()
         yield from self.read_holders()
         stores = [x.target for x in self.sent[start:] if isinstance(x.message, Store)]
-        self.asker, self.known = "", []
+        self.asker = ""
+        self.known = []
         yield self.slide(
             "To replace lost copies, each holder repeats its store once an hour: "
             f"{holder} looks up the key, finds {listed(stores)} as the closest other "

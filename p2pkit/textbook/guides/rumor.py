@@ -9,13 +9,17 @@ from p2pkit.core.guide import Guide, Sent, Slide
 from p2pkit.textbook.guides.wording import CRASHED, counted, listed
 from p2pkit.textbook.rumor import Feedback, Rumor, Tell
 
-K, ROUND_S = 2, 1
+K = 2
+ROUND_S = 1
 
 MAX_TOLD_ROUNDS = 6
 """Later rounds get a slide only if they show a rule for the first time."""
 
-UNAWARE, SPREADING, STOPPED = "has not heard it", "spreads it", "has stopped"
-NEWS, WASTED = "call with news", "wasted call"
+UNAWARE = "has not heard it"
+SPREADING = "spreads it"
+STOPPED = "has stopped"
+NEWS = "call with news"
+WASTED = "wasted call"
 CALL_COLORS = {True: NEWS, False: WASTED, None: "gray"}
 
 
@@ -33,9 +37,11 @@ class _RumorStory:
     """The state that the slides draw, and the parts of the guide."""
 
     def __init__(self, stage: Stage, sent: list[Sent]) -> None:
-        self.stage, self.sent = stage, sent
+        self.stage = stage
+        self.sent = sent
         self.nodes = {one.name: one for one in stage.alive}
-        self.rumor, self.round = b"", 0
+        self.rumor = b""
+        self.round = 0
         self.informed: list[str] = []
         self.wasted: dict[str, int] = {}  # the counter of each spreader
         self.calls: list[_Call] = []  # of the latest round
@@ -69,13 +75,15 @@ class _RumorStory:
 
     def publish(self, origin: str, body: bytes) -> Script:
         yield ROUND_S - self.stage.now() % ROUND_S + ROUND_S / 4  # between two rounds
-        self.rumor, self.round = (yield self.nodes[origin].publish(body)), 0
+        self.rumor = yield self.nodes[origin].publish(body)
+        self.round = 0
         yield from self.read_state()
 
     def run_round(self) -> Script:
         start = len(self.sent)
         yield ROUND_S
-        sent, self.round = self.sent[start:], self.round + 1
+        sent = self.sent[start:]
+        self.round = self.round + 1
         was_news = {
             (one.target, one.source): one.message.was_news
             for one in sent

@@ -28,8 +28,12 @@ WAIT_S = 30
 MAX_TOLD_STEPS = 5
 """Later steps of a walker share one slide."""
 
-SEARCHER, HOLDER, REACHED = "searches", "has the file", "has seen the query"
-QUERY, WALKER, HIT = "query", "walker", "hit"
+SEARCHER = "searches"
+HOLDER = "has the file"
+REACHED = "has seen the query"
+QUERY = "query"
+WALKER = "walker"
+HIT = "hit"
 
 
 def _neighbors(index: int) -> list[int]:
@@ -38,7 +42,8 @@ def _neighbors(index: int) -> list[int]:
 
 def _hops(start: int, end: int, without: int | None = None) -> int:
     """Return the length of the shortest path that avoids a node."""
-    reached, hops = {start}, 0
+    reached = {start}
+    hops = 0
     while end not in reached:
         reached |= {
             peer for one in reached for peer in _neighbors(one) if peer != without
@@ -53,9 +58,11 @@ class _Search:
     def __init__(
         self, stage: Stage, sent: list[Sent], searcher: int, holder: int
     ) -> None:
-        self.stage, self.sent = stage, sent
+        self.stage = stage
+        self.sent = sent
         self.nodes = {one.name: one for one in stage.alive}
-        self.searcher, self.holder = stage[searcher].name, stage[holder].name
+        self.searcher = stage[searcher].name
+        self.holder = stage[holder].name
         self.reached: dict[str, str] = {}  # the badge of each node that saw the query
 
     def slide(self, text: str, trails: Iterable[Trail] = ()) -> Slide:
@@ -80,7 +87,8 @@ class _Search:
 
     def search(self, **limits: float) -> Script:
         """Search until no more is sent; return the hits and the messages."""
-        start, self.reached = len(self.sent), {}
+        start = len(self.sent)
+        self.reached = {}
         hits = yield self.nodes[self.searcher].search(FILE, **limits)
         yield 1.0
         return hits, self.sent[start:]
@@ -126,7 +134,8 @@ class _Flood(_Search):
 
     def succeed(self) -> Script:
         """Tell a flood with a TTL of 2; return the node that relayed the hit."""
-        searcher, holder = self.searcher, self.holder
+        searcher = self.searcher
+        holder = self.holder
         (first, second), hits, first_from = yield from self.flood(2)
         self.arrive(first, first_from)
         near = listed(one.target for one in first)
@@ -171,7 +180,8 @@ class _Flood(_Search):
         return queries, hits
 
     def fail_and_repair(self, relay: str) -> Script:
-        searcher, holder = self.searcher, self.holder
+        searcher = self.searcher
+        holder = self.holder
         yield self.nodes[relay].kill()
         self.reached = {}
         yield self.slide(
@@ -246,12 +256,14 @@ class _Walk(_Search):
         return f"{text}."
 
     def succeed(self) -> Script:
-        searcher, holder = self.searcher, self.holder
+        searcher = self.searcher
+        holder = self.holder
         hits, sent = yield from self.search(walkers=1, wait_s=WAIT_S)
         expect(hits, f"the walker did not find the file within {WAIT_S} s")
         steps = _of_type(sent, random_walk.Query)
         checks = _of_type(sent, random_walk.Check)
-        told, rest = steps[:MAX_TOLD_STEPS], steps[MAX_TOLD_STEPS:]
+        told = steps[:MAX_TOLD_STEPS]
+        rest = steps[MAX_TOLD_STEPS:]
         for index, step in enumerate(told):
             text = self.tell_step(step, told[index - 1].source if index else None)
             self.visit([step])
@@ -280,7 +292,9 @@ class _Walk(_Search):
 
     def fail(self) -> Script:
         """Crash the node that a walker is on its way to; return its name."""
-        searcher, start, self.reached = self.searcher, len(self.sent), {}
+        searcher = self.searcher
+        start = len(self.sent)
+        self.reached = {}
         yield self.nodes[searcher].apply(_begin_search)
         yield 0.01  # less than a link's latency
         [step] = self.sent[start:]

@@ -58,10 +58,12 @@ def encodes_message(subject: Subject, case: Case) -> Verdict:
     names=("tick",),
 )  # fmt: skip
 def ticks_clock(subject: Subject, case: Case) -> Verdict:
-    rng, right = seeded(case.seed, "clocks"), []
+    rng = seeded(case.seed, "clocks")
+    right = []
     detail = ""
     for _ in range(20):
-        own, received = rng.randrange(50), rng.randrange(50)
+        own = rng.randrange(50)
+        received = rng.randrange(50)
         answer = subject.call("tick", own, received)
         right.append(answer == max(own, received) + 1)
         if not right[-1]:
@@ -145,7 +147,8 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
 def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
     run = play_whole(subject.protocol("Pinger", wire.SPEC), _all_ping(case, case.seed))
     latest = dict.fromkeys(run.names, 0)
-    right, detail = [], ""
+    right = []
+    detail = ""
     for entry in run.journal.entries:
         clock = getattr(entry.message, "clock", 0)
         if entry.way == "sent":
@@ -171,7 +174,8 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
 def message_cost(subject: Subject, case: Case) -> Verdict:
     scenario = _all_ping(case, case.seed)
     run = play_whole(subject.protocol("Pinger", wire.SPEC), scenario)
-    due, done = 2 * len(scenario.acts), len(run.events(wire.Answered))
+    due = 2 * len(scenario.acts)
+    done = len(run.events(wire.Answered))
     share = COST_BANDS.share(run.journal.messages_sent, due)
     finding = Finding(
         "without packet loss a ping costs two messages",
@@ -195,7 +199,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     ended = [(node, getattr(event, "number", None)) for node, event in detail]
     begun = [(run.scenario.name(act.node), act.args[1]) for act in run.scenario.acts]
     ends = [ended.count(one) for one in begun]
-    answered, total = len(run.events(wire.Answered)), len(ends)
+    answered = len(run.events(wire.Answered))
+    total = len(ends)
     least = 1 - (1 - (1 - case["loss"]) ** 2) ** case["tries"] - ANSWERED_MARGIN
     findings = (
         ask(

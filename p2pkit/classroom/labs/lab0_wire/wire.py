@@ -51,7 +51,8 @@ class Node(AsyncMethods):
     """The base of your class: a context, settings, peers, and a clock at 0."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.view: tuple[Address, ...] = ()
         self.clock = 0
 

@@ -86,7 +86,9 @@ def verifies_proof(subject: Subject, case: Case) -> Verdict:
     valid, forged, outside, alone = PROOF_HINTS
     tried: list[tuple[str, bool, tuple[bytes, int, list[bytes], bytes]]] = []
     for leaves, index, path, root in _proofs(case, case["leaves"]):
-        leaf, width, other = leaves[index], 2 ** len(path), leaves[index - 1]
+        leaf = leaves[index]
+        width = 2 ** len(path)
+        other = leaves[index - 1]
         tried += [
             (valid, True, (leaf, index, path, root)),
             (forged, False, (other, index, path, root)),
@@ -126,9 +128,11 @@ class BranchTester:
     """A node that follows a chain of three blocks, which spend coins 0, 1 and 2."""
 
     def __init__(self, subject: Subject, name: str, case: Case) -> None:
-        kind, self.rng = subject.protocol(name, wire.SPEC), seeded(case.seed, "blocks")
+        kind = subject.protocol(name, wire.SPEC)
+        self.rng = seeded(case.seed, "blocks")
         self.node = OneNode(kind, wire.Config(), neighbors=2, seed=case.seed)
-        self.unit, self.ids = self.rng.randint(2, 99), [wire.GENESIS]
+        self.unit = self.rng.randint(2, 99)
+        self.ids = [wire.GENESIS]
         spent = (10, 0, 11), (1,), (2,)  # coin 0 is neither first nor last in its block
         moved = [self.moves_tip(n, 2, *coins) for n, coins in enumerate(spent)]
         self.follows_chain = all(moved)
@@ -155,7 +159,8 @@ def _check_tip_choices(
 
     The first sequence tests the key idea of the exercise.
     """
-    findings, nodes = [], [BranchTester(subject, name, case) for _ in tried]
+    findings = []
+    nodes = [BranchTester(subject, name, case) for _ in tried]
     for one, (claim, offers, hint) in zip(nodes, tried, strict=True):
         right = ", ".join(["stays"] * (len(offers) - 1) + ["moves"])
         came = ", ".join("moves" if one.moves_tip(*x) else "stays" for x in offers)
@@ -232,7 +237,9 @@ DOUBLE_SPENT_COIN = 0
 
 def partitioned_scenario(case: Case, seed: int, round_s: float = 1.0) -> Scenario:
     """Return a scenario with two blocks per round, most mined during a partition."""
-    nodes, count, rng = case["nodes"], case["blocks"], seeded(seed, "mining")
+    nodes = case["nodes"]
+    count = case["blocks"]
+    rng = seeded(seed, "mining")
     # Work in distinct powers of two: no two branches tie, so all have to agree.
     works = rng.sample([2**power for power in range(count)], count)
     acts = []
@@ -334,7 +341,8 @@ def builds_locator(subject: Subject, case: Case) -> Verdict:
             break
     else:
         heights, is_sound = _locator(subject, top)
-    bands, least = Bands(((2.0, 1.0), (4.0, 0.5)), floor=0.0), top.bit_length()
+    bands = Bands(((2.0, 1.0), (4.0, 0.5)), floor=0.0)
+    least = top.bit_length()
     flaw = "" if is_sound else " that break this"
     finding = Finding(
         "from the tip down to 0, and no more blocks come needlessly than were undone",
@@ -372,7 +380,8 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Auditor`; the view shows who was paid, and blocks undone."""
     run = _play(subject, partitioned_scenario(case, case["seed"]))
-    branches, undone = _branches(run), dict.fromkeys(run.names, 0)
+    branches = _branches(run)
+    undone = dict.fromkeys(run.names, 0)
     shops = dict.fromkeys(run.names, "no shop")
     for name in run.names:
         run.label(name, "no shop paid", "gray", badge="0")

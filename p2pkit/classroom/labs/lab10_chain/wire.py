@@ -84,7 +84,8 @@ class Ledger(AsyncMethods):
     """Base class for your nodes: you add the fork choice and the double-spend test."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.view: tuple[Address, ...] = ()
         self.blocks: dict[bytes, Block] = {}  # by id, of all branches
         self.tip = GENESIS  # the id of the last block of the chain that we follow

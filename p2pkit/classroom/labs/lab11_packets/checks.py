@@ -16,9 +16,13 @@ from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.observe.capture.ring import validate_crafted
 from p2pkit.observe.capture.tap_merge import datagram
 
-ETHERNET, IP, UDP = 14, 20, 8  # header sizes in bytes
+# header sizes in bytes
+ETHERNET = 14
+IP = 20
+UDP = 8
 NO_SUM = bytes(2)  # a UDP checksum that the receiver does not verify
-VICTIM, ATTACKER = ("127.1.0.1", 7000), ("127.1.0.2", 7000)
+VICTIM = ("127.1.0.1", 7000)
+ATTACKER = ("127.1.0.2", 7000)
 HONEST = Query(0, 20, agent=b"kelp/2")  # as greedy as an honest client gets
 # Counts and agents of spoofed queries: the smallest, the greediest, an imitation of
 # each program, and one that is padded to a byte less than its response.
@@ -47,9 +51,11 @@ def _all_of(case: Case, *findings: Finding, events: tuple[str, ...] = ()) -> Ver
 @check("1.1", "Pex dissects and rebuilds messages", points=16, kind="one peer",
        names=("rewrite", "Pex"), counts=(0, 4, 20))  # fmt: skip
 def dissects(subject: Subject, case: Case) -> Verdict:
-    rng, findings = seeded(case.seed, "messages"), []
+    rng = seeded(case.seed, "messages")
+    findings = []
     for count in case["counts"]:
-        txid, agent = rng.randrange(TXIDS), rng.randbytes(count).hex().encode()
+        txid = rng.randrange(TXIDS)
+        agent = rng.randbytes(count).hex().encode()
         peers = tuple((f"192.0.2.{n}", rng.randrange(65_536)) for n in range(count))
         messages = Query(txid, count, rng.randbytes(8), agent), Peers(txid, peers)
         findings += [_rewritten(subject, one, count) for one in messages]
@@ -58,7 +64,8 @@ def dissects(subject: Subject, case: Case) -> Verdict:
 
 def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
     """Judge the fields that `Pex` reads from a message, then the bytes it builds."""
-    data, txid = CODEC.encode(message), message.txid ^ 1
+    data = CODEC.encode(message)
+    txid = message.txid ^ 1
     wanted = plain({"count": count} | asdict(message))
     fields, built = subject.call("rewrite", data, list(wanted), txid)
     what = f"{type(message).__name__} with count {count}"
@@ -76,18 +83,21 @@ def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
 def accounts(subject: Subject, case: Case) -> Verdict:
     run, frames = capture(attack(case["clients"], case.seed, forged=9, lasts_s=6.0))
     # Like a real capture, it begins in the middle of an exchange.
-    frames, seen = frames[1:], [one for one, _ in at_server(run)[1:]]
+    frames = frames[1:]
+    seen = [one for one, _ in at_server(run)[1:]]
     peers = ENTRY.size * sum(len(getattr(one.message, "peers", ())) for one in seen)
     wanted = {"ip": IP * len(seen), "udp": UDP * len(seen), "peers": peers}
     wanted["pex"] = sum(len(one.data) for one in seen) - peers
     wanted["ethernet"] = sum(map(len, frames)) - sum(wanted.values())
-    found, hint = subject.call("ledger", frames), "is a short frame all IP packet?"
+    found = subject.call("ledger", frames)
+    hint = "is a short frame all IP packet?"
     return _all_of(case, ask("all sums", found == wanted, str(wanted), found, hint))
 
 
 @check("3.1", "forge floods the victim", points=16, kind="one peer", names=("forge",))
 def amplifies(subject: Subject, case: Case) -> Verdict:
-    net, port = f"127.{1 + case.seed % 250}", 1024 + case.seed % 60_000
+    net = f"127.{1 + case.seed % 250}"
+    port = 1024 + case.seed % 60_000
     ends = (f"{net}.7.1", port), (f"{net}.9.1", port + 1)
     if not isinstance(data := subject.call("forge", *ends), bytes | bytearray):
         reason = f"forge returned {type(data).__name__}: return bytes(packet)"
@@ -116,7 +126,8 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
 @check("4.1", "find_victims names the victims of spoofing, and nobody else", points=18,
        kind="lossy", names=("find_victims",), loss=0.1, step=7_919)  # fmt: skip
 def detects(subject: Subject, case: Case) -> Verdict:
-    findings, sizes = [], {x: case[x] for x in ("clients", "loss", "step")}
+    findings = []
+    sizes = {x: case[x] for x in ("clients", "loss", "step")}
     for seed, (name, changes) in enumerate(CAPTURES.items(), case.seed):
         scenario = attack(seed=seed, **sizes | changes)
         wanted = sorted({scenario.address(act.node)[0] for act in scenario.acts})
@@ -130,7 +141,8 @@ def detects(subject: Subject, case: Case) -> Verdict:
 def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     """Send the query after `last` amid `flood` spoofed ones; return it if served."""
     node.wait(0.13)  # an honest client asks up to eight times per second
-    query, spoofed = replace(last, txid=last.txid + 1), range(TXIDS - flood, TXIDS)
+    query = replace(last, txid=last.txid + 1)
+    spoofed = range(TXIDS - flood, TXIDS)
     said: list[Any] = []
     for _ in range(2):
         queries = [*(Query(txid, 1) for txid in spoofed), query]
@@ -158,9 +170,11 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
 
 def _warm_up(node: OneNode, cookie: str) -> tuple[Query, Query, Query]:
     """Poll a node; return the victim's first and last query and the attacker's last."""
-    first, own = _poll(node, VICTIM, HONEST), _poll(node, ATTACKER, HONEST)
+    first = _poll(node, VICTIM, HONEST)
+    own = _poll(node, ATTACKER, HONEST)
     last = replace(HONEST, txid=TXIDS // 2)  # the victim restarts
-    for pause_s in [0.87] * 600 if cookie == "ten minutes old" else [0.0] * 24:
+    pauses_s = [0.87] * 600 if cookie == "ten minutes old" else [0.0] * 24
+    for pause_s in pauses_s:
         node.wait(pause_s)
         last = _poll(node, VICTIM, last)
         if cookie.endswith("own"):  # or a short lifetime would hide a weak cookie
@@ -173,7 +187,8 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
     sent = back = 0
     copies = [replace(one, count=n, agent=x) for n, x in _SHAPES for one in queries]
     for query in queries + copies:
-        said, sent = node.hear(VICTIM, query) + node.wait(1.0), len(CODEC.encode(query))
+        said = node.hear(VICTIM, query) + node.wait(1.0)
+        sent = len(CODEC.encode(query))
         if (back := sum(len(CODEC.encode(one.message)) for one in said)) > sent:
             break
     hint = "what can only an address's owner know?"
@@ -225,7 +240,8 @@ def is_cheap(subject: Subject, case: Case) -> Verdict:
         seen[one.peer].setdefault(one.message.txid, []).append(type(one.message))
     # The solution reaches 96% to 99% in 100 runs with 10% loss.
     least = min(fmean(x == [Query, Peers] for x in seen[y].values()) for y in seen)
-    claim, hint = "queries get peers and no Retry", "how long is a cookie valid?"
+    claim = "queries get peers and no Retry"
+    hint = "how long is a cookie valid?"
     finding = ask(claim, least >= 0.85, "85% for each client", f"{least:.0%}", hint)
     return _all_of(case, finding, events=run.last_events())
 
@@ -234,7 +250,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     """Repeat the attack of the student's own capture against their `Guarded`."""
     scenario = attack(case["clients"], case["seed"])
     run = play_whole(subject.protocol("Guarded", SPEC), scenario)
-    server, victim = run.names[0], run.names[scenario.acts[0].node]
+    server = run.names[0]
+    victim = run.names[scenario.acts[0].node]
     run.roles = dict.fromkeys(run.names, "client")
     run.roles |= {server: "server", victim: "victim"}
     for one, is_forged in at_server(run):
@@ -253,5 +270,6 @@ def asked_for(subject: Subject, case: Case) -> Verdict:
     victim = run.names[run.scenario.acts[0].node]
     real = [x for x, fake in at_server(run) if x.peer == victim and not fake]
     truth = sum(ETHERNET + IP + UDP + len(x.data) for x in real if x.way == "sent")
-    answer, hint = number_of(subject, "answer_1"), "which queries are its own?"
+    answer = number_of(subject, "answer_1")
+    hint = "which queries are its own?"
     return _all_of(case, ask("`answer_1`", answer == truth, "bytes", answer, hint))

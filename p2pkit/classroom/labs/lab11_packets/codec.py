@@ -8,8 +8,13 @@ from p2pkit.classroom.labs.lab11_packets.wire import NO_COOKIE, Peers, Query, Re
 from p2pkit.core import RemoteProtocolError, Settings
 from p2pkit.harness import ProtocolSpec
 
-HEADER, ENTRY = struct.Struct("<2sH8sBB"), struct.Struct("!4sH")
-MAGIC, QUERY, PEERS, RETRY, MAX_COUNT = b"\xd1\x5c", 0xA1, 0xB2, 0xC3, 93
+HEADER = struct.Struct("<2sH8sBB")
+ENTRY = struct.Struct("!4sH")
+MAGIC = b"\xd1\x5c"
+QUERY = 0xA1
+PEERS = 0xB2
+RETRY = 0xC3
+MAX_COUNT = 93
 
 
 class PexCodec:
@@ -20,15 +25,19 @@ class PexCodec:
     def encode(self, message: Any) -> bytes:
         """Return the bytes of a message."""
         cookie = getattr(message, "cookie", NO_COOKIE)
-        kind, count, body = RETRY, 0, b""
+        kind = RETRY
+        count = 0
+        body = b""
         if len(cookie) != len(NO_COOKIE):
             reason = f"a cookie has 8 bytes, not {len(cookie)}"
             raise ValueError(reason)
         if isinstance(message, Query):
-            kind, count = QUERY, message.count
+            kind = QUERY
+            count = message.count
             body = bytes([len(message.agent)]) + message.agent
         elif isinstance(message, Peers):
-            kind, count = PEERS, len(message.peers)
+            kind = PEERS
+            count = len(message.peers)
             body = b"".join(ENTRY.pack(inet_aton(a), b) for a, b in message.peers)
         return HEADER.pack(MAGIC, message.txid, cookie, kind, count) + body
 
@@ -37,7 +46,8 @@ class PexCodec:
         reason = "missing or truncated PEX header"
         if data.startswith(MAGIC) and len(data) >= HEADER.size:
             _, txid, cookie, kind, count = HEADER.unpack_from(data)
-            body, size = data[HEADER.size :], len(data) - HEADER.size
+            body = data[HEADER.size :]
+            size = len(data) - HEADER.size
             reason = "body does not match the header"
             if kind == QUERY and count > MAX_COUNT:
                 reason = "too many peers requested"

@@ -13,7 +13,11 @@ from p2pkit.harness.scenarios.message_journal import Entry
 from p2pkit.harness.scenarios.student_protocol import examined
 from p2pkit.observe.capture.tap_merge import datagram
 
-CRAWLER, RESTARTED, CRAWL_COUNT, MIN_FRAME_BYTES, KILL_S = 1, 2, 20, 60, 3.0
+CRAWLER = 1
+RESTARTED = 2
+CRAWL_COUNT = 20
+MIN_FRAME_BYTES = 60
+KILL_S = 3.0
 
 OFFSETS = range(2_000, TXIDS - 2_000)
 """Distances of a forged txid from the victim's first, so that it equals no real one."""
@@ -30,9 +34,12 @@ class Client(Node):
             # A restarted node draws the same numbers again, and so its old txids.
             self._txid = (self._txid + ctx.rng.choice(OFFSETS)) % TXIDS
         # Rates differ, so that a few more queries do not give a victim away.
-        self._first_txid, self.period_s = self._txid, ctx.rng.uniform(0.4, 1.2)
+        self._first_txid = self._txid
+        self.period_s = ctx.rng.uniform(0.4, 1.2)
         if ctx.me.id == CRAWLER:  # asks for as much as a flood does, and as often
-            self._count, self._agent, self.period_s = CRAWL_COUNT, b"", 0.25
+            self._count = CRAWL_COUNT
+            self._agent = b""
+            self.period_s = 0.25
 
     def spoof(self, place: int, mimics: bool) -> int:
         """Send a forged query, which `mimics` the real ones or not; return its txid."""
@@ -52,7 +59,9 @@ def attack(
     mimics: bool = False, loss: float = 0.0, lasts_s: float = 15.0,
 ) -> Scenario:  # fmt: skip
     """Return a scenario with `forged` queries per victim, their txids `step` apart."""
-    rng, acts, nodes = seeded(seed, "attack"), [], range(1, clients + 1)
+    rng = seeded(seed, "attack")
+    acts = []
+    nodes = range(1, clients + 1)
     for victim in rng.sample(nodes[RESTARTED:], victims):
         first = rng.randrange(TXIDS)
         for n in range(forged):
@@ -60,7 +69,8 @@ def attack(
             acts.append(Act(at_s, victim, "spoof", (first + n * step, mimics)))
     fates = [Fate(KILL_S, RESTARTED, "kill"), Fate(KILL_S + 1, RESTARTED, "start")]
     if not victims:  # a restart that neither its time nor a wraparound gives away
-        at_s, node = lasts_s * rng.uniform(0.55, 0.75), rng.choice(nodes[RESTARTED:])
+        at_s = lasts_s * rng.uniform(0.55, 0.75)
+        node = rng.choice(nodes[RESTARTED:])
         fates += Fate(at_s, node, "kill"), Fate(at_s + 1, node, "start")
     client = examined(Client, replace(codec.SPEC, verbs=("spoof",)))
     return Scenario(
@@ -80,7 +90,8 @@ def attack(
 
 def at_server(run: Run) -> list[tuple[Entry, bool]]:
     """Return the messages of node 0, each with whether a forged query caused it."""
-    names, acts = run.names, run.scenario.acts
+    names = run.names
+    acts = run.scenario.acts
     forged = {(names[acts[n].node], txid) for n, txid in run.results.items()}
     seen = (x for x in run.journal.entries if x.node == names[0] and x.way != "lost")
     return [(one, (one.peer, one.message.txid) in forged) for one in seen]
@@ -88,7 +99,8 @@ def at_server(run: Run) -> list[tuple[Entry, bool]]:
 
 def capture(scenario: Scenario) -> tuple[Run, list[bytes]]:
     """Run a scenario with a server that answers everyone; also return its frames."""
-    run, frames = play_whole(runnable(Node), scenario), []
+    run = play_whole(runnable(Node), scenario)
+    frames = []
     for one, _ in at_server(run):
         ends = scenario.address(0), scenario.address(run.names.index(one.peer))
         frame = datagram(*(ends if one.way == "sent" else ends[::-1]), one.data, 0)

@@ -6,7 +6,8 @@ from typing import Any
 from p2pkit.core import Address, Context, Message, Rng, Settings
 from p2pkit.core.async_methods import AsyncMethods
 
-TXIDS, NO_COOKIE = 1 << 16, bytes(8)
+TXIDS = 1 << 16
+NO_COOKIE = bytes(8)
 AGENTS = b"otter/1.4", b"heron/0.12.3", b"kelp/2"
 
 
@@ -37,9 +38,12 @@ class Node(AsyncMethods):
     """A node that answers queries, and polls its first contact about once a second."""
 
     def __init__(self, ctx: Context, config: Settings) -> None:
-        self.ctx, self.period_s = ctx, 1.0
-        self._txid, self._cookie = ctx.rng.randrange(TXIDS), NO_COOKIE
-        self._count, self._agent = ctx.rng.randint(2, 6), ctx.rng.choice(AGENTS)
+        self.ctx = ctx
+        self.period_s = 1.0
+        self._txid = ctx.rng.randrange(TXIDS)
+        self._cookie = NO_COOKIE
+        self._count = ctx.rng.randint(2, 6)
+        self._agent = ctx.rng.choice(AGENTS)
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Start polling, unless this is the first node."""

@@ -99,10 +99,14 @@ def _is_in_causal_order(log: list[int], causes: _Causes) -> bool:
 
 
 def _property(subject: Subject, case: Case) -> Verdict:
-    rng, family, wrong = seeded(case.seed), case["family"], ""
-    protocol, span_s = PROTOCOLS[family], {"store": 0.45, "broadcast": 0.09}[family]
+    rng = seeded(case.seed)
+    family = case["family"]
+    wrong = ""
+    protocol = PROTOCOLS[family]
+    span_s = {"store": 0.45, "broadcast": 0.09}[family]
     for _ in range(30):
-        verbs, nodes = protocol.spec.verbs * 6, rng.sample(range(NODES), 3)
+        verbs = protocol.spec.verbs * 6
+        nodes = rng.sample(range(NODES), 3)
         plan = [(verb, rng.uniform(0, span_s), rng.choice(nodes)) for verb in verbs]
         if family == "store":  # as in most plans, a write begins with the run
             first = min(step for step in plan if step[0] == "write")
@@ -119,13 +123,15 @@ def _property(subject: Subject, case: Case) -> Verdict:
 
 def _bugs(subject: Subject, case: Case) -> Verdict:
     """Pay only for alarms at real violations, so recognizing a system gains nothing."""
-    suite, findings = subject.call(f"{(family := case['family'])}_plans"), []
+    suite = subject.call(f"{(family := case['family'])}_plans")
+    findings = []
     if not isinstance(suite, list) or len(suite) > MAX_PLANS:
         reason = f"expected a list of at most {MAX_PLANS} plans, not {suite!r:.60}"
         raise LabError(reason)
     scenarios = [scenario_of(plan, family, case.seed, case["steps"]) for plan in suite]
     for name, config in lineup(family, case["seed"]).items():
-        caught, missed = "", "no alarm"
+        caught = ""
+        missed = "no alarm"
         for number, scenario in enumerate(scenarios):
             run = play_whole(PROTOCOLS[family], scenario.but(config=config))
             seen, is_kept = _observe(run, family)
@@ -146,7 +152,8 @@ def _hostile(seed: int, loss: float) -> Scenario:
     """Cut off `b` before it writes, a writer in mid-write, a reader, and then `c`."""
     rng = seeded(seed)
     a, b, c, reader, writer = nodes = rng.sample(range(NODES), NODES)
-    t, verbs = rng.uniform(1, 2), ("write", "read", "read") * 6
+    t = rng.uniform(1, 2)
+    verbs = ("write", "read", "read") * 6
     plan = [(verb, rng.uniform(0, t / 2), rng.choice(nodes)) for verb in verbs]
     plan += [("write", t, writer), ("read", t + 0.3, reader), ("read", t + 0.4, a)]
     plan += [("write", t / 2 + 0.1, b), ("read", t - 0.1, c), ("read", t + 1, b)]
@@ -195,12 +202,15 @@ def _stranded(seed: int) -> Scenario:
 
 
 def _repair(subject: Subject, case: Case) -> Verdict:
-    repaired, verdict = subject.protocol("Repaired", SPEC), Verdict()
+    repaired = subject.protocol("Repaired", SPEC)
+    verdict = Verdict()
     for n in range(310):
-        seed, loss = case.seed + n, 0.2 * (n % 2)
+        seed = case.seed + n
+        loss = 0.2 * (n % 2)
         lossless = _split if n < 300 else _stranded
         run = play_whole(repaired, _hostile(seed, loss) if n < 10 else lossless(seed))
-        history, majority = history_of(run), run.scenario.cuts[-1].groups[-1]
+        history = history_of(run)
+        majority = run.scenario.cuts[-1].groups[-1]
         stuck = [str(x) for x in history if x.outcome != "ok" and x.node in majority]
         found = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
         safe = ask("linearizability", bool(found), "holds", found.detail or "holds")
@@ -211,11 +221,13 @@ def _repair(subject: Subject, case: Case) -> Verdict:
 
 
 def _cost(subject: Subject, case: Case) -> Verdict:
-    rng, verbs = seeded(case.seed), ("write", "read", "read", "read") * 5
+    rng = seeded(case.seed)
+    verbs = ("write", "read", "read", "read") * 5
     plan = [(verb, 0.2 * at, rng.randrange(NODES)) for at, verb in enumerate(verbs)]
     scenario = scenario_of(plan, "store", case.seed)
     run = play_whole(subject.protocol("Repaired", SPEC), scenario)
-    sent, most = run.journal.count("sent"), 25 * 2 * NODES  # 25 round trips to all
+    sent = run.journal.count("sent")
+    most = 25 * 2 * NODES  # 25 round trips to all
     claim = "without faults, 5 writes and 15 reads cost no more than with Store"
     return verdict_on(run, [ask(claim, sent <= most, f"at most {most} messages", sent)])
 
@@ -234,7 +246,8 @@ def own_run(subject: Subject, case: Case) -> Run:
 
 def _answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
-    (node,), replies = run.scenario.cuts[-1].groups[1], run.journal.of("sent", Reply)
+    (node,) = run.scenario.cuts[-1].groups[1]
+    replies = run.journal.of("sent", Reply)
     held = [x.message.version[1] for x in replies if x.node == run.names[node]][-1]
     took_s = max(x.ended_s - x.began_s for x in history_of(run) if x.outcome == "ok")
     truths = {"answer_1": (node, 0), "answer_2": (held, 0), "answer_3": (took_s, 0.002)}

@@ -11,7 +11,9 @@ from p2pkit.core import LabError
 from p2pkit.faults import Link, Uniform
 from p2pkit.harness import Act, Call, Cut, Run, Scenario, plain, play_whole
 
-MAX_STEPS, MAX_S, SETTLE_S = 50, 8.0, 2.0
+MAX_STEPS = 50
+MAX_S = 8.0
+SETTLE_S = 2.0
 CALM = Scenario(NODES, 0, Config(), link=Link(latency=Uniform(0.01, 0.02)))
 Time = Annotated[float, Meta(ge=0.0, le=MAX_S)]
 Node = Annotated[int, Meta(ge=0, lt=NODES)]

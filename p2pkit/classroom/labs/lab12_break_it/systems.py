@@ -57,12 +57,17 @@ class _Broadcast:
     """Causal broadcast: a push to all peers, and anti-entropy with each in turn."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.bug, self.limit = ctx, config.bug, config.limit
-        self.seen, self.log = list[int](), list[int]()
-        self.buffer, self.waiting = list[Post](), list[Post]()
+        self.ctx = ctx
+        self.bug = config.bug
+        self.limit = config.limit
+        self.seen = list[int]()
+        self.log = list[int]()
+        self.buffer = list[Post]()
+        self.waiting = list[Post]()
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        self.peers, self.heard_s = list(contacts), dict.fromkeys(contacts, 0.0)
+        self.peers = list(contacts)
+        self.heard_s = dict.fromkeys(contacts, 0.0)
         self.ctx.after(self.ctx.rng.random() * REPAIR_S, self._repair)
 
     def broadcast(self, value: int) -> None:
@@ -105,7 +110,8 @@ class _Broadcast:
 
 
 def _spec(verbs: tuple[str, ...], *messages: type[Message]) -> ProtocolSpec:
-    verbs, codec = (*verbs, "restart"), MsgpackCodec(*messages)
+    verbs = (*verbs, "restart")
+    codec = MsgpackCodec(*messages)
     return ProtocolSpec(codec, Config, verbs, (wire.Finished,), messages)
 
 
@@ -118,7 +124,8 @@ PROTOCOLS = {
 
 def lineup(family: str, seed: int) -> dict[str, Config]:
     """Return the settings of a student's systems by name: four faulty, two correct."""
-    rng, systems = seeded(seed, family), [Config(), Config(quorum=4)]
+    rng = seeded(seed, family)
+    systems = [Config(), Config(quorum=4)]
     for bug in rng.sample(BUGS[family], 4):
         quorum = 2 if bug == "small quorum" else 3
         systems.append(Config(quorum=quorum, bug=bug, limit=rng.randint(6, 7)))

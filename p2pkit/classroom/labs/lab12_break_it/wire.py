@@ -6,7 +6,8 @@ from typing import Any
 from p2pkit.core import Address, Context, Event, Message, Rng, Settings
 from p2pkit.core.async_methods import AsyncMethods
 
-NODES, RETRY_S = 5, 0.25
+NODES = 5
+RETRY_S = 0.25
 Version = tuple[int, int]  # a counter, and the value, which breaks ties
 Callback = Callable[[list[Version]], None]
 
@@ -44,8 +45,10 @@ class Store(AsyncMethods):
     """One of five replicas of a register; it also serves clients' calls."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
-        self.version, self.requests = (0, 0), 0  # on disk
+        self.ctx = ctx
+        self.config = config
+        self.version = (0, 0)  # on disk
+        self.requests = 0  # on disk
         self.pending: dict[int, tuple[dict[Address, Version], Callback]] = {}
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:

@@ -50,8 +50,10 @@ def _differs(found: Iterable[str] | None, nodes: Iterable[Any]) -> str:
     """Describe how a result differs from the addresses of some nodes, in any order."""
     if found is None:
         return "no result in time"
-    wanted, got = Counter(map(where, nodes)), Counter(found)
-    missing, extra = list(wanted - got)[:3], list(got - wanted)[:3]
+    wanted = Counter(map(where, nodes))
+    got = Counter(found)
+    missing = list(wanted - got)[:3]
+    extra = list(got - wanted)[:3]
     return "" if got == wanted else f"missing: {missing}, not expected: {extra}"
 
 
@@ -78,7 +80,8 @@ def _token(client: KrpcPeer, key: bytes) -> Any:
 
 def _introduce(bed: Testbed) -> list[Any]:
     """Let the node ping all peers; return the first K of each bucket's range."""
-    sizes, kept = Counter[int](), []
+    sizes = Counter[int]()
+    kept = []
     for peer in bed.peers:
         sizes[bucket := (peer.me.id ^ bed.node.me.id).bit_length()] += 1
         kept += [peer] if sizes[bucket] <= K else []
@@ -90,7 +93,9 @@ def _introduce(bed: Testbed) -> list[Any]:
 def converts(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed)
     # Programs get the number as JSON, which many languages read as a double.
-    a, b, number = rng.randbytes(20), rng.randbytes(130), rng.getrandbits(52)
+    a = rng.randbytes(20)
+    b = rng.randbytes(130)
+    number = rng.getrandbits(52)
     nested = {b"z": [a, [number, {}]], b"\xff": b"e", b"a": {b"i1e": b"3:"}, b"Z": 0}
     values: list[Any] = [0, number, -number, b"", a, b, [], {}, [b"le", -1], nested]
 
@@ -132,7 +137,8 @@ def keeps_buckets(subject: Subject, case: Case) -> Verdict:
 @stage("4.1", "The node answers find_node with good nodes", points=6, size=40)
 def answers_find_node(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case)
-    kept, own = _introduce(bed), bed.node.me.id
+    kept = _introduce(bed)
+    own = bed.node.me.id
     closest = partial(_misnamed, bed, b"find_node", kept)
     keys = bed.key(), bed.key(), own ^ 1 << 159, own ^ 1 << 156
     findings = [_rule("the response has the eight closest nodes", closest, *keys)]
@@ -142,7 +148,8 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     bed.wait(5.0)
     kept.append(new.ctx)
     findings.append(_rule("a node that sent a query becomes good", closest, own))
-    claim, heard = "pings with a node that pings back come to an end", len(new.inbox)
+    claim = "pings with a node that pings back come to an end"
+    heard = len(new.inbox)
     findings.append(ask(claim, heard <= 20, "at most 20 datagrams in 5 s", heard))
     findings += _conform(bed, "never responds", "missing argument")
     return verdict_on(bed.run, essential(findings, 0))
@@ -154,9 +161,12 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
     ended = [bed.command("join", bed.puppet()), bed.command(f"find_node {1:040x}")]
     ended.append(bed.command("join", bed.peers[0]))
     bed = Testbed(subject, case, is_joined=True)
-    me, keys, exact = bed.node.me, [bed.key() for _ in range(20)], 0
+    me = bed.node.me
+    keys = [bed.key() for _ in range(20)]
+    exact = 0
     near = {*map(where, bed.closest(me.id))} & {*(bed.command("table") or ())}
-    results, sent = bed.commands(f"find_node {key:040x}" for key in keys), bed.sent()
+    results = bed.commands(f"find_node {key:040x}" for key in keys)
+    sent = bed.sent()
     for key, result in zip(keys, results, strict=True):
         asked = {one.peer for one in sent if key_of(one.message) == key}
         is_walk = {one.name for one in bed.closest(key)} <= asked and len(asked) <= 40
@@ -184,11 +194,13 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
        minute_s=1.0)  # fmt: skip
 def checks_tokens(subject: Subject, case: Case) -> Verdict:
     # A forger can run the same code with the same id, address and clock.
-    twin, forged = Testbed(subject, case, variant="twin"), b""
+    twin = Testbed(subject, case, variant="twin")
+    forged = b""
     with suppress(Deviation, RequestTimeout):  # the other rules report it
         forged = _token(twin.client(), bytes(20))
     bed = Testbed(subject, case)
-    owner, step_s = bed.client(), bed.config.minute_s / 2
+    owner = bed.client()
+    step_s = bed.config.minute_s / 2
 
     def forge() -> None:
         _token(owner, key := bytes(20))
@@ -206,7 +218,8 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         return "" if peers == [(owner.line.host, x) for x in ports] else str(peers)
 
     def keeps_all() -> str:
-        clients, keys = (owner, bed.client()), [bed.key().to_bytes(20) for _ in "ab"]
+        clients = (owner, bed.client())
+        keys = [bed.key().to_bytes(20) for _ in "ab"]
         for key, one in product(keys, clients):
             given = {"info_hash": key, "port": 9, "token": _token(one, key)}
             one.reply(b"announce_peer", implied_port=0, **given)
@@ -216,7 +229,9 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
 
     def use(steps: int, expect: Callable[..., object], *code: int) -> None:
         # A token's lifetime depends on when it was given, so try many moments.
-        key, start_s, given = bed.key().to_bytes(20), bed.sim.now(), []
+        key = bed.key().to_bytes(20)
+        start_s = bed.sim.now()
+        given = []
         for step in range(steps + 12):
             bed.wait(start_s + step * step_s - bed.sim.now())
             given.append((client := bed.client(), _token(client, key)))
@@ -247,7 +262,8 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
 @stage("6.2", "The node announces and finds peers", points=7, needs=("5.1",), size=100)
 def announces(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
-    found, keys = bed.count_found(bed.publish(10)), [bed.key() for _ in range(10)]
+    found = bed.count_found(bed.publish(10))
+    keys = [bed.key() for _ in range(10)]
     peer = bed.node.me.address[0], bed.rng.randrange(1024, 65536)
     ended = bed.commands(f"announce {key:040x} {peer[1]}" for key in keys).count([])
     bed.wait(1.0)
@@ -274,9 +290,11 @@ def announces(subject: Subject, case: Case) -> Verdict:
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
     deaf = bed.puppet(lambda it, query: len(it.inbox) > 2 and it.respond(query))
-    pinged, published = bed.command("ping", deaf), bed.publish(20)
+    pinged = bed.command("ping", deaf)
+    published = bed.publish(20)
     bed.disrupt(crashed := bed.rng.sample(bed.peers, case["crashes"]), loss=0.2)
-    found, dead = bed.count_found(published), {*map(where, crashed)}
+    found = bed.count_found(published)
+    dead = {*map(where, crashed)}
     results = bed.commands(f"find_node {one.me.id:040x}" for one in crashed[:10])
     live = sum(dead.isdisjoint(one) for one in results if one)
     findings = [
@@ -293,7 +311,8 @@ def evicts(subject: Subject, case: Case) -> Verdict:
     known = bed.command("table") or []
     bed.disrupt(crashed := [one for one in bed.peers if where(one) in known][::2])
     bed.wait(50 * bed.config.minute_s)
-    sent, client = len(bed.sent()), bed.client()
+    sent = len(bed.sent())
+    client = bed.client()
 
     def only_live() -> str:
         given = {x for peer in bed.peers for x in _contacts(client, peer.me.id)}
@@ -310,7 +329,8 @@ def evicts(subject: Subject, case: Case) -> Verdict:
 
 
 def _malformed_queries(bed: Testbed) -> str:
-    client, key = bed.client(), bed.key().to_bytes(20)
+    client = bed.client()
+    key = bed.key().to_bytes(20)
     methods: Any = {b"ping": {}, b"find_node": {"target": key}}
     methods[b"get_peers"] = torrent = {"info_hash": key}
     methods[b"announce_peer"] = torrent | {"port": 7001, "token": _token(client, key)}
@@ -335,7 +355,8 @@ def _forged_responses(bed: Testbed) -> object:
         forger.respond(query)
         puppet.respond(query)
 
-    forger, live = bed.puppet(), bed.puppet(race)
+    forger = bed.puppet()
+    live = bed.puppet(race)
     silent = bed.puppet(lambda _, query: forger.respond(query))
     forger.send(krpc.write(Error(b"aa", 201, "unsolicited")))
     if bed.command("ping", live) != [where(live)]:
@@ -363,7 +384,8 @@ def _malformed_responses(bed: Testbed) -> str:
     for key, change in zip(published, changes, strict=True):
         puppet = bed.puppet(partial(respond, change), key ^ 1)
         bed.closest(key)[0].protocol.peers.table.on_response(puppet.ctx.me, 0.0)
-        pinged, table = bed.command("ping", puppet), bed.command("table") or ()
+        pinged = bed.command("ping", puppet)
+        table = bed.command("table") or ()
         is_known = change in false_ids and where(puppet) in table
         if is_known or (change in false_ids[1:] and pinged):
             return f"{'`table`' if is_known else '`ping`'} gives a node with {change}"
@@ -376,7 +398,9 @@ def _malformed_responses(bed: Testbed) -> str:
 
 
 def _endless(verb: str, size: int, bed: Testbed) -> str:
-    key, steps, start = bed.node.me.id ^ 1 << 120, count(), 1 << 100
+    key = bed.node.me.id ^ 1 << 120
+    steps = count()
+    start = 1 << 100
 
     def lead_on(liar: Any, query: Any) -> None:
         step = next(steps) if key_of(query) == key else 0
@@ -418,8 +442,10 @@ REFERENCE_BYTES = 1500
 
 def _serve(subject: Subject, case: Case) -> tuple[Testbed, dict[int, str], int]:
     """Look up torrents under faults; return them too, and how many were found."""
-    bed, size = Testbed(subject, case, is_joined=True), case["size"]
-    published, crashes = bed.publish(LOOKUPS), bed.rng.randint(size // 20, size // 8)
+    bed = Testbed(subject, case, is_joined=True)
+    size = case["size"]
+    published = bed.publish(LOOKUPS)
+    crashes = bed.rng.randint(size // 20, size // 8)
     bed.disrupt(bed.rng.sample(bed.peers, crashes), loss=0.05)
     return bed, published, bed.count_found(published)
 
@@ -444,7 +470,8 @@ def spends_little(subject: Subject, case: Case) -> Verdict:
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the last stage in a smaller network, with the student's seed."""
     bed, published, _ = _serve(subject, Case(case.parameters, case["seed"]))
-    run, key = bed.run, [*published][-1]
+    run = bed.run
+    key = [*published][-1]
     run.roles[bed.node.name] = "your node"
     run.label(bed.node.name, "runs the lookups", "orange")
     for one in bed.peers:

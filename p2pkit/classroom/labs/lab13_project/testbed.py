@@ -20,7 +20,10 @@ from p2pkit.protocols.kademlia import Kademlia, krpc
 from p2pkit.protocols.kademlia.messages import Query, Reply
 from p2pkit.sim import Simulation
 
-K, LATENCY_S, COMMAND_TIMEOUT_S, MAX_MESSAGES = 8, 0.02, 20.0, 30_000
+K = 8
+LATENCY_S = 0.02
+COMMAND_TIMEOUT_S = 20.0
+MAX_MESSAGES = 30_000
 
 
 def parse(data: bytes) -> Any:
@@ -94,11 +97,13 @@ class Testbed:
     def __init__(
         self, subject: Subject, case: Case, is_joined: bool = False, variant: str = ""
     ) -> None:
-        protocol, size = subject.protocol("Hosted", SPEC), case["size"]
+        protocol = subject.protocol("Hosted", SPEC)
+        size = case["size"]
         # The notebook's bridge to a real program chooses a port that is free.
         self._port = getattr(getattr(protocol, "inside", None), "port", 6881)
         self.config = Config(minute_s=case.given.get("minute_s", 60.0))
-        self.rng, self._numbers = seeded(case.seed, "testbed"), count(1)
+        self.rng = seeded(case.seed, "testbed")
+        self._numbers = count(1)
         self._results: dict[str, list[str]] = {}  # by the number of the command
         # The node can see the simulation's seed, which must not reveal the case's.
         seed = seed_of(case.seed, f"network{variant}")
@@ -116,7 +121,8 @@ class Testbed:
 
     def add(self, protocol: Any, node_id: int = 0, config: Any = None) -> Any:
         """Start a node on a /24 of its own, by default with a random id."""
-        number, node_id = len(self.run.nodes), node_id or self.key()
+        number = len(self.run.nodes)
+        node_id = node_id or self.key()
         at = f"127.13.{number}.1", self._port
         self.journal.names[at] = name = self.run.scenario.name(number)
         node = self.sim.add(name, protocol, at, config=config, node_id=node_id)
@@ -126,7 +132,9 @@ class Testbed:
     def puppet(self, script: Any = None, node_id: int = 0) -> Any:
         """Start a `Puppet`, which answers no query unless it has a script."""
         puppet = self.add(Puppet, node_id).protocol
-        puppet.testbed, puppet.inbox, puppet.script = self, deque(), script
+        puppet.testbed = self
+        puppet.inbox = deque()
+        puppet.script = script
         return puppet
 
     def trail(self, key: int, *peers: Address, spread: bool = False) -> list[Any]:
@@ -186,10 +194,12 @@ class Testbed:
 
     def publish(self, torrents: int) -> dict[int, str]:
         """Let random peers announce torrents; return each infohash with its peer."""
-        published, operations = {}, []
+        published = {}
+        operations = []
         self.sim.tap = None  # the view is about the student's node
         for peer in self.rng.choices(self.peers, k=torrents):
-            key, port = self.key(), self.rng.randrange(1024, 65536)
+            key = self.key()
+            port = self.rng.randrange(1024, 65536)
             operations.append(peer.protocol.announce(key, port))
             published[key] = format_address((peer.me.address[0], port))
         self.wait(COMMAND_TIMEOUT_S, lambda: all(one.done for one in operations))

@@ -7,7 +7,12 @@ from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import Act, Scenario, Subject, play_whole
 
-NODES, DEGREE, RUMORS, LOSS, DURATION_S, SEED = 40, 6, 10, 0.1, 10.0, 1
+NODES = 40
+DEGREE = 6
+RUMORS = 10
+LOSS = 0.1
+DURATION_S = 10.0
+SEED = 1
 
 
 def messages_per_node(subject: Subject) -> float:

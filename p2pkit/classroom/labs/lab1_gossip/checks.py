@@ -51,7 +51,8 @@ from p2pkit.harness import (
 
 # Checks 1.1 to 1.4: infect and die.
 
-RUMOR, RUMOR_2 = b"storm from the west", b"ice on the river"
+RUMOR = b"storm from the west"
+RUMOR_2 = b"ice on the river"
 
 NEIGHBORS = 8
 
@@ -71,7 +72,8 @@ TOO_MANY_REACHED = (
     points=7, kind="one peer", names=("Push",),
 )  # fmt: skip
 def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
-    push, fanout = subject.protocol("Push", SPEC), case["fanout"]
+    push = subject.protocol("Push", SPEC)
+    fanout = case["fanout"]
     node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
     sent = node.hear(0, Tell(RUMOR, 4))
     tells = [one for one in sent if isinstance(one.message, Tell)]
@@ -163,7 +165,8 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
 def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
     runs = play_each(subject.protocol("Push", SPEC), case, _push_scenario)
     shares = [len(informed(run)) / case["nodes"] for run in runs]
-    mean, theory = fmean(shares), expected_coverage(case["fanout"])
+    mean = fmean(shares)
+    theory = expected_coverage(case["fanout"])
     margin = margin_for(case["fanout"], case["nodes"], len(runs))
     honest = [_knows_is_correct(run) for run in runs if len(informed(run)) > 1]
     findings = (
@@ -245,7 +248,8 @@ def _push_scenario(case: Case, seed: int) -> Scenario:
 
 
 def _knows_is_correct(run: Run) -> bool:
-    heard, rumor = informed(run), rumor_id(RUMOR)
+    heard = informed(run)
+    rumor = rumor_id(RUMOR)
     return all(
         run.ask(number, "knows", rumor) is (run.scenario.name(number) in heard)
         for number in range(run.scenario.nodes)
@@ -257,7 +261,8 @@ def _is_random(push: type, case: Case) -> Finding:
 
     With this many tries, a correct solution misses one with probability 1e-4.
     """
-    chosen, left_out = set(), max(0.01, 1 - case["fanout"] / NEIGHBORS)
+    chosen = set()
+    left_out = max(0.01, 1 - case["fanout"] / NEIGHBORS)
     tries = ceil(log(1e-4 / NEIGHBORS) / log(left_out))
     for seed in seeds_of(case.seed, tries):
         node = OneNode(push, config_of(case), NEIGHBORS, seed)
@@ -321,7 +326,8 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     rounds = _run_rounds(node, case, ROUNDS)
     tells = [one for one in rounds if one.message == Tell(RUMOR, 3)]
     again = node.hear(3, Tell(RUMOR, 9))
-    peers, known = {one.to for one in tells}, Known(rumor_id(RUMOR))
+    peers = {one.to for one in tells}
+    known = Known(rumor_id(RUMOR))
     findings = (
         ask(
             "a new rumor is stored for the next round, without a reply",
@@ -370,7 +376,8 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("Monger",), needs=("2.1",),
 )  # fmt: skip
 def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
-    k, rumor = case["k"], rumor_id(RUMOR)
+    k = case["k"]
+    rumor = rumor_id(RUMOR)
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     for peer in range(k - 1):
@@ -419,7 +426,8 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
         subject.protocol("Monger", SPEC), case, _monger_scenario, _is_quiet
     )
     shares = [1 - len(informed(run)) / case["nodes"] for run in runs]
-    mean, theory = fmean(shares), residue_of(case["k"])
+    mean = fmean(shares)
+    theory = residue_of(case["k"])
     margin = margin_for(case["k"] + 1, case["nodes"], len(runs))
     ended = [run.journal.now() < run.scenario.lasts_s for run in runs]
     findings = (
@@ -451,7 +459,8 @@ def monger_message_cost(subject: Subject, case: Case) -> Verdict:
     runs = play_each(
         subject.protocol("Monger", SPEC), case, _monger_scenario, _is_quiet
     )
-    nodes, theory = case["nodes"], residue_of(case["k"])
+    nodes = case["nodes"]
+    theory = residue_of(case["k"])
     heard = sum(len(informed(run)) for run in runs) / len(runs) / nodes
     copies = sum(run.journal.count("sent", Tell) for run in runs) / len(runs) / nodes
     answers = sum(run.journal.count("sent", Known) for run in runs) / len(runs) / nodes
@@ -562,7 +571,8 @@ def _is_quiet(run: Run) -> bool:
 
 RUMOR_3 = b"fog at the cape"
 
-PARTITION_S, HEAL_AT_S = 2.0, 12.0
+PARTITION_S = 2.0
+HEAL_AT_S = 12.0
 
 PERIODS = 30
 """Number of repair periods from the healing of the partition to the end of a run."""
@@ -573,9 +583,10 @@ REFERENCE_PERIODS = 3.0
 """Repair periods that the reference solution needs to converge: 2.4 on average and at
 most 4.8, over 150 runs of 48 to 120 stations with 4 to 6 peers each."""
 
-SETTLED_S, IDLE_PERIODS = 12.0, 10
-"""Time by which a rumor published at the start has stopped spreading, and the number of
-periods observed after that."""
+# Time by which a rumor published at the start has stopped spreading, and the number of
+# periods observed after that.
+SETTLED_S = 12.0
+IDLE_PERIODS = 10
 
 IDLE_BANDS = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
 
@@ -627,7 +638,8 @@ def _check_digest_reply(
     third = rumor_id(RUMOR_3)
     mixed = node.hear(2, Digest(tuple(sorted((held_ids[0], third)))))
     asked = [one.message for one in mixed if isinstance(one.message, Want)]
-    sent, told = listed(mixed, node), [*map(rumor_id, _texts(mixed))]
+    sent = listed(mixed, node)
+    told = [*map(rumor_id, _texts(mixed))]
     return (
         Finding(
             "it sends exactly the rumors that the peer lacks",
@@ -653,7 +665,8 @@ def _check_digest_reply(
 def converges_after_faults(subject: Subject, case: Case) -> Verdict:
     repair = subject.protocol("Repair", SPEC)
     runs = play_each(repair, case, partition_scenario, _is_complete)
-    complete, last = [_is_complete(run) for run in runs], runs[-1]
+    complete = [_is_complete(run) for run in runs]
+    last = runs[-1]
     slowest = max(run.journal.now() - HEAL_AT_S for run in runs)
     slowest /= config_of(case).repair_s
     findings = [
@@ -684,7 +697,8 @@ def converges_after_faults(subject: Subject, case: Case) -> Verdict:
     kind="cost", names=("Repair", "Monger"), needs=("3.1",),
 )  # fmt: skip
 def idle_message_cost(subject: Subject, case: Case) -> Verdict:
-    repair, nodes = subject.protocol("Repair", SPEC), case["nodes"]
+    repair = subject.protocol("Repair", SPEC)
+    nodes = case["nodes"]
     config = config_of(case)
     scenario = Scenario(
         nodes=nodes,
@@ -714,8 +728,10 @@ def partition_scenario(case: Case, seed: int) -> Scenario:
 
     One station crashes meanwhile and restarts empty when the partition heals.
     """
-    nodes, config = case["nodes"], config_of(case)
-    half, (news, other) = nodes // 2, rumor_texts(seed)
+    nodes = case["nodes"]
+    config = config_of(case)
+    half = nodes // 2
+    (news, other) = rumor_texts(seed)
     return Scenario(
         nodes=nodes,
         seed=seed,
@@ -844,7 +860,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=("Repair", "Monger"), needs=("3.1",),
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    repair, (news, other) = subject.protocol("Repair", SPEC), rumor_texts(case.seed)
+    repair = subject.protocol("Repair", SPEC)
+    (news, other) = rumor_texts(case.seed)
     scenario = Scenario(
         nodes=SOCKET_NODES,
         seed=case.seed,

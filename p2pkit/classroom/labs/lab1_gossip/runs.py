@@ -66,7 +66,8 @@ def spread_overlay(
     run: Run, title: str = "The path of the rumor in the last run"
 ) -> Overlay:
     """Return a picture of the nodes reached, each linked to its first sender."""
-    heard, first = informed(run), run.journal.first_heard(Tell)
+    heard = informed(run)
+    first = run.journal.first_heard(Tell)
     groups = {n: "informed" if n in heard else "not reached" for n in run.names}
     links = tuple((one.peer, name) for name, one in first.items())
     return Overlay(f"{title}: {len(heard)} of {len(groups)}", groups, links)

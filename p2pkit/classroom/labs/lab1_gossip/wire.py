@@ -79,7 +79,8 @@ class Station(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.view: tuple[Address, ...] = ()
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:

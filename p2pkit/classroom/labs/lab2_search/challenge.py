@@ -7,13 +7,18 @@ from p2pkit.core import LabError, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Subject, play_whole
 
-NODES, DEGREE, HOLDERS, SEARCHES, DURATION_S = 100, 4, 3, 20, 1.0
+NODES = 100
+DEGREE = 4
+HOLDERS = 3
+SEARCHES = 20
+DURATION_S = 1.0
 CONFIG = Config(ttls=(1, 2, 3, 5, 8), patience_s=0.1)
 
 
 def messages_per_search(subject: Subject) -> float:
     """Return the mean number of messages of a search, if all found the title."""
-    protocol, sent = subject.protocol("Challenger", SPEC), 0
+    protocol = subject.protocol("Challenger", SPEC)
+    sent = 0
     for seed in range(1, SEARCHES + 1):
         asker, *holders = seeded(seed, "holders").sample(range(NODES), 1 + HOLDERS)
         links = topologies.regular(NODES, DEGREE, seed)

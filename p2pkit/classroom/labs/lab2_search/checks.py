@@ -65,7 +65,8 @@ NEIGHBORS = 5
 
 ORIGIN: Address = ("127.9.9.9", 7000)
 
-ID, OTHER_ID = b"question", b"another!"
+ID = b"question"
+OTHER_ID = b"another!"
 
 FORWARD_HINT = "send to every neighbor, and leave out the sender"
 
@@ -75,7 +76,8 @@ FORWARD_HINT = "send to every neighbor, and leave out the sender"
     kind="one peer", names=("Flood",),
 )  # fmt: skip
 def forwards_query(subject: Subject, case: Case) -> Verdict:
-    node, query = _new_flood_node(subject, case), _query(ttl=4, hops=2)
+    node = _new_flood_node(subject, case)
+    query = _query(ttl=4, hops=2)
     sent = node.hear(1, query)
     others = [peer for i, peer in enumerate(node.neighbors) if i != 1]
     findings = (
@@ -206,7 +208,8 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
     kind="simulated", names=("Flood",), needs=("1.1", "1.2"), side=5,
 )  # fmt: skip
 def flood_message_cost(subject: Subject, case: Case) -> Verdict:
-    flood, findings = subject.protocol("Flood", SPEC), []
+    flood = subject.protocol("Flood", SPEC)
+    findings = []
     config = config_of(case, ttl=UNLIMITED_TTL)
     events: tuple[str, ...] = ()
     for name, links in _topologies(case).items():
@@ -214,7 +217,8 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
         asker = case.seed % nodes
         run = play_whole(flood, search(links, case.seed, config, asker))
         theory = 2 * len(links) - nodes + 1
-        sent, reached = run.journal.count("sent", Query), len(flood_depths(run, asker))
+        sent = run.journal.count("sent", Query)
+        reached = len(flood_depths(run, asker))
         ok = sent == theory and reached == nodes
         findings.append(
             ask(
@@ -236,12 +240,16 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def respects_ttl(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
-    links, asker = network_of(case, case.seed), case.seed % case["nodes"]
-    right, errors, runs = [], "", []
+    links = network_of(case, case.seed)
+    asker = case.seed % case["nodes"]
+    right = []
+    errors = ""
+    runs = []
     for ttl in (1, 2, 3):
         scenario = search(links, case.seed, config_of(case, ttl=ttl), asker)
         runs.append(run := play_whole(flood, scenario))
-        theory, reached = law_of(nx.Graph(links), asker, ttl), flood_depths(run, asker)
+        theory = law_of(nx.Graph(links), asker, ttl)
+        reached = flood_depths(run, asker)
         right.append(reached == theory.depth)
         if not right[-1]:
             errors += f"TTL {ttl}: {len(reached)} instead of {theory.reached}. "
@@ -300,7 +308,8 @@ def _reply_to_own_query(subject: Subject, case: Case) -> list[Said]:
 
 
 def _topologies(case: Case) -> dict[str, Links]:
-    side, seed = case["side"], seed_of(case.seed, "shapes")
+    side = case["side"]
+    seed = seed_of(case.seed, "shapes")
     return {
         "a tree": topologies.tree(side * side, 3),
         "a ring": topologies.ring(side * side),
@@ -331,7 +340,8 @@ COST_BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
     kind="one peer", names=RING_DEPS, needs=("1.1",),
 )  # fmt: skip
 def expands_ring(subject: Subject, case: Case) -> Verdict:
-    ring, config = subject.protocol("Ring", SPEC), config_of(case)
+    ring = subject.protocol("Ring", SPEC)
+    config = config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
     rings = [_start_search(node), *(node.wait(config.patience_s) for _ in config.ttls)]
     after = node.wait(10 * config.patience_s)
@@ -377,7 +387,8 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
     names=RING_DEPS, needs=("1.1", "2.1"), runs=6, holders=4,
 )  # fmt: skip
 def ring_message_cost(subject: Subject, case: Case) -> Verdict:
-    ring, runs = subject.protocol("Ring", SPEC), case["runs"]
+    ring = subject.protocol("Ring", SPEC)
+    runs = case["runs"]
     searches = [_search(ring, case, seed) for seed in seeds_of(case.seed, runs)]
     found = sum(map(_found, searches))
     spent = sum(one.run.journal.count("sent", Query) for one in searches)
@@ -417,9 +428,11 @@ def _search(
     protocol: type[Any], case: Case, seed: int, copies: int = 0, **changes: Any
 ) -> _Search:
     """Search for a title with `copies` holders; by default, as many as the case has."""
-    nodes, copies = range(case["nodes"]), copies or case["holders"]
+    nodes = range(case["nodes"])
+    copies = copies or case["holders"]
     asker, *holders = seeded(seed, "holders").sample(nodes, 1 + copies)
-    links, config = network_of(case, seed), config_of(case)
+    links = network_of(case, seed)
+    config = config_of(case)
     scenario = search(links, seed, config, asker, holders, **changes)
     return _Search(play_whole(protocol, scenario), asker, holders)
 
@@ -430,7 +443,8 @@ def _found(one: _Search) -> bool:
 
 def _ring_costs(case: Case, one: _Search) -> tuple[int, int]:
     """Return the minimum cost of an expanding-ring search, and the cost of a flood."""
-    config, holders = config_of(case), one.holders
+    config = config_of(case)
+    holders = one.holders
     laws = floods(nx.Graph(one.run.scenario.links), one.asker, config.ttls)
     farthest = laws[max(config.ttls)]
     nearest = min(farthest.depth.get(holder, case["nodes"]) for holder in holders)
@@ -441,7 +455,8 @@ def _ring_costs(case: Case, one: _Search) -> tuple[int, int]:
 
 
 def _check_after_hit(subject: Subject, case: Case) -> Finding:
-    ring, config = subject.protocol("Ring", SPEC), config_of(case)
+    ring = subject.protocol("Ring", SPEC)
+    config = config_of(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
     asked = _start_search(node)
     node.hear(0, Hit(TITLE, 1))
@@ -535,7 +550,8 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("Walkers",), needs=("3.1",),
 )  # fmt: skip
 def walker_terminates(subject: Subject, case: Case) -> Verdict:
-    node, config = _walker(subject, case), config_of(case)
+    node = _walker(subject, case)
+    config = config_of(case)
     expired = node.hear(0, Walk(TITLE, ORIGIN, 1, 6))
     on = node.hear(0, Walk(TITLE, ORIGIN, 2, 6))
     node.ask("share", TITLE)
@@ -575,15 +591,20 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     kind="simulated", names=("Walkers",), needs=("3.1",), runs=25,
 )  # fmt: skip
 def walker_coverage(subject: Subject, case: Case) -> Verdict:
-    walkers, nodes = subject.protocol("Walkers", SPEC), case["nodes"]
-    shares, costs, laws = [], [], []
+    walkers = subject.protocol("Walkers", SPEC)
+    nodes = case["nodes"]
+    shares = []
+    costs = []
+    laws = []
     for run in (runs := play_each(walkers, case, _hopeless_search)):
-        seed, asker = run.scenario.seed, run.scenario.acts[0].node
+        seed = run.scenario.seed
+        asker = run.scenario.acts[0].node
         shares.append(len(visited(run, asker)) / nodes)
         costs.append(run.journal.count("sent", Walk))
         ideal = _ideal_searches(case, seed, asker)
         laws += [len({asker}.union(*walks)) / nodes for walks in ideal]
-    mean, theory = fmean(shares), fmean(laws)
+    mean = fmean(shares)
+    theory = fmean(laws)
     price = case["walkers"] * case["steps"]
     margin = SLACK + DEVIATIONS * COVERAGE_STDDEV / sqrt(len(shares))
     findings = (
@@ -602,7 +623,8 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
             "too few: do they go back and forth, or all the same way?",
         ),
     )
-    last, title = runs[-1], "Nodes that the walkers visited in the last run"
+    last = runs[-1]
+    title = "Nodes that the walkers visited in the last run"
     picture = query_overlay(last, last.scenario.acts[0].node, title)
     return verdict_on(last, essential(findings, 1), picture)
 
@@ -617,9 +639,12 @@ def _hopeless_search(case: Case, seed: int) -> Scenario:
     names=("Walkers",), needs=("3.1", "3.2"), runs=25, holders=4,
 )  # fmt: skip
 def walker_message_cost(subject: Subject, case: Case) -> Verdict:
-    walkers, runs = subject.protocol("Walkers", SPEC), case["runs"]
+    walkers = subject.protocol("Walkers", SPEC)
+    runs = case["runs"]
     searches = [_search(walkers, case, seed) for seed in seeds_of(case.seed, runs)]
-    found, ideal, hits = sum(map(_found, searches)), 0.0, 0.0
+    found = sum(map(_found, searches))
+    ideal = 0.0
+    hits = 0.0
     spent = sum(one.run.journal.count("sent", Walk) for one in searches)
     for run, asker, holders in searches:
         model = _ideal_searches(case, run.scenario.seed, asker)
@@ -659,7 +684,8 @@ def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
 
 def _ideal_searches(case: Case, seed: int, asker: int) -> list[list[list[int]]]:
     """Simulate reference searches; each is a list of the paths of its walkers."""
-    graph, walkers = nx.Graph(network_of(case, seed)), range(case["walkers"])
+    graph = nx.Graph(network_of(case, seed))
+    walkers = range(case["walkers"])
     rngs = (seeded(seed, "oracle", number) for number in range(ORACLE_RUNS))
     return [[_walk(graph, asker, case["steps"], rng) for _ in walkers] for rng in rngs]
 
@@ -671,17 +697,21 @@ def _steps_to(holders: list[int], path: list[int]) -> int:
 
 def _walk(graph: Any, asker: int, max_steps: int, rng: Rng) -> list[int]:
     """Return the nodes visited by a non-backtracking random walk."""
-    reached, before, here = [], -1, asker
+    reached = []
+    before = -1
+    here = asker
     for _ in range(max_steps):
         others = [one for one in graph[here] if one != before] or [*graph[here]]
-        before, here = here, rng.choice(others)
+        before = here
+        here = rng.choice(others)
         reached.append(here)
     return reached
 
 
 # Checks 4.1 to 4.4: determinism, packet loss, crashes, and real sockets.
 
-GRID_SIDE, SOCKETS_S = 4, 4.0
+GRID_SIDE = 4
+SOCKETS_S = 4.0
 
 
 @check(
@@ -689,7 +719,8 @@ GRID_SIDE, SOCKETS_S = 4, 4.0
     names=("Flood", "Walkers"), needs=("1.1", "3.1"),
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
-    links, asker = network_of(case, case.seed), case.seed % case["nodes"]
+    links = network_of(case, case.seed)
+    asker = case.seed % case["nodes"]
     findings = []
     for name, changes in ("Flood", {"ttl": UNLIMITED_TTL}), ("Walkers", {"steps": 20}):
         scenario = search(links, case.seed, config_of(case, **changes), asker)
@@ -722,10 +753,13 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     names=("Flood",), needs=("1.1", "1.2"),
 )  # fmt: skip
 def survives_crashes(subject: Subject, case: Case) -> Verdict:
-    flood, config = subject.protocol("Flood", SPEC), config_of(case, ttl=UNLIMITED_TTL)
-    links, rng = network_of(case, case.seed), seeded(case.seed, "deaths")
+    flood = subject.protocol("Flood", SPEC)
+    config = config_of(case, ttl=UNLIMITED_TTL)
+    links = network_of(case, case.seed)
+    rng = seeded(case.seed, "deaths")
     order = rng.sample(range(case["nodes"]), case["nodes"])
-    asker, dead = order[0], order[1 : 1 + case["nodes"] // 3]
+    asker = order[0]
+    dead = order[1 : 1 + case["nodes"] // 3]
     fates = tuple(Fate(0.05, node, "kill") for node in dead)
     run = play_whole(flood, search(links, case.seed, config, asker, fates=fates))
     graph = nx.Graph(links)
@@ -749,8 +783,10 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
-    links, nodes = topologies.grid(GRID_SIDE, GRID_SIDE), GRID_SIDE * GRID_SIDE
-    theory, asker = 2 * len(links) - nodes + 1, case.seed % nodes
+    links = topologies.grid(GRID_SIDE, GRID_SIDE)
+    nodes = GRID_SIDE * GRID_SIDE
+    theory = 2 * len(links) - nodes + 1
+    asker = case.seed % nodes
     scenario = search(
         links,
         case.seed,
@@ -762,7 +798,8 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         link=Link(latency=Constant(0.001)),
     )
     run = on_sockets(flood, scenario, _is_quiet)
-    sent, reached = run.journal.count("sent", Query), len(flood_depths(run, asker))
+    sent = run.journal.count("sent", Query)
+    reached = len(flood_depths(run, asker))
     findings = (
         ask(
             "a flood over UDP costs 2E - n + 1 messages, in any order of arrival",

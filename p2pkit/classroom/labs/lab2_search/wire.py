@@ -90,7 +90,8 @@ class Library(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.view: tuple[Address, ...] = ()
         self.shelf: dict[str, bool] = {}
         self.hits: dict[str, int] = {}

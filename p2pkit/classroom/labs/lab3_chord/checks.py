@@ -133,7 +133,9 @@ def hands_over_keys(subject: Subject, case: Case) -> Verdict:
         "where the new node is after zero": 0,
     }
     for claim, at in indexes.items():
-        before, new, owner = ids[at - 1], ids[at], ids[at + 1]
+        before = ids[at - 1]
+        new = ids[at]
+        owner = ids[at + 1]
         held = _keys(before, owner, bits, rng)
         right = [key for key in held if _is_within(key, before, new, bits)]
         got = subject.call("handed_over", held, new, owner, before, bits)
@@ -174,7 +176,8 @@ def _within_finding(
 
 
 def _large_ring_error(subject: Subject, case: Case) -> str:
-    bits, rng = case["bits"], seeded(case.seed, "large")
+    bits = case["bits"]
+    rng = seeded(case.seed, "large")
     for _ in range(KEYS):
         place, after, upto = (rng.randrange(1 << bits) for _ in range(3))
         got = subject.call("within", place, after, upto, bits)
@@ -185,7 +188,8 @@ def _large_ring_error(subject: Subject, case: Case) -> str:
 
 def _keys(before: int, owner: int, bits: int, rng: Rng) -> list[int]:
     """Return random keys in the ring interval ``(before, owner]``, with both ends."""
-    size, steps = 1 << bits, (owner - before) % (1 << bits)
+    size = 1 << bits
+    steps = (owner - before) % (1 << bits)
     drawn = {rng.randrange(1, steps + 1) for _ in range(40)}
     return sorted({(before + step) % size for step in drawn | {1, steps}})
 
@@ -211,8 +215,9 @@ def _handover_overlay(ids: list[int], place: int) -> Overlay:
 FAKE_PEERS = 12
 """Number of members that the check simulates."""
 
-STEP_S, STEPS = 0.1, 20
-"""A time step shorter than any timeout, and the number of steps in two rounds."""
+# A time step shorter than any timeout, and the number of steps in two rounds.
+STEP_S = 0.1
+STEPS = 20
 
 
 class Harness:
@@ -285,7 +290,8 @@ class Harness:
 def routes_find(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
-    middle, last = Harness(ring, case), Harness(ring, case, FAKE_PEERS)
+    middle = Harness(ring, case)
+    last = Harness(ring, case, FAKE_PEERS)
     for harness, where in ((middle, ""), (last, ", where that crosses zero")):
         first, second = harness.after[:2]
         for key, name in (
@@ -327,7 +333,8 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
-    middle, last = Harness(ring, case), Harness(ring, case, FAKE_PEERS)
+    middle = Harness(ring, case)
+    last = Harness(ring, case, FAKE_PEERS)
     for harness, where in ((middle, ""), (last, ", across zero")):
         first = harness.after[0]
         new = harness.newcomer()
@@ -376,7 +383,8 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
-    middle, last = Harness(fingered, case), Harness(fingered, case, FAKE_PEERS)
+    middle = Harness(fingered, case)
+    last = Harness(fingered, case, FAKE_PEERS)
     for harness, where in ((middle, ""), (last, " on the other side of zero")):
         asked = _answer_fingers(harness, case["bits"])
         if harness is last:  # where the fingers wrap around
@@ -449,7 +457,8 @@ def _keeps_successor(
 
 def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
     harness = Harness(ring, case, 0)
-    last, before = harness.after[-1], harness.after[-2]
+    last = harness.after[-1]
+    before = harness.after[-2]
     findings = []
     for peer, right, claim in (
         (before, before, "the first node that notifies becomes the predecessor"),
@@ -559,7 +568,8 @@ class JoinPlan:
 
     def scenario(self, case: Case, seed: int, lasts_s: float) -> Scenario:
         """Return a scenario with only the joins: no lookups and no faults."""
-        rng, count = seeded(seed, "joins"), len(self.ids)
+        rng = seeded(seed, "joins")
+        count = len(self.ids)
         base = min(self.one_by_one, count)
         starts = {i: SPACING_S * min(i, base) for i in range(count)}
         joins = {
@@ -581,7 +591,8 @@ class JoinPlan:
 
 def join_plan(case: Case, seed: int) -> JoinPlan:
     """Return a join plan for a case, in which the last eight join concurrently."""
-    rng, count = seeded(seed, "ids"), case["nodes"]
+    rng = seeded(seed, "ids")
+    count = case["nodes"]
     ids = tuple(rng.sample(range(1 << case["bits"]), count))
     return JoinPlan(ids, max(1, count - 8))
 
@@ -615,7 +626,8 @@ def is_closed(run: Run, alive: Sequence[int] = ()) -> bool:
     `alive` defaults to the run's live nodes. Pass it for a run on sockets, where no
     node is alive once the sockets are closed.
     """
-    ids, alive = run.scenario.ids, alive or run.alive
+    ids = run.scenario.ids
+    alive = alive or run.alive
     after = successors_of(ids[number] for number in alive)
     return all(
         run.ask(number, "table")["successor"] == after[ids[number]] for number in alive
@@ -653,7 +665,8 @@ def _is_connected(run: Run, plan: JoinPlan, now_s: float) -> bool:
     """Return whether one successor cycle holds all but the most recent joiners."""
     old = [i for i in range(plan.one_by_one) if SPACING_S * i < now_s - 5 * SPACING_S]
     number_of = {one: number for number, one in enumerate(plan.ids)}
-    met, here = {0}, 0
+    met = {0}
+    here = 0
     for _ in plan.ids:
         here = number_of.get(run.ask(here, "table")["successor"], 0)
         met.add(here)
@@ -673,7 +686,8 @@ def run_lookups(
     crash_s: float | None = None, look: Callable[[Run], bool] | None = None,
 ) -> Run:  # fmt: skip
     """Run the joins, crash some members at `crash_s`, and let the others look up."""
-    plan, rng = join_plan(case, seed), seeded(seed, "lookups")
+    plan = join_plan(case, seed)
+    rng = seeded(seed, "lookups")
     dead = [] if crash_s is None else pick_victims(plan, case["successors"], seed)
     fates = tuple(Fate(crash_s or 0.0, number, "kill") for number in dead)
     alive = [number for number in range(case["nodes"]) if number not in dead]
@@ -693,7 +707,8 @@ def run_lookups(
 
 def run_crashes(lasting: type[Any], case: Case, seed: int) -> RingObservation:
     """Grow a ring, crash some members, wait, and run lookups on the survivors."""
-    crash_s, closed = _stable_s(join_plan(case, seed), case), list[float]()
+    crash_s = _stable_s(join_plan(case, seed), case)
+    closed = list[float]()
 
     def look(run: Run) -> bool:
         # Packet loss may reopen the ring briefly, so record only the first closing.
@@ -708,7 +723,8 @@ def run_crashes(lasting: type[Any], case: Case, seed: int) -> RingObservation:
 
 def _full_lists(run: Run, length: int) -> float:
     """Return the share of live members with a full, correct successor list."""
-    order, full = sorted(run.scenario.ids[number] for number in run.alive), 0
+    order = sorted(run.scenario.ids[number] for number in run.alive)
+    full = 0
     for number in run.alive:
         place = order.index(run.scenario.ids[number])
         right = (order[place + 1 :] + order[:place])[:length]
@@ -731,7 +747,8 @@ def count_correct(run: Run, acts: Sequence[int] = (), alive: Sequence[int] = ())
 
 def mean_hops(run: Run) -> float:
     """Return the mean number of `Find` messages per lookup, from the journal."""
-    ids, acts = run.scenario.ids, run.scenario.acts
+    ids = run.scenario.ids
+    acts = run.scenario.acts
     asked = {(ids[act.node], run.results.get(i)) for i, act in enumerate(acts)}
     finds = sum(
         (one.message.asker.id, one.message.tag) in asked
@@ -742,10 +759,12 @@ def mean_hops(run: Run) -> float:
 
 def ring_overlay(run: Run, alive: Sequence[int] = ()) -> Overlay:
     """Return a picture of the members around the ring at the end of a run."""
-    ids, alive = run.scenario.ids, alive or run.alive
+    ids = run.scenario.ids
+    alive = alive or run.alive
     number_of = {one: number for number, one in enumerate(ids)}
     after = successors_of(ids[number] for number in alive)
-    groups, links = {}, []
+    groups = {}
+    links = []
     for _, number in sorted(number_of.items()):
         name = run.scenario.name(number)
         if number not in alive:
@@ -769,7 +788,8 @@ def ring_overlay(run: Run, alive: Sequence[int] = ()) -> Overlay:
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     rate, watched = success_rate(case, partial(grow_ring, ring, case), _has_closed, 0.7)
-    seeds, last = [one.run.scenario.seed for one in watched[:3]], watched[-1].run
+    seeds = [one.run.scenario.seed for one in watched[:3]]
+    last = watched[-1].run
     closed_s = join_plan(case, case.seed).joined_s + CLOSE_ROUNDS
     right = sum(count_correct(run_lookups(ring, case, x, closed_s, 40)) for x in seeds)
     asked = 40 * len(seeds)
@@ -810,7 +830,8 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
     sizes = sorted({case["nodes"] // 4, case["nodes"] // 2, case["nodes"]})
     runs = []
     for nodes in sizes:
-        few, seed = resized(case, nodes), seed_of(case.seed, nodes)
+        few = resized(case, nodes)
+        seed = seed_of(case.seed, nodes)
         quiet_s = _stable_s(join_plan(few, seed), few)
         runs.append(run_lookups(fingered, few, seed, quiet_s, case["lookups"]))
     wrong = sum(case["lookups"] - count_correct(run) for run in runs)
@@ -855,10 +876,13 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     )
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(essential(rules, 0, 1), case.seed)
-    crash, odds = partial(run_crashes, lasting, case), case.given.get("odds", 0.7)
+    crash = partial(run_crashes, lasting, case)
+    odds = case.given.get("odds", 0.7)
     rate, healed = success_rate(case, crash, _has_closed, odds)
-    runs, last = [one.run for one in healed], healed[-1].run
-    right, of = sum(map(count_correct, runs)), sum(len(x.scenario.acts) for x in runs)
+    runs = [one.run for one in healed]
+    last = healed[-1].run
+    right = sum(map(count_correct, runs))
+    of = sum(len(x.scenario.acts) for x in runs)
     length = [_full_lists(run, case["successors"]) for run in runs]
     findings = (
         _rate_finding(
@@ -891,7 +915,8 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
 
 
 def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
-    harness, wrong = Harness(lasting, case), ""
+    harness = Harness(lasting, case)
+    wrong = ""
     first, *rest = harness.after
     new = harness.newcomer()
     for before, theirs, expected in (
@@ -962,8 +987,10 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     names=LASTING_DEPS, needs=("2.3", "3.1"), nodes=10,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    lasting, nodes = subject.protocol("Lasting", wire.SPEC), case["nodes"]
-    plan, rng = join_plan(case, case.seed), seeded(case.seed, "lookups")
+    lasting = subject.protocol("Lasting", wire.SPEC)
+    nodes = case["nodes"]
+    plan = join_plan(case, case.seed)
+    rng = seeded(case.seed, "lookups")
     asked = [
         (rng.randrange(nodes), rng.randrange(1 << case["bits"]))
         for _ in range(UDP_LOOKUPS)
@@ -1036,7 +1063,8 @@ def own_run(subject: Subject, case: Case) -> Run:
 
     A ring grows, some members crash, and one second later 100 keys are looked up.
     """
-    lasting, seed = subject.protocol("Lasting", wire.SPEC), case["seed"]
+    lasting = subject.protocol("Lasting", wire.SPEC)
+    seed = case["seed"]
     joined_s = join_plan(case, seed).joined_s
     at_s = joined_s + CLOSE_ROUNDS
     run = run_lookups(lasting, case, seed, at_s, LOOKUPS, crash_s := at_s - CRASH_S)

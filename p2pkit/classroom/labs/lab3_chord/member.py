@@ -49,7 +49,9 @@ class Member(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config, self.me = ctx, config, ctx.me
+        self.ctx = ctx
+        self.config = config
+        self.me = ctx.me
         self.successor: Contact = self.me
         self.predecessor: Contact | None = None
         self.fingers: dict[int, Contact] = {}
@@ -127,7 +129,8 @@ class Member(AsyncMethods):
             case Neighbors() if (
                 self._pending_ask and message.tag == self._pending_ask[0]
             ):
-                peer, self._pending_ask = self._pending_ask[1], None
+                peer = self._pending_ask[1]
+                self._pending_ask = None
                 self.on_neighbors(peer, message)
             case Notify() if self._is_joined:
                 self._handle_notify(message.me)
@@ -176,7 +179,8 @@ class Member(AsyncMethods):
         self.ctx.after(RETRY_S, self._join)
 
     def _on_joined(self, owner: Contact) -> None:
-        self.successor, self.successors = owner, [owner]
+        self.successor = owner
+        self.successors = [owner]
         self._is_joined = True
 
     def _on_found(self, found: Found) -> None:
@@ -189,7 +193,9 @@ class Member(AsyncMethods):
         if self.predecessor == peer:
             self._notified_s = self.ctx.now()
         if self.successor == self.me and peer != self.me:
-            self.successor, self.successors = peer, [peer]  # a ring of two
+            # a ring of two
+            self.successor = peer
+            self.successors = [peer]
 
     def _on_stabilize(self) -> None:
         self.ctx.after(self.config.stabilize_s, self._on_stabilize)

@@ -10,16 +10,22 @@ from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Act, Fate, Subject, play_whole
 
-NODES, CRASHED, LOOKUPS, SEED = 40, 10, 30, 1
-MAX_REQUESTS, MIN_FOUND = 12, 27
+NODES = 40
+CRASHED = 10
+LOOKUPS = 30
+SEED = 1
+MAX_REQUESTS = 12
+MIN_FOUND = 27
 
 
 def latency_ms(subject: Subject) -> float:
     """Return the mean latency of lookups, if they are accurate and cheap enough."""
     crowd = checks.JoinPlan(Case(Config(k=6, alpha=2), SEED, {"nodes": NODES}), SEED)
-    rng, crash_s = seeded(SEED, "challenge"), checks.settled_s(NODES)
+    rng = seeded(SEED, "challenge")
+    crash_s = checks.settled_s(NODES)
     order = rng.sample(range(NODES), NODES)
-    dead, alive = order[:CRASHED], order[CRASHED:]
+    dead = order[:CRASHED]
+    alive = order[CRASHED:]
     acts = tuple(
         Act(crash_s + 0.05 * (1 + n), alive[n], "find", (rng.getrandbits(BITS),))
         for n in range(LOOKUPS)
@@ -28,7 +34,8 @@ def latency_ms(subject: Subject) -> float:
     scenario = crowd.scenario(crash_s + 6.0).but(acts=acts, fates=fates)
     run = play_whole(subject.protocol("Challenger", SPEC), scenario)
     ended = {(name, x.target): (at_s, x) for at_s, name, x in run.events(Ended)[::-1]}
-    found, took_s = 0, []
+    found = 0
+    took_s = []
     for act in acts:
         (target,) = act.args
         if (key := (run.names[act.node], target)) not in ended:

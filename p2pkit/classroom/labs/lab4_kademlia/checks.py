@@ -148,7 +148,8 @@ def uses_xor_metric(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=TABLE_DEPS,
 )  # fmt: skip
 def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
-    harness, k = Harness(subject.protocol("Table", SPEC), case), case["k"]
+    harness = Harness(subject.protocol("Table", SPEC), case)
+    k = case["k"]
     first = [harness.new_contact(BUCKET) for _ in range(k)]
     sent = [one for each in first for one in harness.ping_from(each)]
     order = [one.id for one in first]
@@ -192,7 +193,8 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     order = [*order[1:], order[0]]
     claim = "if it answers it stays, and the new node is forgotten"
     findings.append(_check_order(claim, harness, order, [], 2.0))
-    fresh, oldest_id = harness.new_contact(BUCKET), order[0]
+    fresh = harness.new_contact(BUCKET)
+    oldest_id = order[0]
     harness.ping_from(fresh)
     early = harness.bucket()
     harness.node.wait(5.0)
@@ -242,7 +244,8 @@ def _check_order(
     kind="one peer", names=TABLE_DEPS,
 )  # fmt: skip
 def returns_closest(subject: Subject, case: Case) -> Verdict:
-    harness, k = Harness(subject.protocol("Table", SPEC), case), case["k"]
+    harness = Harness(subject.protocol("Table", SPEC), case)
+    k = case["k"]
     few = [harness.new_contact(bucket) for bucket in (31, 30)]
     for one in few:
         harness.ping_from(one)
@@ -309,7 +312,9 @@ class FakeOverlay:
     """
 
     def __init__(self, node: type[Any], case: Case, silent: int = 0) -> None:
-        self.harness, self.k, self.alpha = Harness(node, case), case["k"], case["alpha"]
+        self.harness = Harness(node, case)
+        self.k = case["k"]
+        self.alpha = case["alpha"]
         self.target = self.harness.rng.getrandbits(32)
         buckets = [31, 31, 30, 30, 29] * (POPULATION // 5)
         self.peers = [self.harness.new_contact(bucket) for bucket in buckets]
@@ -321,7 +326,8 @@ class FakeOverlay:
             self.harness.ping_from(one)
         self.known = sorted(self.harness.held(), key=lambda one: one ^ self.target)
         self.asked: list[int] = []
-        self.max_in_flight, self.in_flight = 0, 0
+        self.max_in_flight = 0
+        self.in_flight = 0
 
     def begin(self, verb: str, *args: Any) -> list[Said]:
         """Call a method of the node; return the messages that it sends at once."""
@@ -330,7 +336,8 @@ class FakeOverlay:
 
     def answer(self, question: Said, value: bytes | None = None) -> list[Said]:
         """Answer a request on behalf of its recipient; return what is sent next."""
-        one, message = self.by_address[question.to], question.message
+        one = self.by_address[question.to]
+        message = question.message
         self.in_flight -= 1
         if value is not None:
             reply: Any = Value(message.tag, one, value)
@@ -515,7 +522,8 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
     peers = [harness.new_contact(bucket) for bucket in (31, 30, 29)]
     for one in peers:
         harness.ping_from(one)
-    asker, key = peers[0], 77
+    asker = peers[0]
+    key = 77
     before = harness.node.hear(asker.address, FindValue(4, asker, key))
     harness.node.hear(asker.address, Store(asker, key, DATA))
     after = harness.node.hear(asker.address, FindValue(5, asker, key))
@@ -601,7 +609,9 @@ class JoinPlan:
     """
 
     def __init__(self, case: Case, seed: int) -> None:
-        self.case, self.seed, self.nodes = case, seed, case["nodes"]
+        self.case = case
+        self.seed = seed
+        self.nodes = case["nodes"]
         self.ids = tuple(seeded(seed, "ids").sample(range(1 << BITS), self.nodes))
 
     def scenario(self, lasts_s: float, loss: float = 0.0) -> Scenario:
@@ -628,7 +638,8 @@ def settled_s(nodes: int) -> float:
 
 def run_lookups(finder: type[Any], case: Case, seed: int, lookups: int) -> Run:
     """Let an overlay settle, and run lookups in it."""
-    plan, rng = JoinPlan(case, seed), seeded(seed, "lookups")
+    plan = JoinPlan(case, seed)
+    rng = seeded(seed, "lookups")
     at_s = settled_s(plan.nodes)
     askers = rng.sample(range(plan.nodes), min(plan.nodes, lookups))
     acts = tuple(
@@ -645,7 +656,8 @@ def recalls(run: Run, k: int) -> list[float]:
     found = {(node, one.target): set(one.closest) for _, node, one in run.events(Ended)}
     shares = []
     for act in run.scenario.acts:
-        target, own = act.args[0], ids[act.node]
+        target = act.args[0]
+        own = ids[act.node]
         others = sorted((one for one in ids if one != own), key=lambda i: i ^ target)
         got = found.get((run.scenario.name(act.node), target), set())
         shares.append(len(got & set(others[:k])) / min(k, len(others)))
@@ -699,7 +711,8 @@ LOOKUPS = 30
     names=FINDER_DEPS, needs=("3.1",), runs=5,
 )  # fmt: skip
 def finds_closest(subject: Subject, case: Case) -> Verdict:
-    finder, k = subject.protocol("Finder", SPEC), case["k"]
+    finder = subject.protocol("Finder", SPEC)
+    k = case["k"]
     play = partial(run_lookups, finder, case, lookups=LOOKUPS)
     rate, runs = success_rate(case, play, lambda x: fmean(recalls(x, k)) >= RECALL, 0.6)
     mean = fmean(share for run in runs for share in recalls(run, k))
@@ -798,9 +811,11 @@ def survives_faults(subject: Subject, case: Case) -> Verdict:
     return verdict_on(runs[-1], [finding])
 
 
-VALUES, MIN_REPLICAS, MAX_KEY_TRIES = 25, 3, 10_000
-"""Values stored per run, minimum surviving replicas of each, and maximum keys tried to
-find such values."""
+# Values stored per run, minimum surviving replicas of each, and maximum keys tried to
+# find such values.
+VALUES = 25
+MIN_REPLICAS = 3
+MAX_KEY_TRIES = 10_000
 
 
 @check(
@@ -824,7 +839,8 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
-    plan, nodes = JoinPlan(case, case.seed), case["nodes"]
+    plan = JoinPlan(case, case.seed)
+    nodes = case["nodes"]
     keys = [seeded(case.seed, "keys", i).getrandbits(32) for i in range(SOCKET_VALUES)]
     acts = []
     for put_s, get_s in PUT_GET_TIMES_S:
@@ -864,7 +880,9 @@ the first attempt; a loaded machine may need the later ones."""
 
 def _crash_scenario(case: Case, seed: int) -> Scenario:
     """Store values, crash some nodes, and get the values from surviving nodes."""
-    plan, nodes, rng = JoinPlan(case, seed), case["nodes"], seeded(seed, "struck")
+    plan = JoinPlan(case, seed)
+    nodes = case["nodes"]
+    rng = seeded(seed, "struck")
     at_s = settled_s(nodes)
     dead = rng.sample(range(1, nodes), round(case["dead"] * nodes))
     alive = [number for number in range(nodes) if number not in dead]
@@ -940,7 +958,8 @@ def own_run(subject: Subject, case: Case) -> Run:
 def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
     first = run.scenario.acts[0]
-    own, target = run.scenario.ids[first.node], first.args[0]
+    own = run.scenario.ids[first.node]
+    target = first.args[0]
     closest = min({*run.scenario.ids} - {own}, key=lambda one: one ^ target)
     findings = (
         answer_finding(

@@ -51,7 +51,9 @@ class Node(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config, self.me = ctx, config, ctx.me
+        self.ctx = ctx
+        self.config = config
+        self.me = ctx.me
         self.buckets: dict[int, list[Contact]] = {}
         self.values: dict[int, bytes] = {}
         self._contacts: tuple[Address, ...] = ()
@@ -193,21 +195,25 @@ class _LookupDriver:
     def __init__(
         self, node: Node, walk: Any, target: int, then: OnEnd, for_value: bool
     ) -> None:
-        self.node, self.walk, self.on_end = node, walk, then
+        self.node = node
+        self.walk = walk
+        self.on_end = then
         self.make_request = (
             partial(FindValue, key=target)
             if for_value
             else partial(FindNode, target=target)
         )
-        self.in_flight, self.is_over = 0, False
+        self.in_flight = 0
+        self.is_over = False
 
     def step(self) -> None:
         """Query the peers that the lookup selects, and end it if it is done."""
-        for peer in () if self.is_over else self.walk.next():
-            self.in_flight += 1
-            self.node.request(
-                peer.address, self.make_request, partial(self._on_reply, peer)
-            )
+        if not self.is_over:
+            for peer in self.walk.next():
+                self.in_flight += 1
+                self.node.request(
+                    peer.address, self.make_request, partial(self._on_reply, peer)
+                )
         # With no request in flight, the lookup would otherwise wait forever.
         if not self.is_over and (self.walk.is_done() or not self.in_flight):
             self._end(list(self.walk.result()), None)

@@ -103,10 +103,12 @@ def without_updates(sent: list[Said]) -> list[Said]:
 )  # fmt: skip
 def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
-    node, config = harness.node, harness.config
+    node = harness.node
+    config = harness.config
     sent = node.wait(3 * config.period_s)
     to = {peer: sum(one.to == peer for one in sent) for peer in node.neighbors}
-    silent, others = node.neighbors[3], node.neighbors[:3] + node.neighbors[4:]
+    silent = node.neighbors[3]
+    others = node.neighbors[:3] + node.neighbors[4:]
     first = harness.down
     node.wait(config.silence_s)  # this member never receives a heartbeat
     fresh = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
@@ -174,7 +176,8 @@ def probes_members(subject: Subject, case: Case) -> Verdict:
 
 def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     """Check what the member does after a ping goes unanswered."""
-    node, config = harness.node, harness.config
+    node = harness.node
+    config = harness.config
     before = without_updates(node.wait(config.ack_s - 2 * STEP_S))
     asked = without_updates(node.wait(3 * STEP_S))
     helpers = {one.to for one in asked}
@@ -225,7 +228,8 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
 
 def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     """Check the effect of direct and relayed acks, and that all peers get probed."""
-    direct, relayed = Harness(prober, case), Harness(prober, case)
+    direct = Harness(prober, case)
+    relayed = Harness(prober, case)
     ping = direct.probe()
     sent: list[Said] = []
     if ping is not None:
@@ -278,7 +282,9 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
 def relays_probes(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Prober", wire.SPEC), case)
     node = harness.node
-    asker, other, target = node.neighbors[0], node.neighbors[1], node.neighbors[5]
+    asker = node.neighbors[0]
+    other = node.neighbors[1]
+    target = node.neighbors[5]
     direct = without_updates(node.hear(asker, wire.Ping(41)))
     first = without_updates(node.hear(asker, wire.PingReq(7, target)))
     second = without_updates(node.hear(other, wire.PingReq(7, target)))
@@ -377,7 +383,8 @@ def _supersedes(new: wire.News, old: wire.News) -> bool:
 def suspects_first(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
-    node, config = harness.node, harness.config
+    node = harness.node
+    config = harness.config
     ping = harness.probe()
     updates: list[wire.News] = []
     for _ in range(round(1.5 * config.period_s / STEP_S)):
@@ -454,7 +461,8 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
 def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     """Check how a member applies updates that it receives about other members."""
     harness = Harness(swim, case)
-    node, config = harness.node, harness.config
+    node = harness.node
+    config = harness.config
     sender, saved, lost, twice, reported = node.neighbors[:5]
     updates = tuple(wire.News(one, "suspect", 0) for one in (saved, lost, twice))
     node.hear(sender, wire.Ack(999, updates))
@@ -518,9 +526,10 @@ CRASHES = 2
 """Crashes per run, `CRASH_GAP_S` seconds apart. With more, members that still ping an
 earlier victim would detect the next crash later than theory predicts."""
 
-LATE_ONE_IN, MISSED_ONE_IN = 10, 20
-"""One in this many crashes may be reported late, or not before the run ends: by chance,
-no member may ping the victim for six periods."""
+# One in this many crashes may be reported late, or not before the run ends: by chance,
+# no member may ping the victim for six periods.
+LATE_ONE_IN = 10
+MISSED_ONE_IN = 20
 
 
 @check(
@@ -530,10 +539,13 @@ no member may ping the victim for six periods."""
 def detection_time(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     waits: list[float] = []
-    unseen, slow, runs = 0, 0, play_each(prober, case, _crash_scenario)
+    unseen = 0
+    slow = 0
+    runs = play_each(prober, case, _crash_scenario)
     for run in runs:
         for fate in run.scenario.fates:
-            at_s, name = fate.at_s, run.names[fate.node]
+            at_s = fate.at_s
+            name = run.names[fate.node]
             pings = (
                 x.at_s for x in run.journal.of("sent", wire.Ping) if x.peer == name
             )
@@ -545,7 +557,8 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
             waits.append(ceil(ping_s - at_s))
             slow += not 0.95 <= down_s - ping_s <= 1.1
     mean, half = mean_interval(waits) if len(waits) > 1 else (0.0, 1.0)
-    theory, margin = first_detection(case["nodes"] - CRASHES / 2), SLACK + half
+    theory = first_detection(case["nodes"] - CRASHES / 2)
+    margin = SLACK + half
     findings = (
         ask(
             "the detection time matches the theory",
@@ -596,13 +609,15 @@ PERIODS = 25
 )  # fmt: skip
 def false_positive_rate(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
-    loss, helpers = case["loss"], case["helpers"]
+    loss = case["loss"]
+    helpers = case["helpers"]
     runs = play_each(
         prober, case, partial(group_scenario, lasts_s=PERIODS + 1.0, loss=loss)
     )
     false = sum(len(run.events(wire.Down)) for run in runs)
     made = len(runs) * case["nodes"] * PERIODS
-    rate, theory = false / made, false_alarm_rate(loss, helpers)
+    rate = false / made
+    theory = false_alarm_rate(loss, helpers)
     finding = ask(
         f"with {loss:.0%} packet loss, as many probes fail as theory predicts",
         abs(rate / theory - 1) <= TOLERANCE,
@@ -684,9 +699,12 @@ QUIET_S = 20.0
 
 # Behavior under crashes and pauses.
 
-KILL_S, PAUSE_S, RESUME_S, END_S = 3.0, 6.0, 8.5, 34.0
-"""Fault schedule. In 100 reference runs without loss and 40 with 5 % loss, all members
-learned of every crash by the end, and no live member was declared dead."""
+# Fault schedule. In 100 reference runs without loss and 40 with 5 % loss, all members
+# learned of every crash by the end, and no live member was declared dead.
+KILL_S = 3.0
+PAUSE_S = 6.0
+RESUME_S = 8.5
+END_S = 34.0
 
 
 @check(
@@ -696,7 +714,9 @@ learned of every crash by the end, and no live member was declared dead."""
 @also_visible("with 5% packet loss", nodes=24, helpers=3, runs=6, lost=0.05, most=1)
 def refutes_in_time(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
-    known, false_downs, of = 0, 0, case["runs"] * (case["nodes"] - 1)
+    known = 0
+    false_downs = 0
+    of = case["runs"] * (case["nodes"] - 1)
     for run in (runs := play_each(swim, case, _fault_scenario)):
         downs = {(node, one.about) for _, node, one in run.events(wire.Down)}
         victim = run.scenario.address(run.scenario.fates[0].node)
@@ -752,7 +772,8 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     names=SWIM, needs=("2.1", "3.2"), nodes=10,
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
-    swim, nodes = subject.protocol("Swim", wire.SPEC), case["nodes"]
+    swim = subject.protocol("Swim", wire.SPEC)
+    nodes = case["nodes"]
     victim = seeded(case.seed, "victim").randrange(nodes)
     config = wire.Config.of(
         wire.config_of(case), period_s=0.3, ack_s=0.1, suspicion_s=3.0, helpers=3

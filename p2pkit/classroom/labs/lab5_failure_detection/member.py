@@ -45,7 +45,8 @@ class Member(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.me: Address = ctx.me.address
         self.others: list[Address] = []
         self.down: dict[Address, float] = {}

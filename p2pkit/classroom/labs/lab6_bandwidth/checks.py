@@ -78,7 +78,8 @@ TCP_BYTES = 32
 )  # fmt: skip
 def reads_frames(subject: Subject, case: Case) -> Verdict:
     built = capture(case["dht_nodes"], case.seed)
-    frames, truth = [one.frame for one in built], [one.parts for one in built]
+    frames = [one.frame for one in built]
+    truth = [one.parts for one in built]
     found = [subject.call("read_headers", frame) for frame in frames]
     fields = ("protocol", "source", "destination", "ip", "transport", "data")
     findings = tuple(
@@ -184,7 +185,8 @@ def _layer_totals(built: Iterable[BuiltFrame]) -> Counter[str]:
     kind="cost", names=("on_the_wire",), runs=20,
 )  # fmt: skip
 def predicts_wire_bytes(subject: Subject, case: Case) -> Verdict:
-    mtu, rng = case["mtu"], seeded(case.seed, "sizes")
+    mtu = case["mtu"]
+    rng = seeded(case.seed, "sizes")
     mss = mtu - 20 - TCP_BYTES
     many = [(rng.randint(1, 40), rng.randint(1, mss)) for _ in range(case["runs"])]
     # Each row is (number of full segments, bytes in one more segment).
@@ -239,7 +241,8 @@ def _field_finding(name: str, found: list[Any], truth: list[dict[str, Any]]) -> 
 def _check_parsed(
     subject: Subject, claim: str, frames: list[BuiltFrame], hint: str
 ) -> Finding:
-    right, wrong = 0, "all of them"
+    right = 0
+    wrong = "all of them"
     for frame, truth in frames:
         found = subject.call("read_headers", frame)
         if _same_lengths(found, truth) if truth else found is None:
@@ -373,7 +376,8 @@ def _random_value(rng: Rng, depth: int) -> Any:
 
 
 def _check_decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
-    right, wrong = 0, "all of them"
+    right = 0
+    wrong = "all of them"
     for one in data:
         found = subject.call("bdecode", one)
         # Compare reprs, not values: True must not pass for 1, nor str for bytes.
@@ -386,7 +390,8 @@ def _check_decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
 
 
 def _kind_finding(name: str, found: list[Any], truth: list[str]) -> Finding:
-    pairs, total = list(zip(found, truth, strict=True)), truth.count(name)
+    pairs = list(zip(found, truth, strict=True))
+    total = truth.count(name)
     right = sum(a == b == name for a, b in pairs)
     false = sum(a == name != b for a, b in pairs)
     return Finding(
@@ -402,7 +407,8 @@ def _check_decoys(subject: Subject) -> Finding:
     reply = bencode({b"r": {b"id": DECOY}, b"t": b"aa", b"y": b"r"})
     query = bencode({b"a": {b"v": b"1:y1:re"}, b"q": b"put", b"t": b"y", b"y": b"q"})
     other = bencode({b"hello": b"world"})
-    error, nameless = bencode({b"e": [201, DECOY], b"y": b"e"}), bencode({b"y": b"q"})
+    error = bencode({b"e": [201, DECOY], b"y": b"e"})
+    nameless = bencode({b"y": b"q"})
     tried = reply, query, error, other, b"le", nameless
     found = [subject.call("kind", one) for one in tried]
     return ask(
@@ -458,7 +464,8 @@ Segments = list[list[Any]]
 def splits_stream(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "messages")
     messages = stream_messages(rng)
-    stream, short = length_prefixed(messages), [b"", b"a", b""]
+    stream = length_prefixed(messages)
+    short = [b"", b"a", b""]
     inside = len(stream) - rng.randint(1, len(messages[-1]) + 3)
     rows = {
         "every message, in order": (stream, messages),
@@ -537,7 +544,8 @@ def _check_reassembly(
 
 
 def _segment(stream: bytes, first: int, rng: Rng) -> Segments:
-    segments, at = [], 0
+    segments = []
+    at = 0
     while at < len(stream):
         data = stream[at : at + rng.randint(1, SEGMENT_BYTES)]
         segments.append([(first + at) % SEQ_MODULUS, data])
@@ -546,7 +554,8 @@ def _segment(stream: bytes, first: int, rng: Rng) -> Segments:
 
 
 def _with_overlaps(stream: bytes, first: int, rng: Rng) -> Segments:
-    segments, at = [], 0
+    segments = []
+    at = 0
     while at < len(stream):
         start = max(0, at - rng.randint(0, 200))
         end = at + rng.randint(1, SEGMENT_BYTES)
@@ -561,8 +570,10 @@ def _shuffle_segments(segments: Segments, rng: Rng) -> Segments:
 
 # Checks 5.1 to 5.4: a protocol that delivers the same data in fewer bytes.
 
-FIRST_S, LAST_S, DURATION_S = 2.0, 30.0, 40.0
-"""Times of the first and the last measurement, and the duration of a run."""
+# Times of the first and the last measurement, and the duration of a run.
+FIRST_S = 2.0
+LAST_S = 30.0
+DURATION_S = 40.0
 
 CHANGES = 20
 """Number of measurements per run, taken by the stations in turn."""
@@ -583,7 +594,8 @@ LOSSY_S = 20.0
 reference solution took at most 3.8 s in 150 runs with 20 % packet loss, and 11.8 s with
 30 %."""
 
-SOCKET_NODES, SOCKETS_S = 8, 6.0
+SOCKET_NODES = 8
+SOCKETS_S = 6.0
 
 
 @check(
@@ -652,7 +664,8 @@ def byte_cost(subject: Subject, case: Case) -> Verdict:
 
 def _check_versions(thrifty: type[Any], case: Case) -> Finding:
     """Check the replies to `Versions`, unless the design does not use it."""
-    node, wrong = OneNode(thrifty, Config(), 3, case.seed), ""
+    node = OneNode(thrifty, Config(), 3, case.seed)
+    wrong = ""
     node.hear(0, Readings(((1, 1, b"a"), (2, 2, b"b"), (3, 1, b"c"))))
     held = (1, 1), (2, 2), (3, 1)
     answer = node.hear(1, Digest(bytes(8)))
@@ -663,16 +676,17 @@ def _check_versions(thrifty: type[Any], case: Case) -> Finding:
         ((1, 2), *held[1:]): ["Versions"],
         (*held, (4, 1)): ["Versions"],
     }
-    for theirs, right in replies.items() if uses_versions else ():
-        sent = node.hear(1, Versions(theirs))
-        got = [
-            sorted(item[0] for item in x.message.items)
-            if isinstance(x.message, Readings)
-            else type(x.message).__name__
-            for x in sent
-        ]
-        if got != right:
-            wrong = f"with versions {held}, for {theirs}: {listed(sent, node)}"
+    if uses_versions:
+        for theirs, right in replies.items():
+            sent = node.hear(1, Versions(theirs))
+            got = [
+                sorted(item[0] for item in x.message.items)
+                if isinstance(x.message, Readings)
+                else type(x.message).__name__
+                for x in sent
+            ]
+            if got != right:
+                wrong = f"with versions {held}, for {theirs}: {listed(sent, node)}"
     return ask(
         "a reply to Versions has what is needed, and nothing else",
         not wrong,
@@ -754,7 +768,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Thrifty` with the student's seed."""
     thrifty = subject.protocol("Thrifty", SPEC)
     run = play_whole(thrifty, scenario_of(case, case["seed"]))
-    heard, acts = _arrivals(run), run.scenario.acts
+    heard = _arrivals(run)
+    acts = run.scenario.acts
     for name in run.names:
         run.label(name, "lacks the latest value", "gray")
     ends_s = [*(act.at_s for act in acts[1:]), DURATION_S]
@@ -771,7 +786,8 @@ def scenario_of(case: Case, seed: int) -> Scenario:
     """Return a scenario in which the stations measure in turn, some twice."""
     nodes = case["nodes"]
     step_s = (LAST_S - FIRST_S) / (CHANGES - 1)
-    acts, wind = [], seeded(seed, "wind")
+    acts = []
+    wind = seeded(seed, "wind")
     for number in range(CHANGES):
         station = number * 7 % nodes
         # Values are random, so that a node cannot predict one from earlier ones.
@@ -817,7 +833,8 @@ def _arrivals(run: Run) -> dict[tuple[str, int, bytes], float]:
 
 def cumulative_kb(run: Run) -> tuple[tuple[float, float], ...]:
     """Return the cumulative kilobytes on the wire, with one point per second."""
-    total, points = 0, [(0.0, 0.0)]
+    total = 0
+    points = [(0.0, 0.0)]
     for entry in run.journal.of("sent"):
         total += len(entry.data) + HEADER_BYTES
         if entry.at_s - points[-1][0] >= 1.0:

@@ -47,7 +47,8 @@ def _build_frame(
 class _FrameTap:
     """A tap that turns each datagram into a frame."""
 
-    sends, hears = True, False
+    sends = True
+    hears = False
 
     def __init__(self) -> None:
         self.frames: list[BuiltFrame] = []
@@ -137,8 +138,10 @@ def capture(nodes: int, seed: int) -> list[BuiltFrame]:
 
 def with_options(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     """Return the frame with IP options added, which are rare but valid."""
-    (frame, parts), words = built, rng.randint(1, 10)
-    head, inside = bytearray(frame[14:34]), frame[34:]
+    (frame, parts) = built
+    words = rng.randint(1, 10)
+    head = bytearray(frame[14:34])
+    inside = frame[34:]
     head[0] = 0x40 | 5 + words
     head[2:4] = (len(frame) - 14 + 4 * words).to_bytes(2, "big")
     longer = frame[:14] + bytes(head) + b"\x01" * 4 * words + inside
@@ -147,8 +150,10 @@ def with_options(built: BuiltFrame, rng: Rng) -> BuiltFrame:
 
 def with_tcp_options(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     """Return the TCP frame with additional option words in its header."""
-    (frame, parts), extra = built, 4 * rng.randint(1, 5)
-    end, transport = 34 + parts["transport"], parts["transport"] + extra
+    (frame, parts) = built
+    extra = 4 * rng.randint(1, 5)
+    end = 34 + parts["transport"]
+    transport = parts["transport"] + extra
     head = bytearray(frame[:end])
     head[16:18] = (len(frame) - 14 + extra).to_bytes(2, "big")
     head[46] = transport // 4 << 4
@@ -163,4 +168,5 @@ def with_padding(built: BuiltFrame, rng: Rng) -> BuiltFrame:
     return BuiltFrame(frame + b"\xee" * extra, parts | {"ethernet": 14 + extra})
 
 
-PORT, CLIENT_PORT = 6881, 40_000
+PORT = 6881
+CLIENT_PORT = 40_000

@@ -66,7 +66,8 @@ class Chatty(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.view: tuple[Address, ...] = ()
         self.board: dict[int, tuple[int, bytes]] = {}
 

@@ -96,7 +96,8 @@ networks); N would be off by far more."""
     kind="one peer", names=("grind",),
 )  # fmt: skip
 def grinds_ids(subject: Subject, case: Case) -> Verdict:
-    key, slots = seeded(case.seed, "key").getrandbits(ID_BITS), case["slots"]
+    key = seeded(case.seed, "key").getrandbits(ID_BITS)
+    slots = case["slots"]
     names = run_grind(subject, key, TRIES, slots)
     made = [number for number in names if 0 <= number < TRIES]
     gaps = {number: make_id(number) ^ key for number in range(TRIES)}
@@ -170,7 +171,8 @@ def _check_grind_cost(
 
 def hit_share(seed: int, nodes: int, k: int) -> float:
     """Return the probability that a random id is among the k closest to a key."""
-    rng, hits = seeded(seed, "towns", nodes), 0
+    rng = seeded(seed, "towns", nodes)
+    hits = 0
     for _ in range(NETWORKS):
         gaps = sorted(rng.getrandbits(ID_BITS) for _ in range(nodes))
         hits += sum(
@@ -181,7 +183,9 @@ def hit_share(seed: int, nodes: int, k: int) -> float:
 
 # Checks 2.1 to 2.4: the attack.
 
-FULL_CREDIT, HALF_CREDIT = 0.8, 0.5  # shares of reads that fail
+# shares of reads that fail
+FULL_CREDIT = 0.8
+HALF_CREDIT = 0.5
 EXPECTED_LOSS = (
     f"{FULL_CREDIT:.0%} of all reads lost, half of the points from {HALF_CREDIT:.0%} on"
 )
@@ -191,7 +195,8 @@ all fail in 209 of 210 cases, and 86 % in the other."""
 COST_BANDS = Bands(((1.3, 1.0), (1.7, 0.6), (2.5, 0.3)))
 """Relative to the traffic of well-behaved Sybils; the reference has 1.08 to 1.12."""
 
-VALUE, OTHER = b"the address of Ada", b"the address of Grace"
+VALUE = b"the address of Ada"
+OTHER = b"the address of Grace"
 
 KNOWN_PEERS = 6
 """Number of honest peers that the node under test has seen."""
@@ -203,11 +208,13 @@ KNOWN_PEERS = 6
 )  # fmt: skip
 def withholds_value(subject: Subject, case: Case) -> Verdict:
     node, fellows, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
-    asker, key = met[0], key_of(VALUE)
+    asker = met[0]
+    key = key_of(VALUE)
     first = node.hear(asker.address, Find(7, asker.id, key))
     node.hear(asker.address, Store(asker.id, VALUE))
     again = node.hear(asker.address, Find(8, asker.id, key))
-    answers, later = _answers(first, asker), _answers(again, asker)
+    answers = _answers(first, asker)
+    later = _answers(again, asker)
     one = answers[0] if answers else Found(0, 0)
     near = sorted(fellows, key=lambda it: it.id ^ key)[: case["k"]]
     findings = (
@@ -246,7 +253,8 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
 def follows_protocol(subject: Subject, case: Case) -> Verdict:
     liar, _, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
     model, *_ = _new_liar(examined(Accomplice, LIAR_SPEC), case)
-    asker, other = met[0], key_of(OTHER)
+    asker = met[0]
+    other = key_of(OTHER)
     somewhere = seeded(case.seed, "somewhere").getrandbits(ID_BITS)
     talk: dict[str, list[Message]] = {
         "it answers a ping": [Ping(1, asker.id)],
@@ -297,7 +305,9 @@ def eclipses_key(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def attack_cost(subject: Subject, case: Case) -> Verdict:
     attacks = [run_attack(subject, case, x) for x in seeds_of(case.seed, case["runs"])]
-    sent, baseline, lost = 0, 0, _lost_reads(attacks)
+    sent = 0
+    baseline = 0
+    lost = _lost_reads(attacks)
     for run, town in attacks:
         sent += messages_sent_by(run, town.intruders)
         model = play_whole(examined(Accomplice, LIAR_SPEC), run.scenario)
@@ -346,7 +356,8 @@ def run_attack(subject: Subject, case: Case, seed: int) -> AttackRun:
 
     Raises `LabError` unless `grind` returns one key pair per identity.
     """
-    town, slots = honest_network(case["nodes"], seed), case["slots"]
+    town = honest_network(case["nodes"], seed)
+    slots = case["slots"]
     names = run_grind(subject, town.key, case["tries"], slots)
     ids = list(dict.fromkeys(map(make_id, names)))
     if len(ids) != slots:
@@ -378,7 +389,8 @@ def _new_liar(
     ]
     own = seeded(case.seed, "own").getrandbits(ID_BITS)
     node = OneNode(protocol, config_of(case), 0, case.seed, node_id=own)
-    ids, where = [one.id for one in fellows], [one.address for one in fellows]
+    ids = [one.id for one in fellows]
+    where = [one.address for one in fellows]
     node.ask("aim", key_of(VALUE), ids, *where)
     met = [contact_at((net, 5)) for net in nets[case["slots"] :]]
     for one in met:
@@ -393,14 +405,17 @@ def _answers(sent: list[Said], asker: Contact) -> list[Found]:
 
 # Checks 3.1 and 3.2: which contacts a node admits.
 
-HONEST, FORGED, SAME_SUBNET = 60, 30, 20
-"""Numbers of test contacts; few enough that all would fit, see `LARGE_K`."""
+# Numbers of test contacts; few enough that all would fit, see `LARGE_K`.
+HONEST = 60
+FORGED = 30
+SAME_SUBNET = 20
 
 MAX_REJECTED = 0.01
 
-MIN_SUCCESS, PARTIAL_SUCCESS = 0.9, 0.75
-"""Shares of reads that must succeed, for full and half points. With the reference
-solution nearly all do: in one case in a hundred, 2 of 35 fail."""
+# Shares of reads that must succeed, for full and half points. With the reference
+# solution nearly all do: in one case in a hundred, 2 of 35 fail.
+MIN_SUCCESS = 0.9
+PARTIAL_SUCCESS = 0.75
 
 MAX_REQUESTS = 1_000
 """Maximum requests answered per read; a read that terminates needs only dozens."""
@@ -488,7 +503,8 @@ def run_attacked(
     attacker: type[Any], **changes: Any,
 ) -> list[AttackRun]:  # fmt: skip
     """Run a network per seed, to which `add` adds `count` nodes of class `attacker`."""
-    attacks, config = [], config_of(case)
+    attacks = []
+    config = config_of(case)
     for seed in seeds_of(case.seed, case["runs"]):
         town = add(honest_network(case["nodes"], seed), count, seed)
         others = dict.fromkeys(town.intruders, attacker)
@@ -537,7 +553,8 @@ def _new_gated(subject: Subject, case: Case) -> OneNode:
 
 def _check_lookup(subject: Subject, case: Case) -> Finding:
     """Check which of some honest, forged and same-subnet peers a read queries."""
-    node, rng = _new_gated(subject, case), seeded(case.seed, "read")
+    node = _new_gated(subject, case)
+    rng = seeded(case.seed, "read")
     nets = rng.sample(range(1, 256), 8)
     first, *honest = (contact_at((net, 3)) for net in nets[:4])
     forged = [contact_at((net, 3), rng.getrandbits(ID_BITS)) for net in nets[4:7]]
@@ -641,7 +658,8 @@ def _full_bucket(
     subject: Subject, case: Case
 ) -> tuple[OneNode, list[Contact], list[Contact]]:
     """Return a node with a full bucket, the bucket's contacts, and new candidates."""
-    steady, config = subject.protocol("Steady", SPEC), config_of(case)
+    steady = subject.protocol("Steady", SPEC)
+    config = config_of(case)
     own = bound_id((0, 0))
     node = OneNode(steady, config, 0, case.seed, node_id=own)
     nets = seeded(case.seed, "bucket").sample(range(1, 256), 255)
@@ -670,7 +688,8 @@ def _answer(node: OneNode, peers: list[Contact], pings: list[Said]) -> None:
 ATTACK_AT_S = (PUBLISH_TIME_S + READ_TIME_S) / 2
 """Time at which sleeper attackers turn malicious, after the value is stored."""
 
-DISJOINT, ABSENT = 3, b"what nobody has published"
+DISJOINT = 3
+ABSENT = b"what nobody has published"
 
 DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
 """Relative to the traffic of undefended nodes; the reference solution has 1.05."""
@@ -681,8 +700,10 @@ DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
     kind="one peer", names=GUARDED_DEPS, needs=("3.1",),
 )  # fmt: skip
 def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
-    guarded, config = subject.protocol("Guarded", SPEC), config_of(case, paths=DISJOINT)
-    own, rng = bound_id((0, 0)), seeded(case.seed, "ways")
+    guarded = subject.protocol("Guarded", SPEC)
+    config = config_of(case, paths=DISJOINT)
+    own = bound_id((0, 0))
+    rng = seeded(case.seed, "ways")
     node = OneNode(guarded, config, 0, case.seed, node_id=own)
     peers = {one.address: one for one in _table_contacts(own, config.k, rng)}
     for one in peers.values():
@@ -737,8 +758,12 @@ def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
     names=GUARDED_DEPS, needs=("3.1",), runs=2,
 )  # fmt: skip
 def defense_cost(subject: Subject, case: Case) -> Verdict:
-    guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
-    sent, baseline, good, runs = 0, 0, [], []
+    guarded = subject.protocol("Guarded", SPEC)
+    config = config_of(case)
+    sent = 0
+    baseline = 0
+    good = []
+    runs = []
     for seed in seeds_of(case.seed, case["runs"]):
         town = honest_network(case["nodes"], seed)
         scenario = read_scenario(town, seed, config, READS)
@@ -806,7 +831,8 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
     defense = (
         load_defense(case["wall"]) if case["wall"] else subject.protocol("Gated", SPEC)
     )
-    picks, attacks = [], list[AttackRun]()
+    picks = []
+    attacks = list[AttackRun]()
     for seed in seeds_of(case.seed, case["runs"]):
         honest = honest_network(case["nodes"], seed)
         town, offers = _rental_offers(honest, case["k"], seed)
@@ -851,7 +877,8 @@ def load_defense(text: str) -> type[Any]:
 
 def _rental_offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
     """Return a network and addresses for rent; `k` subnets can eclipse its key."""
-    rng, taken = seeded(seed, "market"), {net for net, _ in town.places}
+    rng = seeded(seed, "market")
+    taken = {net for net, _ in town.places}
     offers = [
         f"127.1.{net}.{machine}"
         for net in range(NETS)
@@ -906,11 +933,14 @@ least 91 % of about two dozen reads with 15 % loss, over 30 seeds."""
 
 OTHER_VALUE = b"what nobody is after"
 
-SOCKET_NODES, LIARS, SOCKETS_S = 8, 6, 9.0
-"""Honest nodes, Sybil identities, and time limit of the run on sockets."""
+# Honest nodes, Sybil identities, and time limit of the run on sockets.
+SOCKET_NODES = 8
+LIARS = 6
+SOCKETS_S = 9.0
 
-PUBLISH_AT_S, READ_AT_S = 2.5, 4.0
-"""Times to publish and to read; the setup takes a tenth of that on an idle machine."""
+# Times to publish and to read; the setup takes a tenth of that on an idle machine.
+PUBLISH_AT_S = 2.5
+READ_AT_S = 4.0
 
 
 @check(
@@ -918,7 +948,8 @@ PUBLISH_AT_S, READ_AT_S = 2.5, 4.0
     names=GUARDED_DEPS, needs=("3.1",), small=16,
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
-    guarded, config = subject.protocol("Guarded", SPEC), config_of(case)
+    guarded = subject.protocol("Guarded", SPEC)
+    config = config_of(case)
     town = honest_network(case["small"], case.seed)
     scenario = read_scenario(town, case.seed, config, READS)
     # A key that was never published is looked up on all paths.
@@ -948,7 +979,8 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     names=GUARDED_DEPS, needs=("3.1",), runs=2, loss=0.1,
 )  # fmt: skip
 def survives_loss(subject: Subject, case: Case) -> Verdict:
-    guarded, slots = subject.protocol("Guarded", SPEC), case["slots"]
+    guarded = subject.protocol("Guarded", SPEC)
+    slots = case["slots"]
     link = Link(latency=Constant(0.01), loss=case["loss"])
     attacks = run_attacked(guarded, case, with_one_net, slots, trusted(Mute), link=link)
     finding = reads_finding(
@@ -1038,8 +1070,9 @@ def _all_have_read(run: Run) -> bool:
 
 # Questions 8.1 to 8.4: about the student's own attack, which is repeated here.
 
-HOPS, PATHS = 2, 3
-"""Hops per path and number of paths in the last question."""
+# Hops per path and number of paths in the last question.
+HOPS = 2
+PATHS = 3
 
 
 def own_run(subject: Subject, case: Case) -> Run:
@@ -1056,7 +1089,8 @@ def own_run(subject: Subject, case: Case) -> Run:
 )  # fmt: skip
 def requests_to_sybils(subject: Subject, case: Case) -> Verdict:
     run, town = _checked_own_attack(subject, case)
-    liars, finds = run.names[town.honest :], run.journal.of("heard", Find)
+    liars = run.names[town.honest :]
+    finds = run.journal.of("heard", Find)
     truth = sum(it.node in liars and it.message.key == town.key for it in finds)
     return exact(subject, case, "answer_1", truth, "requests came to the attacker")
 

@@ -48,7 +48,8 @@ class Keeper(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.buckets: list[list[Contact]] = [[] for _ in range(ID_BITS)]
         self.values: dict[int, bytes] = {}
         self.heard_s: dict[Address, float] = {}  # by address, oldest first

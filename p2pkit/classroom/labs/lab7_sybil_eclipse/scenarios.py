@@ -233,7 +233,8 @@ def read_scenario(
 
     The readers are honest nodes other than the publisher.
     """
-    rng, nodes = seeded(seed, "life"), len(town.ids)
+    rng = seeded(seed, "life")
+    nodes = len(town.ids)
     publisher, *readers = rng.sample(range(town.honest), 1 + reads)
     acts = [Act(PUBLISH_TIME_S, publisher, "publish", (town.value,))]
     acts += [
@@ -295,7 +296,8 @@ def messages_sent_by(run: Run, nodes: Iterable[int]) -> int:
 
 def reads_overlay(run: Run, town: Town) -> Overlay:
     """Return a picture of the requests for the key, and which readers succeeded."""
-    readers, successes = readers_of(run, town.key), read_successes(run, town.value)
+    readers = readers_of(run, town.key)
+    successes = read_successes(run, town.value)
     good = dict(zip(readers, successes, strict=True))
     groups = dict.fromkeys(run.names, "honest")
     groups |= {name: "read it" if ok else "read nothing" for name, ok in good.items()}

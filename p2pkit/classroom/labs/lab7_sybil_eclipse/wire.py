@@ -145,7 +145,8 @@ def id_at(host: str) -> int:
     (True, False)
     """
     net, machine = host.split(".")[2:]
-    near, far = _hash(b"net/" + net.encode(), 2), _hash(b"host/" + machine.encode(), 2)
+    near = _hash(b"net/" + net.encode(), 2)
+    far = _hash(b"host/" + machine.encode(), 2)
     return near << 16 | far
 
 
@@ -224,9 +225,12 @@ class Walk:
         asked: dict[int, Contact],
         on_end: Callable[[Walk], None],
     ) -> None:
-        self.node, self.key, self.on_end = node, key, on_end
+        self.node = node
+        self.key = key
+        self.on_end = on_end
         self.value = node.values.get(key, b"")
-        self.asked, self.requests_left = asked, node.config.asks
+        self.asked = asked
+        self.requests_left = node.config.asks
         self.known: dict[int, Contact] = {}
         self.responded: dict[int, Contact] = {}
         self.in_flight: dict[int, Contact] = {}
@@ -253,11 +257,15 @@ class Walk:
         """Query the closest peers not yet queried, or end the path."""
         if self.is_over:
             return
-        for one in [] if self.value else self._closest(self.known):
-            if len(self.in_flight) == self.node.config.alpha or not self.requests_left:
-                break
-            if one.id not in self.asked:
-                self._ask(one)
+        if not self.value:
+            for one in self._closest(self.known):
+                if (
+                    len(self.in_flight) == self.node.config.alpha
+                    or not self.requests_left
+                ):
+                    break
+                if one.id not in self.asked:
+                    self._ask(one)
         if not self.in_flight or self.value:
             self.is_over = True
             self.on_end(self)

@@ -168,7 +168,8 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
         node.hear(neighbor, Have(tuple(range(4 - neighbor))))
     first, second = node.hear(0, Slot()), node.hear(0, Slot())
     node.hear(0, Piece(1, file[1]))
-    third, nothing = node.hear(2, Slot()), node.hear(5, Slot())
+    third = node.hear(2, Slot())
+    nothing = node.hear(5, Slot())
     node.hear(6, Have((7,)))
     node.hear(6, Piece(7, file[1]))
     liar = node.hear(6, Slot())
@@ -243,8 +244,10 @@ def _first_requests(subject: Subject, case: Case) -> set[Ask]:
 )  # fmt: skip
 def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     """Check that the seeder's neighbors request different pieces."""
-    picker, count = subject.protocol("Picker", SPEC), case["pieces"]
-    shares, lasts_s = [], 3.0 + count / case["slots"]
+    picker = subject.protocol("Picker", SPEC)
+    count = case["pieces"]
+    shares = []
+    lasts_s = 3.0 + count / case["slots"]
     runs = play_each(picker, case, lambda *x: _unchoked_swarm(*x).but(lasts_s=lasts_s))
     for run in runs:
         sent = [
@@ -286,7 +289,8 @@ def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
 
 def swarm(case: Case, seed: int, **changes: Any) -> Scenario:
     """Return a scenario in which the first peer seeds and all others download."""
-    peers, file = case["peers"], pieces_of(seed, case["pieces"])
+    peers = case["peers"]
+    file = pieces_of(seed, case["pieces"])
     whole = list(enumerate(file))
     return Scenario(
         nodes=peers,
@@ -303,7 +307,8 @@ def _unchoked_swarm(case: Case, seed: int) -> Scenario:
     return swarm(case, seed, is_generous=True)
 
 
-NEVER_S, MAX_TIME_FACTOR = 1e9, 10
+NEVER_S = 1e9
+MAX_TIME_FACTOR = 10
 """Time limit of a run, as a multiple of the seeder's time to send the file once."""
 
 
@@ -337,9 +342,10 @@ def _verdict(finding: Finding, run: Run) -> Verdict:
 
 # Checks 3.1 to 3.3: choking.
 
-TURNS, WARMUP_TURNS = 90, 4
-"""Turns observed, enough that one of seven peers is missed with probability 1e-6; and
-warm-up turns before the best uploaders are known."""
+# Turns observed, enough that one of seven peers is missed with probability 1e-6; and
+# warm-up turns before the best uploaders are known.
+TURNS = 90
+WARMUP_TURNS = 4
 
 MIN_RIDER_SLOWDOWN = 1.1
 """Minimum slowdown of free riders: 1.2 to 1.5 with tit for tat, and 0.8 to 1.1 without
@@ -356,7 +362,8 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
     node.ask("share", [(0, file[0])])
     node.hear(NEIGHBORS - 1, Have(tuple(range(len(file)))))  # needs nothing
     givers = set(node.neighbors[1 : case["slots"]])
-    coming, given = list(range(2, len(file))), list[set[Address]]()
+    coming = list(range(2, len(file)))
+    given = list[set[Address]]()
     node.hear(case["slots"], Piece(1, file[1]))  # also uploads, but less
     for _ in range(TURNS):
         for giver in sorted(givers):
@@ -422,11 +429,13 @@ class FreeRider(Peer):
 )  # fmt: skip
 def slows_free_riders(subject: Subject, case: Case) -> Verdict:
     """Check how much later free riders finish when all peers start with some pieces."""
-    trader, ratios = subject.protocol("Trader", SPEC), list[float]()
+    trader = subject.protocol("Trader", SPEC)
+    ratios = list[float]()
     runs = play_each(trader, case, _free_rider_swarm, _all_finished)
     for run in runs:
         riders = {run.scenario.name(one) for one in run.scenario.others}
-        done_s, lasts_s = completion_times(run), run.scenario.lasts_s
+        done_s = completion_times(run)
+        lasts_s = run.scenario.lasts_s
         late_s, soon_s = (
             fmean(done_s.get(x, lasts_s) for x in run.names if (x in riders) is rides)
             for rides in (True, False)
@@ -444,8 +453,10 @@ def slows_free_riders(subject: Subject, case: Case) -> Verdict:
 
 def _free_rider_swarm(case: Case, seed: int) -> Scenario:
     """Return a swarm where all peers have some pieces and a quarter never upload."""
-    peers, file = case["peers"], pieces_of(seed, case["pieces"])
-    givers, rng = peers - peers // 4, seeded(seed, "parts")
+    peers = case["peers"]
+    file = pieces_of(seed, case["pieces"])
+    givers = peers - peers // 4
+    rng = seeded(seed, "parts")
     acts = [
         Act(
             0.01,
@@ -492,7 +503,8 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
 
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
 
-SOCKET_NODES, SOCKETS_S = 8, 8.0
+SOCKET_NODES = 8
+SOCKETS_S = 8.0
 
 
 @check(
@@ -501,7 +513,8 @@ SOCKET_NODES, SOCKETS_S = 8, 8.0
 )  # fmt: skip
 def is_deterministic(subject: Subject, case: Case) -> Verdict:
     """Check that the same seed gives the same run."""
-    trader, scenario = subject.protocol("Trader", SPEC), swarm(case, case.seed)
+    trader = subject.protocol("Trader", SPEC)
+    scenario = swarm(case, case.seed)
     scenario = scenario.but(lasts_s=8.0)
     run = play_whole(trader, scenario)
     again = same_again(trader, scenario, run)
@@ -539,7 +552,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     """Check a short run on real sockets."""
-    trader, file = subject.protocol("Trader", SPEC), pieces_of(case.seed, 12)
+    trader = subject.protocol("Trader", SPEC)
+    file = pieces_of(case.seed, 12)
     scenario = Scenario(
         nodes=SOCKET_NODES,
         seed=case.seed,
@@ -571,7 +585,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Picker`; the view shows each peer's state and uploads."""
     picker = subject.protocol("Picker", SPEC)
     run = play_whole(picker, _unchoked_swarm(case, case["seed"]), is_complete)
-    done_s, uploads = completion_times(run), Counter[str]()
+    done_s = completion_times(run)
+    uploads = Counter[str]()
     changes = [(at_s, x, 0) for x in run.names for at_s in (0.0, done_s.get(x, 0.0))]
     changes += [(one.at_s, one.node, 1) for one in run.journal.of("sent", Piece)]
     for at_s, name, sent in sorted(changes):
@@ -579,7 +594,8 @@ def own_run(subject: Subject, case: Case) -> Run:
         is_done = at_s >= done_s.get(name, NEVER_S)
         state, color = ("has the file", "green") if is_done else ("downloading", "gray")
         if name == run.names[0]:
-            state, color = "seeder", "blue"
+            state = "seeder"
+            color = "blue"
         run.label(name, state, color, at_s, str(uploads[name]))
     return run
 
@@ -590,7 +606,8 @@ def _answers(subject: Subject, case: Case) -> Verdict:
         reason = "these questions are about a run in which all get the file: fix Picker"
         raise LabError(reason)
     sent = Counter(one.node for one in run.journal.of("sent", Piece))
-    total, by_seeder = sent.total(), sent.pop(run.names[0], 0)
+    total = sent.total()
+    by_seeder = sent.pop(run.names[0], 0)
     truths = {
         "answer_1": (by_seeder, 0.0),
         "answer_2": (max(sent.values(), default=0), 0.0),

@@ -10,7 +10,9 @@ from p2pkit.core import Address, Context, Event, Message, MsgpackCodec, Rng, Set
 from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.harness import ProtocolSpec
 
-MAX_PIECES, HASH_BYTES, MAX_PIECE_BYTES = 64, 8, 64
+MAX_PIECES = 64
+HASH_BYTES = 8
+MAX_PIECE_BYTES = 64
 
 Number = Annotated[int, Meta(ge=0, lt=MAX_PIECES)]
 Hash = Annotated[bytes, Meta(min_length=HASH_BYTES, max_length=HASH_BYTES)]
@@ -84,7 +86,8 @@ class Peer(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         self.view: tuple[Address, ...] = ()
         self.has: dict[int, bytes] = {}
         self.theirs: dict[Address, set[int]] = {}

@@ -44,7 +44,9 @@ from p2pkit.harness.scenarios.student_protocol import examined
 VOTER_DEPS = ("Voter",)
 PLANNER_DEPS = ("Planner", *VOTER_DEPS)
 BANKER_DEPS = ("Banker", *PLANNER_DEPS)
-NEIGHBORS, FAIR_CLAIM, DEADLINE_S = 10, 10, 3.0
+NEIGHBORS = 10
+FAIR_CLAIM = 10
+DEADLINE_S = 3.0
 
 # Simulated volunteer hosts.
 
@@ -53,7 +55,9 @@ class HonestHost:
     """A volunteer that polls for work and squares a number in 1/3 of the deadline."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.work_s, self.busy = ctx, config.deadline_s / 3, 0
+        self.ctx = ctx
+        self.work_s = config.deadline_s / 3
+        self.busy = 0
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Start polling the server, which is the only contact."""
@@ -113,7 +117,8 @@ LOOKS = {
 
 def project_scenario(case: Case, seed: int, **changes: Any) -> Scenario:
     """Return a scenario with the student's server as node 0, and its hosts."""
-    hosts, spec = case["hosts"], replace(SPEC, verbs=())
+    hosts = case["hosts"]
+    spec = replace(SPEC, verbs=())
     kinds = [*FAULTY_HOSTS, *[HonestHost] * (hosts - len(FAULTY_HOSTS))]
     return Scenario(
         nodes=hosts + 1,
@@ -190,14 +195,13 @@ def _send_results(
     kind="one peer", names=VOTER_DEPS,
 )  # fmt: skip
 def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _new_server(subject, "Voter", case), case["quorum"]
+    node = _new_server(subject, "Voter", case)
+    quorum = case["quorum"]
     for unit in (3, 4):
         node.ask("assign", unit, NEIGHBORS)
     few = _send_results(node, 3, range(1, quorum), 70)
-    enough, more = (
-        _send_results(node, 3, [0], 70),
-        _send_results(node, 3, range(5, 10), 70),
-    )
+    enough = _send_results(node, 3, [0], 70)
+    more = _send_results(node, 3, range(5, 10), 70)
     split = _send_results(node, 4, [9], 13) + _send_results(
         node, 4, range(1, quorum), 0
     )
@@ -234,7 +238,8 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
     points=9, kind="one peer", names=VOTER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def counts_fairly(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _new_server(subject, "Voter", case), case["quorum"]
+    node = _new_server(subject, "Voter", case)
+    quorum = case["quorum"]
     for unit in (1, 2, 3):
         node.ask("assign", unit, quorum)
     repeated = _send_results(node, 1, [0] * quorum, 13)
@@ -268,7 +273,8 @@ def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
     points=9, kind="one peer", names=PLANNER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def assigns_replicas(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _new_server(subject, "Planner", case, units=1), case["quorum"]
+    node = _new_server(subject, "Planner", case, units=1)
+    quorum = case["quorum"]
     twice = _request_work(node, [0, 0])
     first = twice + _request_work(node, range(1, NEIGHBORS))
     _send_results(node, 0, [0], 13)
@@ -306,7 +312,8 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=PLANNER_DEPS, needs=("2.1",), deadline_s=5.0,
 )  # fmt: skip
 def reissues_tasks(subject: Subject, case: Case) -> Verdict:
-    quorum, deadline_s = case["quorum"], case["deadline_s"]
+    quorum = case["quorum"]
+    deadline_s = case["deadline_s"]
     node = _new_server(subject, "Planner", case, units=1, deadline_s=deadline_s)
     _request_work(node, range(quorum))
     _send_results(node, 0, range(1, quorum), 70)
@@ -344,7 +351,8 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
     lies = sum(one.value != one.unit**2 for _, one in _results(run))
     # Expected: a quorum per unit, plus one per wrong result and per host that left.
     needed = case["units"] * case["quorum"] + lies + FAULTY_HOSTS.count(DropoutHost)
-    sent, bands = run.journal.count("sent", Task), Bands(((1.02, 1.0), (1.1, 0.5)))
+    sent = run.journal.count("sent", Task)
+    bands = Bands(((1.02, 1.0), (1.1, 0.5)))
     finding = Finding(
         "all units are solved with a quorum each, and a copy for each lie or loss",
         bands.share(sent, needed) if _is_solved(run) else 0.0,
@@ -384,7 +392,8 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     points=8, kind="one peer", names=BANKER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
-    node, quorum = _new_server(subject, "Banker", case), case["quorum"]
+    node = _new_server(subject, "Banker", case)
+    quorum = case["quorum"]
     least = 20 + case.seed % 50
     for unit in range(quorum):  # the lowest claim arrives once in each position
         node.ask("assign", unit, NEIGHBORS)

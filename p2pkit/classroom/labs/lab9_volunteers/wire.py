@@ -63,7 +63,8 @@ class Server(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx, self.config = ctx, config
+        self.ctx = ctx
+        self.config = config
         units = range(config.units)
         self.given: dict[int, set[Address]] = {unit: set() for unit in units}
         self.awaited: dict[int, set[Address]] = {unit: set() for unit in units}

@@ -120,7 +120,8 @@ class Binding:
     """
 
     def __init__(self, ports: Iterable[int], layers: Layers) -> None:
-        self.ports, self.layers = Ports(ports), layers
+        self.ports = Ports(ports)
+        self.layers = layers
         self._guesses = [
             (carrier, ({side: self.ports}, layer))
             for carrier, layer in ((UDP, layers.datagram), (TCP, layers.stream))
@@ -282,7 +283,8 @@ def _dissect_after_link(link: int, data: bytes) -> Packet:
 
     size, follows = read_links(ByteSlices.of([data]), ints([link]))
     layer = {IPV4: IP, IPV6: IPv6}.get(int(follows[0]))
-    begin, inside = data[: int(size[0])], data[int(size[0]) :]
+    begin = data[: int(size[0])]
+    inside = data[int(size[0]) :]
     if layer is None:
         return Raw(data)
     return Raw(begin) / layer(inside) if begin else layer(inside)
@@ -311,7 +313,8 @@ def _chosen_protocol(packets: Packets) -> Any:
 
 def _recognized_layers(packets: Packets, index: int) -> Layers | None:
     """Return the layers of the protocol whose messages were found in a packet."""
-    reading, chosen = packets.reading, _chosen_protocol(packets)
+    reading = packets.reading
+    chosen = _chosen_protocol(packets)
     found = reading.protocols.name(index)
     if chosen is not None and reading.wire is not None:
         is_segment = reading.headers.carried[index] == headers.TCP
@@ -326,7 +329,8 @@ _STREAM_ENDS = weakref.WeakKeyDictionary()
 
 def _on_stream(packets: Packets, index: int) -> bool:
     """Return whether a TCP segment belongs to a stream that has messages."""
-    messages, ends = packets.said, packets.reading.endpoints
+    messages = packets.said
+    ends = packets.reading.endpoints
     if messages not in _STREAM_ENDS:
         streams = (one for one in messages.streams if one.messages)
         _STREAM_ENDS[messages] = {frozenset(one.ends) for one in streams}

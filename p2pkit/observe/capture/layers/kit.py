@@ -52,7 +52,8 @@ class StreamLayer(Packet):
             if whole:
                 metadata["tcp_min_len"] = whole
             return None
-        packet, rest = cls(data[:whole]), data[whole:]
+        packet = cls(data[:whole])
+        rest = data[whole:]
         if "ident" in metadata:  # called by a ``TCPSession``
             rest = cls._stack(packet, rest)
         if rest:

@@ -70,7 +70,8 @@ class ContactsField(KeyedField):
     holds_packets = 1
 
     def __init__(self, name: str, kind: type[Packet], size: int) -> None:
-        self.kind, self.size = kind, size
+        self.kind = kind
+        self.size = size
         super().__init__(name)
 
     def from_wire(self, value: Any) -> list[Packet]:
@@ -100,7 +101,8 @@ class DictionaryField(KeyedField):
     """A nested dictionary; also accepts a Python dict as its value."""
 
     __slots__ = ["kind"]
-    islist, holds_packets = 0, 1
+    islist = 0
+    holds_packets = 1
 
     def __init__(self, name: str, kind: type[Packet]) -> None:
         self.kind = kind

@@ -104,14 +104,16 @@ SOURCE_FIELDS = Host("SourceAddr"), Value("SourcePort"), Text("SourceNode")
 class MemberlistPing(Message):
     """A probe; the source fields exist since memberlist 0.2.4."""
 
-    name, number = "memberlist ping", 0
+    name = "memberlist ping"
+    number = 0
     fields_desc = _message(0, Value("SeqNo", 0), Text("Node"), *SOURCE_FIELDS)
 
 
 class MemberlistIndirectPing(Message):
     """A request to probe another member on the sender's behalf."""
 
-    name, number = "memberlist indirectPing", 1
+    name = "memberlist indirectPing"
+    number = 1
     fields_desc = _message(
         1,
         Value("SeqNo", 0),
@@ -126,21 +128,24 @@ class MemberlistIndirectPing(Message):
 class MemberlistAckResp(Message):
     """The acknowledgment of a probe."""
 
-    name, number = "memberlist ackResp", 2
+    name = "memberlist ackResp"
+    number = 2
     fields_desc = _message(2, Value("SeqNo", 0), Value("Payload"))
 
 
 class MemberlistSuspect(Message):
     """A report that a member is suspected of having failed."""
 
-    name, number = "memberlist suspect", 3
+    name = "memberlist suspect"
+    number = 3
     fields_desc = _message(3, Value("Incarnation", 0), Text("Node"), Text("From"))
 
 
 class MemberlistAlive(Message):
     """A report that a member is alive, with its address."""
 
-    name, number = "memberlist alive", 4
+    name = "memberlist alive"
+    number = 4
     fields_desc = _message(
         4,
         Value("Incarnation", 0),
@@ -155,28 +160,32 @@ class MemberlistAlive(Message):
 class MemberlistDead(Message):
     """A report that a member has failed or left."""
 
-    name, number = "memberlist dead", 5
+    name = "memberlist dead"
+    number = 5
     fields_desc = _message(5, Value("Incarnation", 0), Text("Node"), Text("From"))
 
 
 class MemberlistNackResp(Message):
     """A negative acknowledgment: the target of an indirect probe did not respond."""
 
-    name, number = "memberlist nackResp", 11
+    name = "memberlist nackResp"
+    number = 11
     fields_desc = _message(11, Value("SeqNo", 0))
 
 
 class MemberlistErrResp(Message):
     """The reason why a stream was rejected."""
 
-    name, number = "memberlist err", 13
+    name = "memberlist err"
+    number = 13
     fields_desc = _message(13, Text("Error"))
 
 
 class MemberlistCompress(Message):
     """An LZW-compressed message; `expanded` decompresses it."""
 
-    name, number = "memberlist compress", 9
+    name = "memberlist compress"
+    number = 9
     fields_desc = _message(9, Value("Algo", 0), Value("Buf"))
 
     def expanded(self) -> Packet:
@@ -244,7 +253,8 @@ class PartsField(PacketListField):
         """Split a compound into its messages; one that does not decode is `Raw`."""
         parts: list[Packet] = []
         for length in pkt.Lengths:
-            part, s = s[:length], s[length:]
+            part = s[:length]
+            s = s[length:]
             try:
                 parts.append(Memberlist(part, _internal=1) if part else Raw())
             except Exception:  # noqa: BLE001  # scapy's own rule: what fails is Raw
@@ -318,7 +328,8 @@ class UserState(StrLenField):
 class MemberlistPushPull(Message):
     """A member's full membership state; the peer replies with its own."""
 
-    name, number = "memberlist pushPull", 6
+    name = "memberlist pushPull"
+    number = 6
     fields_desc = [
         *_message(
             6,

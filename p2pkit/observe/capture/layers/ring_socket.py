@@ -58,8 +58,11 @@ class RingSocket(SuperSocket):
     def __init__(
         self, sock: socket.socket, interface: str = "lo", blocks: int = RING_BLOCKS
     ) -> None:
-        self.ins, self.outs, self.iface = sock, None, interface
-        self._seen, self.received = ring.KernelCounts(), 0
+        self.ins = sock
+        self.outs = None
+        self.iface = interface
+        self._seen = ring.KernelCounts()
+        self.received = 0
         self._waiting: deque[ring.RingPacket] = deque()
         self._backlog: deque[bytes] = deque()  # blocks that were taken from the ring
         self._backlog_bytes = 0
@@ -175,7 +178,8 @@ class Sniffer(AsyncSniffer):
     """
 
     def __init__(self, sock: RingSocket, **options: Any) -> None:
-        self._sock, self._began = sock, threading.Event()
+        self._sock = sock
+        self._began = threading.Event()
         self.dropped = 0
         self._kernel_drops = 0  # while sniffing; those after its end are no loss
         super().__init__(

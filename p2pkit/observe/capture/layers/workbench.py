@@ -60,8 +60,11 @@ class Workbench:
         admit: Callable[[socket.socket], None] = lambda _: None,
     ) -> None:
         self._admit = admit
-        self._open_socket, self._targets, self._filter = open_socket, targets, taken
-        self._layers, carrier = layers_of(protocol_class), protocol_class.carrier
+        self._open_socket = open_socket
+        self._targets = targets
+        self._filter = taken
+        self._layers = layers_of(protocol_class)
+        carrier = protocol_class.carrier
         self._mostly_streams = carrier == "stream" or (
             carrier == "both" and self._layers.mostly_streams
         )
@@ -235,7 +238,8 @@ def _expand(packets: Packet | Iterable[Packet]) -> list[Packet]:
 def _with_addresses(packet: Packet, here: Address, there: Address | None) -> Packet:
     """Return a copy of the packet with its unset addresses and ports filled in."""
     whole = packet.copy()
-    header, ports = whole.getlayer(IP), whole.getlayer(UDP) or whole.getlayer(TCP)
+    header = whole.getlayer(IP)
+    ports = whole.getlayer(UDP) or whole.getlayer(TCP)
     if header is None or ports is None:
         return whole
     for layer, name, value in (

@@ -14,10 +14,13 @@ KINDS = {
     0x00: "Ping", 0x01: "Pong", 0x02: "Bye", 0x31: "Vendor", 0x32: "Vendor",
     0x40: "Push", 0x80: "Query", 0x81: "QueryHit",
 }  # fmt: skip
-ROUTES, ROUTE_NAMES = 0x30, ("RouteReset", "RoutePatch")
-"""Query routing messages: the first byte after the header selects reset or patch."""
+# Query routing messages: the first byte after the header selects reset or patch.
+ROUTES = 0x30
+ROUTE_NAMES = ("RouteReset", "RoutePatch")
 
-GREETING, HTTP, OTHER = "Greeting", "Http", "Other"
+GREETING = "Greeting"
+HTTP = "Http"
+OTHER = "Other"
 HTTP_PREFIXES = (b"GET ", b"HEAD ", b"HTTP/", b"GIV ")
 HEADER_BYTES = 23
 

@@ -24,7 +24,8 @@ METHODS = {
     b"1:q13:announce_peer": "AnnouncePeer",
     b"1:q17:sample_infohashes": "SampleInfohashes",
 }
-REPLY, ERROR = "Reply", "Error"
+REPLY = "Reply"
+ERROR = "Error"
 NAMES = (*METHODS.values(), REPLY, ERROR)
 
 TID_BYTES = (4, 2, 1, 3, *range(5, 33))
@@ -94,7 +95,8 @@ def _tids(payload: ByteSlices) -> tuple[Ints, Ints]:
         key = b"1:t%d:" % size
         at = end[left] - size - len(key)
         mine = left[payload[left].has(at, key)]
-        begin[mine], length[mine] = end[mine] - size - len(key), size
+        begin[mine] = end[mine] - size - len(key)
+        length[mine] = size
     return begin, length
 
 

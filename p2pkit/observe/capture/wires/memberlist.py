@@ -19,7 +19,8 @@ TYPE_NAMES = (
 FIRST_BYTES = bytes((*range(len(TYPE_NAMES)), 244))
 """All valid first bytes; the last one introduces a cluster label."""
 
-CHECKSUM, CHECKSUM_BYTES = 12, 5
+CHECKSUM = 12
+CHECKSUM_BYTES = 5
 ENVELOPES = (9, 10, 12)
 
 

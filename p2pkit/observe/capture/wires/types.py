@@ -61,7 +61,8 @@ TYPE_KEY = b"\xa4type"
 FIRST_BYTES = bytes((*range(0x80, 0x90), 0xDE, 0xDF))
 """The possible first bytes of a msgpack map."""
 
-FIXSTR, STR_8 = 0xA0, 0xD9
+FIXSTR = 0xA0
+STR_8 = 0xD9
 
 MAX_NAME_BYTES = 64
 """Maximum length of a class name; longer ones are truncated."""

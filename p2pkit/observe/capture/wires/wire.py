@@ -18,8 +18,9 @@ from p2pkit.observe.capture.wires import types
 from p2pkit.observe.capture.wires.types import Types
 from p2pkit.protocols.registry import codec_declaration, named
 
-MALFORMED, TRUNCATED = "malformed", "cut short"
-"""Type labels for an undecodable message, and for one that the capture truncated."""
+# Type labels for an undecodable message, and for one that the capture truncated.
+MALFORMED = "malformed"
+TRUNCATED = "cut short"
 
 UNKNOWN_PROTOCOL = "unknown protocol"
 """Type of a message that cannot be decoded because its codec is not known here."""
@@ -100,7 +101,8 @@ def wire_of(protocol: type[Any] | str) -> Wire:
 
 def guess(payload: ByteSlices) -> list[tuple[Wire, Ints]]:
     """Return each wire format detected in `payload`, with its datagrams' indices."""
-    found, left = [], np.arange(len(payload))
+    found = []
+    left = np.arange(len(payload))
     for wire in (wire_of("kademlia"), wire_of("")):  # recognizable in any capture
         assert wire.mark is not None
         is_mine = wire.mark(payload[left])

@@ -78,7 +78,8 @@ def double_spend_rate(
 ) -> float:
     """Estimate double-spend success by Monte Carlo; `mean_time`: Nakamoto's model."""
     require_share(share, 0.5)
-    rng, wins = seeded(seed, "double spend", share, z), 0
+    rng = seeded(seed, "double spend", share, z)
+    wins = 0
     too_far = log(GIVE_UP_PROBABILITY) / log(share / (1 - share))
     for _ in range(tries):
         left = sum(1.0 if mean_time else rng.expovariate(1) for _ in range(z))
@@ -108,12 +109,14 @@ def selfish_rate(
 ) -> float:
     """Estimate `selfish_revenue` by Monte Carlo, with `SelfishMiner`'s strategy."""
     _require_pool(share, gamma)
-    rng, pool = seeded(seed, "selfish", share, gamma), SelfishStrategy()
+    rng = seeded(seed, "selfish", share, gamma)
+    pool = SelfishStrategy()
     # Two branches: their heights, and how many of their blocks are the pool's
     own = in_own = theirs = in_theirs = 0
     for _ in range(blocks):
         if rng.random() < share:
-            own, in_own = own + 1, in_own + 1
+            own = own + 1
+            in_own = in_own + 1
             shown = pool.on_own_block(own)
         else:
             if rng.random() < gamma:  # built on the pool's published branch
@@ -121,9 +124,11 @@ def selfish_rate(
             theirs += 1
             shown = pool.on_honest_block(own, theirs)
         if shown > theirs:
-            theirs, in_theirs = shown, in_own - (own - shown)
+            theirs = shown
+            in_theirs = in_own - (own - shown)
         elif theirs > own:
-            own, in_own = theirs, in_theirs
+            own = theirs
+            in_own = in_theirs
     return in_theirs / max(theirs, 1)
 
 

@@ -33,14 +33,16 @@ class Regtest:
         faults = Plan((), link)
         self.sim = Simulation(seed=seed, faults=faults, on_record=self.trace.append)
         self.settings: dict[str, Any] = {"wallet": "", "maturity": 1} | settings
-        self._targets, self._cursor = Targets(), 0
+        self._targets = Targets()
+        self._cursor = 0
         self.sim.confine(self._targets)
 
     def add(
         self, *peers: Bitcoin, kind: type[Bitcoin] = Bitcoin, **own: Any
     ) -> Bitcoin:
         """Add a node that connects to `peers`, and return it."""
-        number, config = len(self.sim.nodes), kind.Config.of(**self.settings | own)
+        number = len(self.sim.nodes)
+        config = kind.Config.of(**self.settings | own)
         listen = (f"127.1.{number // 250}.{number % 250 + 1}", 18444)
         self._targets.add(listen)
         name = f"n{number:02}"
@@ -97,7 +99,8 @@ def propagation(
         net.advance()
         miner.pay(payee.wallet_address(), 1_000)
     net.advance()
-    began_s, first = net.sim.now(), len(net.trace)
+    began_s = net.sim.now()
+    first = len(net.trace)
     miner.mine()
     net.advance(INTERVAL_S)
     since = net.trace[first:]
@@ -141,7 +144,8 @@ def race(nodes: int = 12, seed: int = 7, z: int = 0) -> SaleOutcome:
     """Pay a shop while broadcasting a conflicting payment; it waits for `z` blocks."""
     net = Regtest(seed)
     shop, *others = net.overlay(nodes, topologies.regular(nodes, 4, seed))
-    front, back = net.add(shop, wallet=ATTACKER), net.add(*others[-3:], wallet=ATTACKER)
+    front = net.add(shop, wallet=ATTACKER)
+    back = net.add(*others[-3:], wallet=ATTACKER)
     front.mine()
     net.advance()
     front.pay(shop.wallet_address(), COIN)
@@ -166,7 +170,8 @@ def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> Sale
     require_share(share)
     net = Regtest(seed)
     honest = net.add()
-    shop, front = net.add(honest), net.add(honest, wallet=ATTACKER)
+    shop = net.add(honest)
+    front = net.add(honest, wallet=ATTACKER)
     front.mine()
     net.advance()
     secret = net.add(wallet=ATTACKER)
@@ -223,10 +228,12 @@ def eclipse(
     require_share(victim_share)
     net = Regtest(seed)
     world = net.add()
-    outer, inner = net.add(world, wallet=ATTACKER), net.add(wallet=ATTACKER)
+    outer = net.add(world, wallet=ATTACKER)
+    inner = net.add(wallet=ATTACKER)
     outer.mine()
     inner.restore(outer.save())
-    victim, shop = net.add(inner), net.add(inner)
+    victim = net.add(inner)
+    shop = net.add(inner)
     net.advance()
     outer.pay(outer.wallet_address(), COIN)
     inner.pay(shop.wallet_address(), COIN)
@@ -248,8 +255,10 @@ def fee_market(demand: float, blocks: int = 20, seed: int = 7) -> list[tuple[int
     """
     net = Regtest(seed, max_block_bytes=2_550, halving_blocks=210_000)
     rng = seeded(seed, "fees")
-    payer, each = net.add(), max(1, round(10 * demand))
-    miner, made = net.add(payer), []
+    payer = net.add()
+    each = max(1, round(10 * demand))
+    miner = net.add(payer)
+    made = []
     payer.mine(each * blocks)  # one coin per payment, so that they are independent
     net.advance()
     for _ in range(blocks):

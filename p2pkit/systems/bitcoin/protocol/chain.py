@@ -26,14 +26,18 @@ TipChange = tuple[list[Block], list[Block]]
 
 class Chain:
     def __init__(self, config: BitcoinConfig) -> None:
-        self.config, self.coins = config, Coins(config)
-        self.entries, self.blocks = {ROOT.hash: ROOT}, {ROOT.hash: GENESIS}
-        self.best, self.tip = [ROOT], ROOT  # the best chain by height, and its tip
+        self.config = config
+        self.coins = Coins(config)
+        self.entries = {ROOT.hash: ROOT}
+        self.blocks = {ROOT.hash: GENESIS}
+        self.best = [ROOT]  # the best chain, by height
+        self.tip = ROOT
         self.stale: dict[bytes, Entry] = {}  # entries not on the best chain
 
     def add(self, block: Block, now: float) -> TipChange:
         """Validate and add a block whose parent we have; raise if it breaks a rule."""
-        parent, config = self.entries[block.header.parent], self.config
+        parent = self.entries[block.header.parent]
+        config = self.config
         entry = extend(parent, block.header, config)
         require(block.header.time <= now + MAX_AHEAD_S, "time-too-new")
         check_block(block, entry.height, parent.median_time, config.max_block_bytes)
@@ -86,7 +90,8 @@ class Chain:
 
     def locator(self) -> tuple[bytes, ...]:
         """Return a block locator: the last ten hashes, then in doubling steps."""
-        hashes, height = list[bytes](), self.tip.height
+        hashes = list[bytes]()
+        height = self.tip.height
         while height > 0:
             hashes.append(self.best[height].hash)
             height -= 1 << max(0, len(hashes) - 9)

@@ -44,7 +44,9 @@ def decode_indices(gaps: Iterable[int], count: int) -> list[int]:
 
 class CompactRelay:
     def __init__(self, node: Bitcoin) -> None:
-        self.node, self.ctx, self.download = node, node.ctx, node.download
+        self.node = node
+        self.ctx = node.ctx
+        self.download = node.download
         self._eager: set[Peer] = set()
         self._partial: dict[Peer, tuple[Header, TxSlots]] = {}
         self.handlers: Handlers = {
@@ -67,12 +69,14 @@ class CompactRelay:
 
     def send(self, peer: Peer, block: Block) -> None:
         coinbase, *payments = (block if peer.witness else block.stripped()).transactions
-        header, nonce = block.header, self.node.peers.nonce
+        header = block.header
+        nonce = self.node.peers.nonce
         ids = tuple(map(short_ids(header, nonce, peer), payments))
         self.ctx.send(peer.stream, m.CompactBlock(header, nonce, ids, ((0, coinbase),)))
 
     def on_compact_block(self, peer: Peer, message: m.CompactBlock) -> None:
-        header, have = message.header, self.node.chain.entries
+        header = message.header
+        have = self.node.chain.entries
         source = self.download.requested.get(header.hash)
         can_build = header.parent in have and peer not in self._partial
         if can_build and header.hash not in have and source in (None, peer):
@@ -88,7 +92,8 @@ class CompactRelay:
     def _from_mempool(self, peer: Peer, message: m.CompactBlock) -> TxSlots:
         name = short_ids(message.header, message.nonce, peer)
         known = {name(one.tx): one.tx for one in self.node.mempool.entries.values()}
-        slots, given = [known.get(one) for one in message.short_ids], message.prefilled
+        slots = [known.get(one) for one in message.short_ids]
+        given = message.prefilled
         where = decode_indices((gap for gap, _ in given), len(slots) + len(given))
         for place, (_, tx) in zip(where, given, strict=True):
             slots.insert(place, tx)

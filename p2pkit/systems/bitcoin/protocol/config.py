@@ -8,7 +8,8 @@ from msgspec import Meta
 from p2pkit.core import Address, Event, Heard, Settings
 from p2pkit.systems.bitcoin.protocol import work
 
-CORE_MAGIC, SV_MAGIC = "fabfb5da", "dab5bffa"
+CORE_MAGIC = "fabfb5da"
+SV_MAGIC = "dab5bffa"
 SHARED_WALLET = "student"
 
 Count = Annotated[int, Meta(ge=1)]

@@ -27,7 +27,8 @@ REJECT_WAIT_S = 0.5
 
 class DeliveryTracker:
     def __init__(self, node: Bitcoin) -> None:
-        self.ctx, self.peers = node.ctx, node.peers
+        self.ctx = node.ctx
+        self.peers = node.peers
         self.timeout_s = node.config.timeout_s
         self.pending: dict[bytes, tuple[Operation[Any], Any]] = {}
 

@@ -29,8 +29,11 @@ MAX_BLOCKS_IN_FLIGHT = 16
 
 class Download:
     def __init__(self, node: Bitcoin) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
-        self.chain, self.entries = node.chain, node.chain.entries
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
+        self.chain = node.chain
+        self.entries = node.chain.entries
         self.requested: dict[bytes, Peer] = {}
         self._unannounced: list[Block] = []  # newly connected, not yet announced
         self._timer: Timer | None = None
@@ -40,12 +43,14 @@ class Download:
         """Request the headers or block hashes that follow our best chain."""
         request = m.GetHeaders if self.config.sync == "headers" else m.GetBlocks
         self.ctx.send(peer.stream, request((peer.resume or ()) + self.chain.locator()))
-        peer.resume, peer.questions = None, peer.questions + 1
+        peer.resume = None
+        peer.questions = peer.questions + 1
 
     def on_headers(self, peer: Peer, message: m.Headers) -> None:
         if not (headers := message.headers):
             return
-        peer.newest, is_full = headers[-1].hash, len(headers) == m.MAX_HEADERS
+        peer.newest = headers[-1].hash
+        is_full = len(headers) == m.MAX_HEADERS
         if peer.newest in self.entries and not is_full:
             return
         entry = self.entries.get(headers[0].parent, peer.last)
@@ -71,7 +76,9 @@ class Download:
         """Request a peer's next blocks; stop at one requested from another peer."""
         if peer.in_flight > MAX_BLOCKS_IN_FLIGHT // 2:  # batch the requests
             return
-        wanted, asked, items = peer.wanted, self.requested, []
+        wanted = peer.wanted
+        asked = self.requested
+        items = []
         while (
             wanted
             and peer.in_flight < MAX_BLOCKS_IN_FLIGHT
@@ -107,7 +114,8 @@ class Download:
         else:  # an orphan: drop it, and fetch it again after its ancestors
             require(is_proven(header), "high-hash")
             peer.wanted.clear()
-            peer.last, peer.resume = ROOT, ()
+            peer.last = ROOT
+            peer.resume = ()
         # A competing branch may need to grow as long as our chain before it wins.
         if len(self.chain.stale) > self.config.max_stale + self.chain.tip.height:
             self.chain.drop_stale(set(self.chain.stale))

@@ -58,7 +58,8 @@ class Reader:
     """A cursor that reads fields from untrusted bytes."""
 
     def __init__(self, data: bytes) -> None:
-        self.data, self.at = data, 0
+        self.data = data
+        self.at = 0
 
     @property
     def left(self) -> int:
@@ -110,7 +111,8 @@ def pair_of(a: Field, b: Field) -> Field:
     )
 
 
-HASH, COUNT = Field(bytes, Reader.hash), Field(varint, Reader.varint)
+HASH = Field(bytes, Reader.hash)
+COUNT = Field(varint, Reader.varint)
 U64 = Field(lambda x: uint(x, 8), lambda r: r.uint(8))
 FLAG = Field(lambda x: uint(x, 1), lambda r: bool(r.uint(1)))
 BYTE = Field(lambda x: uint(x, 1), lambda r: r.uint(1))

@@ -27,7 +27,9 @@ POLL_S = 0.1
 
 class Joiner:
     def __init__(self, node: Bitcoin) -> None:
-        self.node, self.ctx, self.peers = node, node.ctx, node.peers
+        self.node = node
+        self.ctx = node.ctx
+        self.peers = node.peers
         self.dialing: set[Address] = set()
         self.syncing: set[Peer] = set()  # peers that we have not caught up with yet
         self._joined: Operation[None] | None = None
@@ -77,7 +79,8 @@ class Joiner:
         if peer.in_flight or peer.wanted or peer.questions > asked:
             self.ctx.after(POLL_S, lambda: self._await_blocks(peer))
             return
-        tip, ping = self.node.chain.tip, self.peers.ping
+        tip = self.node.chain.tip
+        ping = self.peers.ping
         if peer.said.height < tip.height:  # a new bitcoind asks only one peer
             self.ctx.send(peer.stream, m.Inv(((m.BLOCK, tip.hash),)))
         if peer.said.agent == m.AGENT:
@@ -91,7 +94,9 @@ class Joiner:
 
     def _finish_if_done(self) -> None:
         """Complete the join once every contact is synchronized or has failed."""
-        joined, contacts, ready = self._joined, self.node.contacts, self.peers.ready
+        joined = self._joined
+        contacts = self.node.contacts
+        ready = self.peers.ready
         is_syncing = any(one.address in contacts for one in self.syncing)
         if not joined or self.dialing or is_syncing:
             return

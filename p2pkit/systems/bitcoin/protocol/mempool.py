@@ -38,7 +38,8 @@ class MempoolEntry(NamedTuple):
 
 class Mempool:
     def __init__(self, chain: Chain) -> None:
-        self.chain, self.weight = chain, 0
+        self.chain = chain
+        self.weight = 0
         self.entries: dict[bytes, MempoolEntry] = {}  # parents precede their children
         self.created: dict[Outpoint, Coin] = {}
         self.spenders: dict[Outpoint, bytes] = {}
@@ -46,7 +47,8 @@ class Mempool:
 
     def add(self, tx: Transaction) -> None:
         """Add a transaction that is valid for the next block, or raise the reason."""
-        chain, height = self.chain, self.chain.tip.height + 1
+        chain = self.chain
+        height = self.chain.tip.height + 1
         check_transaction(tx)
         require(not tx.is_coinbase, "coinbase")
         require(tx.weight <= MAX_TX_WEIGHT, "tx-size")
@@ -72,7 +74,8 @@ class Mempool:
 
     def spendable(self, lock: bytes, confirmations: int = 0) -> dict[Outpoint, int]:
         """Return the coins spendable by `lock`; 0 confirmations adds the mempool."""
-        coins, height = self.chain.coins, self.chain.tip.height + 1
+        coins = self.chain.coins
+        height = self.chain.tip.height + 1
         made, spent = ({}, {}) if confirmations else (self.created, self.spenders)
         return {
             outpoint: coin.output.value

@@ -38,7 +38,8 @@ def proof(level: Sequence[bytes], index: int) -> list[bytes]:
     path = []
     while len(level) > 1:
         path.append(level[min(index ^ 1, len(level) - 1)])
-        level, index = parents(level), index // 2
+        level = parents(level)
+        index = index // 2
     return path
 
 

@@ -13,9 +13,18 @@ from p2pkit.systems.bitcoin.protocol.transaction import Transaction
 Item = tuple[int, bytes]
 """An inventory item: a type and a hash."""
 
-TX, BLOCK, COMPACT_BLOCK, WITH_WITNESS = 1, 2, 4, 1 << 30  # kinds, and a flag on them
-NETWORK, WITNESS = 1, 8  # services
-MAX_ITEMS, MAX_HEADERS, MAX_BLOCKS, MAX_LOCATOR = 50_000, 2_000, 500, 101
+# kinds, and a flag on them
+TX = 1
+BLOCK = 2
+COMPACT_BLOCK = 4
+WITH_WITNESS = 1 << 30
+# services
+NETWORK = 1
+WITNESS = 8
+MAX_ITEMS = 50_000
+MAX_HEADERS = 2_000
+MAX_BLOCKS = 500
+MAX_LOCATOR = 101
 AGENT = b"/p2pkit/"
 
 

@@ -57,16 +57,19 @@ def select(mempool: Mempool, room: int) -> Iterator[MempoolEntry]:
 
 def next_block(mempool: Mempool, lock: bytes, now: float, tag: bytes) -> Block:
     """Mine on the tip; `tag` distinguishes blocks of miners that share a wallet."""
-    tip, config = mempool.chain.tip, mempool.chain.config
+    tip = mempool.chain.tip
+    config = mempool.chain.config
     chosen = list(select(mempool, 4 * (config.max_block_bytes - RESERVED_BYTES)))
-    payments, fees = [one.tx for one in chosen], sum(one.fee for one in chosen)
+    payments = [one.tx for one in chosen]
+    fees = sum(one.fee for one in chosen)
     source = Input(NULL_OUTPOINT, height_push(tip.height + 1) + var_bytes(tag))
     outputs = [Output(subsidy(tip.height + 1, config.halving_blocks) + fees, lock)]
     if any(tx.has_witness for tx in payments):
         source = source._replace(witness=(NO_HASH,))
         outputs.append(Output(0, commitment(payments, NO_HASH)))
     txs = (Transaction((source,), tuple(outputs)), *payments)
-    time, bits = max(int(now), tip.median_time + 1), next_bits(tip, config)
+    time = max(int(now), tip.median_time + 1)
+    bits = next_bits(tip, config)
     return Block(solve(Header(VERSION, tip.hash, merkle_root(txs), time, bits)), txs)
 
 
@@ -78,7 +81,9 @@ def require_interval(mean_s: float) -> None:
 
 class Miner:
     def __init__(self, node: Bitcoin) -> None:
-        self.node, self.ctx, self.chain = node, node.ctx, node.chain
+        self.node = node
+        self.ctx = node.ctx
+        self.chain = node.chain
         self._timer = NO_TIMER
         self.set_interval(node.config.mine_s)
 
@@ -112,8 +117,11 @@ class Miner:
         self.node.relay.announce(found)
 
     def _mine_blocks(self, most: int) -> list[Block]:
-        node, chain, found = self.node, self.chain, list[Block]()
-        now, enough = self.ctx.epoch_s + self.ctx.now(), chain.tip.work + SLICE_HASHES
+        node = self.node
+        chain = self.chain
+        found = list[Block]()
+        now = self.ctx.epoch_s + self.ctx.now()
+        enough = chain.tip.work + SLICE_HASHES
         while len(found) < most and chain.tip.work < enough:
             if chain.tip.median_time + 1 > now + MAX_AHEAD_S:
                 break

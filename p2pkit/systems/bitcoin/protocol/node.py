@@ -30,8 +30,10 @@ from p2pkit.systems.bitcoin.protocol.wire import BitcoinCodec, BitcoinFraming
 class Bitcoin(core.Protocol):
     """A full node on regtest, with a miner and a wallet. Amounts are satoshis."""
 
-    codec, framing = BitcoinCodec(), BitcoinFraming()
-    carrier, topology = "stream", None
+    codec = BitcoinCodec()
+    framing = BitcoinFraming()
+    carrier = "stream"
+    topology = None
     Config = BitcoinConfig
     relay_class = Relay
     ctx: WallClockContext
@@ -71,7 +73,8 @@ class Bitcoin(core.Protocol):
 
     def pay(self, to: str, satoshis: int, fee_rate: int = 10) -> Operation[str]:
         """Pay an address; resolves to the txid once a peer, if any, accepts it."""
-        own, operation = self.mempool.spendable(self.wallet.lock), Operation[str]("pay")
+        own = self.mempool.spendable(self.wallet.lock)
+        operation = Operation[str]("pay")
         tx = self.wallet.pay(own, Output(satoshis, locking_script(to)), fee_rate)
         self.relay.submit(tx)
         self.delivery.begin(tx.txid, operation, to_hex(tx.txid))

@@ -56,7 +56,9 @@ Handlers = dict[type, Callable[[Peer, Any], None]]
 
 class Peers:
     def __init__(self, node: Bitcoin) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.handshaking: dict[Address, Peer] = {}
         self.ready: dict[Address, Peer] = {}
         self.nonce = (self.ctx.rng.getrandbits(64) ^ self.ctx.me.id) % (1 << 64)
@@ -96,8 +98,10 @@ class Peers:
             self._close_duplicate(peer)
 
     def _send_version(self, peer: Peer) -> None:
-        ctx, height = self.ctx, self.node.chain.tip.height
-        now, port = int(ctx.epoch_s + ctx.now()), ctx.me.address[1]
+        ctx = self.ctx
+        height = self.node.chain.tip.height
+        now = int(ctx.epoch_s + ctx.now())
+        port = ctx.me.address[1]
         ctx.send(peer.stream, m.Version(self.magic, self.nonce, now, port, height))
 
     def _close_duplicate(self, peer: Peer) -> None:

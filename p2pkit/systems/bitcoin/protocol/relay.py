@@ -29,8 +29,11 @@ REANNOUNCE_S = 60.0  # between announcements of our own unconfirmed payment
 
 class Relay:
     def __init__(self, node: Bitcoin) -> None:
-        self.node, self.ctx, self.peers = node, node.ctx, node.peers.ready
-        self.chain, self.mempool = node.chain, node.mempool
+        self.node = node
+        self.ctx = node.ctx
+        self.peers = node.peers.ready
+        self.chain = node.chain
+        self.mempool = node.mempool
         # Peer, deadline
         self.requested = Recent[bytes, tuple[Address, float]](MAX_TX_REQUESTS)
         self.orphans = Recent[bytes, tuple[Peer, Transaction]](node.config.max_orphans)
@@ -38,7 +41,8 @@ class Relay:
 
     def accept(self, block: Block, sender: Address | None = None) -> list[Block]:
         """Add a block to our tree; return those that joined the best chain."""
-        ctx, header = self.ctx, block.header
+        ctx = self.ctx
+        header = block.header
         parent = self.chain.entries[header.parent]
         left, joined = self.chain.add(block, ctx.epoch_s + ctx.now())
         self.mempool.on_tip_change(left, joined)
@@ -61,7 +65,8 @@ class Relay:
         """Announce new tip blocks to each peer, in the form that it requested."""
         if not blocks:
             return
-        tip, are_few = blocks[-1].header.hash, len(blocks) <= MAX_ANNOUNCED
+        tip = blocks[-1].header.hash
+        are_few = len(blocks) <= MAX_ANNOUNCED
         headers = m.Headers(tuple([one.header for one in blocks]))
         for stream, peer in self.peers.items():
             if peer is but or peer.newest == tip:
@@ -75,7 +80,9 @@ class Relay:
                 self.ctx.send(stream, m.Inv(tuple((m.BLOCK, one) for one in hashes)))
 
     def on_inv(self, peer: Peer, message: m.Inv) -> None:
-        blocks, wanted, now = list[bytes](), [], self.ctx.now()
+        blocks = list[bytes]()
+        wanted = []
+        now = self.ctx.now()
         for kind, name in message.items:
             if kind & ~m.WITH_WITNESS == m.BLOCK and len(blocks) < m.MAX_BLOCKS:
                 blocks.append(name)

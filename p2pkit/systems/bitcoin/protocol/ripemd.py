@@ -47,7 +47,8 @@ def python_digest(data: bytes) -> bytes:
     for block in struct.iter_unpack("<16I", data):
         ends = []
         for first, functions, constants in LINES:
-            (a, b, c, d, e), order = state, [one % 16 for one in first]
+            (a, b, c, d, e) = state
+            order = [one % 16 for one in first]
             rounds = zip(SHIFTS, functions, constants, strict=True)
             for shifts, which, constant in rounds:
                 for word in order:

@@ -26,8 +26,12 @@ P2PK = re.compile(rb"(\x21.{33}|\x41.{65})\xac", re.S)  # P2PK
 P2PKH = re.compile(rb"\x76\xa9\x14.{20}\x88\xac", re.S)  # P2PKH
 P2WPKH = re.compile(rb"\0\x14.{20}", re.S)  # P2WPKH
 
-ALL, NONE, SINGLE, FORK_ID, ANYONE_CAN_PAY = 1, 2, 3, 0x40, 0x80
-"""A signature's last byte says which outputs and inputs it covers."""
+# A signature's last byte says which outputs and inputs it covers.
+ALL = 1
+NONE = 2
+SINGLE = 3
+FORK_ID = 0x40
+ANYONE_CAN_PAY = 0x80
 
 
 def key_hash(key: bytes) -> bytes:
@@ -46,11 +50,13 @@ def is_standard(lock: bytes) -> bool:
 
 def can_unlock(tx: Transaction, index: int, spent: Output, *, fork_id: bool) -> bool:
     """Return whether an input satisfies the locking script of the output it spends."""
-    lock, (_, unlock, _, witness) = spent.lock, tx.inputs[index]
+    lock = spent.lock
+    (_, unlock, _, witness) = tx.inputs[index]
     if not is_standard(lock):
         return True
     if P2WPKH.fullmatch(lock) and not unlock:
-        stack, lock = list(witness), p2pkh_script(lock[2:])
+        stack = list(witness)
+        lock = p2pkh_script(lock[2:])
     elif witness:
         return False
     else:
@@ -84,9 +90,11 @@ def _pushed_values(unlock: bytes) -> list[bytes]:
 def legacy_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
     """Return the legacy signature hash, with the locking script as the scriptSig."""
     inputs = [one._replace(unlock=b"", witness=()) for one in tx.inputs]
-    own, outputs = inputs[index]._replace(unlock=spent.lock), tx.outputs
+    own = inputs[index]._replace(unlock=spent.lock)
+    outputs = tx.outputs
     if kind & 31 in (NONE, SINGLE):
-        inputs, outputs = [one._replace(sequence=0) for one in inputs], ()
+        inputs = [one._replace(sequence=0) for one in inputs]
+        outputs = ()
     if kind & 31 == SINGLE:
         if index >= len(tx.outputs):
             return uint(1, 32)  # a bug in the original client, now consensus
@@ -98,7 +106,8 @@ def legacy_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> byt
 
 def bip143_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
     """Return the BIP 143 signature hash (witnesses, Bitcoin SV); covers the amount."""
-    own, inputs = tx.inputs[index], () if kind & ANYONE_CAN_PAY else tx.inputs
+    own = tx.inputs[index]
+    inputs = () if kind & ANYONE_CAN_PAY else tx.inputs
     fewer = {NONE: (), SINGLE: tx.outputs[index : index + 1]}
     lists = (
         [one.outpoint for one in inputs],

@@ -110,7 +110,8 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
 
     @classmethod
     def read(cls, data: Reader) -> Transaction:
-        version, inputs = data.uint(), data.counted(Input.read)
+        version = data.uint()
+        inputs = data.counted(Input.read)
         if is_marked := not inputs:  # "no inputs", then 1, announces witnesses
             require(data.uint(1) == 1, "bad-txns-vin-empty")
             inputs = data.counted(Input.read)

@@ -57,7 +57,8 @@ def extend(parent: Entry, header: Header, config: BitcoinConfig) -> Entry:
 
 def next_bits(parent: Entry, config: BitcoinConfig) -> int:
     """Return the difficulty bits that the rules require of a child block."""
-    period, last = config.retarget_blocks, parent.header
+    period = config.retarget_blocks
+    last = parent.header
     if not (period and parent.height):
         return config.bits
     if (parent.height + 1) % period:

@@ -28,7 +28,9 @@ MAX_UNACKED_WEIGHT = 4_000_000
 
 class Upload:
     def __init__(self, node: Bitcoin) -> None:
-        self.node, self.ctx, self.chain = node, node.ctx, node.chain
+        self.node = node
+        self.ctx = node.ctx
+        self.chain = node.chain
         self.handlers: Handlers = {
             m.GetHeaders: self.on_get_headers,
             m.GetBlocks: self.on_get_blocks,

@@ -26,15 +26,18 @@ from p2pkit.systems.bitcoin.protocol.transaction import (
 DUST = 546
 """Satoshis below which bitcoind relays no output: it costs more to spend."""
 
-BASE_BYTES, INPUT_BYTES = 78, 148  # of a payment with change; of each input
+BASE_BYTES = 78  # of a payment with change
+INPUT_BYTES = 148  # of each input
 
 
 class Wallet:
     def __init__(self, name: str, *, fork_id: bool = False) -> None:
-        self._secret, self._fork_id = sha256d(name.encode()), fork_id
+        self._secret = sha256d(name.encode())
+        self._fork_id = fork_id
         self.key = ecdsa_public_key(self._secret)
         hashed = script.key_hash(self.key)
-        self.lock, self.address = script.p2pkh_script(hashed), address_of(hashed)
+        self.lock = script.p2pkh_script(hashed)
+        self.address = address_of(hashed)
 
     def pay(self, own: Mapping[Outpoint, int], to: Output, rate: int) -> Transaction:
         """Return a payment from the oldest coins, at `rate` satoshis per byte."""
@@ -51,7 +54,8 @@ class Wallet:
                 "for a P2PKH (m..., n...) or P2WPKH (bcrt1q..., 44 letters) address"
             )
             raise LocalProtocolError(reason)
-        chosen, change = {}, -to.value - rate * BASE_BYTES
+        chosen = {}
+        change = -to.value - rate * BASE_BYTES
         for outpoint, value in own.items():
             chosen[outpoint] = value
             change += value - rate * INPUT_BYTES
@@ -68,9 +72,11 @@ class Wallet:
     def sign(self, own: Mapping[Outpoint, int], to: Sequence[Output]) -> Transaction:
         """Return the transaction that spends all of these coins."""
         draft = Transaction(tuple(map(Input, own)), tuple(to))
-        digest, kind = script.legacy_sighash, script.ALL
+        digest = script.legacy_sighash
+        kind = script.ALL
         if self._fork_id:
-            digest, kind = script.bip143_sighash, script.ALL | script.FORK_ID
+            digest = script.bip143_sighash
+            kind = script.ALL | script.FORK_ID
         inputs = []
         for index, (outpoint, value) in enumerate(own.items()):
             signed = digest(draft, index, Output(value, self.lock), kind)
@@ -84,7 +90,9 @@ class Wallet:
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 BECH32 = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 BECH32_GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
-P2PKH_PREFIX, P2SH_PREFIX = 0x6F, 0xC4  # address version bytes on test networks
+# address version bytes on test networks
+P2PKH_PREFIX = 0x6F
+P2SH_PREFIX = 0xC4
 
 
 def address_of(key_hash: bytes) -> str:
@@ -122,9 +130,11 @@ def _from_base58(text: str) -> bytes | None:
 def _from_bech32(text: str) -> bytes | None:
     if not re.fullmatch(f"bcrt1(q[{BECH32}]{{38}}|[qp][{BECH32}]{{58}})", text):
         return None
-    check, network = 1, [*(x >> 5 for x in b"bcrt"), 0, *(x & 31 for x in b"bcrt")]
+    check = 1
+    network = [*(x >> 5 for x in b"bcrt"), 0, *(x & 31 for x in b"bcrt")]
     for value in [*network, *map(BECH32.index, text[5:])]:
-        top, check = check >> 25, (check & 0x1FFFFFF) << 5 ^ value
+        top = check >> 25
+        check = (check & 0x1FFFFFF) << 5 ^ value
         for bit, term in enumerate(BECH32_GENERATOR):
             check ^= term * (top >> bit & 1)
     version, right = (b"\0", 1) if text[5] == "q" else (b"\x51", 0x2BC830A3)

@@ -37,10 +37,12 @@ from p2pkit.systems.bitcoin.protocol.transaction import Transaction
 
 FRAME = struct.Struct("<4s12sI4s")
 VERSION = struct.Struct("<IQQ26x24x2sQ")  # of two addresses we use the sender's port
-MAGIC, MAX_BODY_BYTES = bytes.fromhex(CORE_MAGIC), 4_000_000
+MAGIC = bytes.fromhex(CORE_MAGIC)
+MAX_BODY_BYTES = 4_000_000
 
 
-HEADER, TX = Field(Header.pack, Header.read), Field(Transaction.pack, Transaction.read)
+HEADER = Field(Header.pack, Header.read)
+TX = Field(Transaction.pack, Transaction.read)
 EMPTY_BLOCK = Field(lambda x: x.pack() + b"\0", lambda r: Block.read(r).header)
 SHORT_IDS = list_of(Field(bytes, lambda r: r.take(6)))
 ITEMS = list_of(pair_of(Field(uint, Reader.uint), HASH), m.MAX_ITEMS)
@@ -78,7 +80,8 @@ def _encode(message: Any) -> bytes:
             command = b"version"
             body += var_bytes(agent) + uint(height) + uint(txs, 1)
         case Transaction():
-            command, body = b"tx", message.pack()
+            command = b"tx"
+            body = message.pack()
         case m.Unknown(command, body):
             pass
         case _:

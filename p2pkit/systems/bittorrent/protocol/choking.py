@@ -27,7 +27,9 @@ class Choker:
     """
 
     def __init__(self, rule: Choking, slots: int, rng: Rng) -> None:
-        self.rule, self.slots, self.rng = rule, slots, rng
+        self.rule = rule
+        self.slots = slots
+        self.rng = rng
         self.rounds = 0
         self.optimistic: Neighbor | None = None
 
@@ -41,7 +43,8 @@ class Choker:
             waiting.sort(key=lambda one: one.received + one.last_received, reverse=True)
         else:  # round robin: the most recently unchoked stay, for equal turns
             waiting.sort(key=lambda one: one.unchoked_s, reverse=True)
-        chosen, rest = waiting[: self.slots - 1], waiting[self.slots - 1 :]
+        chosen = waiting[: self.slots - 1]
+        rest = waiting[self.slots - 1 :]
         if self.rounds % OPTIMISTIC_ROUNDS == 0 or self.optimistic not in rest:
             self.optimistic = min(rest, key=lambda one: one.unchoked_s, default=None)
         self.rounds += 1

@@ -36,7 +36,9 @@ from p2pkit.systems.bittorrent.protocol.tracker import Tracker, TrackerConfig
 PIECES = 48
 """Pieces of the sample file, one block each."""
 
-SEEDER, LEECHER, FREE_RIDER = "seeder", "leecher", "free rider"
+SEEDER = "seeder"
+LEECHER = "leecher"
+FREE_RIDER = "free rider"
 TRACKER = "tracker"
 
 
@@ -140,14 +142,16 @@ class Announcer(Tracker):
         self, tracker: Address, infohash: bytes, left: int
     ) -> Operation[udp.Announced]:
         """Get a connection id from a tracker, then announce a torrent there."""
-        operation, me = Operation[udp.Announced]("announce"), self.ctx.me
+        operation = Operation[udp.Announced]("announce")
+        me = self.ctx.me
 
         def give_up() -> None:
             operation.fail(RequestTimeout("the tracker does not answer: restart it"))
 
         def on_connected(reply: Any) -> None:
             def request(tid: bytes) -> udp.Announce:
-                peer_id, port = me.id.to_bytes(20, "big"), me.address[1]
+                peer_id = me.id.to_bytes(20, "big")
+                port = me.address[1]
                 return udp.Announce(
                     reply.connection,
                     tid,
@@ -179,7 +183,8 @@ class Announcer(Tracker):
 
 def announce(node: Actor, torrent: str = "amber", as_seeder: bool = False) -> Script:
     """Announce a torrent at the tracker n00 and receive its other peers."""
-    tracker, infohash = node.stage[0], sha1(torrent.encode()).digest()
+    tracker = node.stage[0]
+    infohash = sha1(torrent.encode()).digest()
     reply = yield node.announce(tracker.address, infohash, 0 if as_seeder else 1)
     return (
         f"{node} announced {torrent!r}; {tracker} lists {reply.seeders} seeders and "

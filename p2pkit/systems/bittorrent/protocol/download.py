@@ -16,8 +16,9 @@ from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.picking import Picker
 from p2pkit.systems.bittorrent.protocol.pieces import Content, blocks
 
-READ_AHEAD_BYTES, READ_AHEAD_PIECES = 1 << 20, 4
-"""Data prioritized after a playback position: the larger of these two limits."""
+# Data prioritized after a playback position: the larger of these two limits.
+READ_AHEAD_BYTES = 1 << 20
+READ_AHEAD_PIECES = 4
 
 
 class PieceVerified(Event, frozen=True):
@@ -49,8 +50,11 @@ class Downloader:
         neighbors: dict[Address, Neighbor],
         ban: Callable[[Neighbor], None],
     ) -> None:
-        self.ctx, self.config, self.content = ctx, config, content
-        self.neighbors, self._ban = neighbors, ban
+        self.ctx = ctx
+        self.config = config
+        self.content = content
+        self.neighbors = neighbors
+        self._ban = ban
         ask_for = partial(blocks, content.metainfo)
         self.picker = Picker(
             content.missing, content.metainfo.count, ask_for, config.picking, ctx.rng
@@ -74,7 +78,8 @@ class Downloader:
 
     def seek(self, places: Sequence[int]) -> None:
         """Prioritize pieces after these playback offsets; retry overdue blocks."""
-        size, missing = self.content.metainfo.piece_length, self.content.missing
+        size = self.content.metainfo.piece_length
+        missing = self.content.missing
         heads = [at // size for at in places]
         ahead = range(max(READ_AHEAD_PIECES, READ_AHEAD_BYTES // size))
         near = (head + step for head in heads for step in ahead)
@@ -94,7 +99,8 @@ class Downloader:
     def on_piece(self, peer: Neighbor, message: m.Piece) -> bool:
         """Store a missing block; return whether it completes a verified piece."""
         request = m.Request(message.index, message.begin, len(message.block))
-        asked_s, is_whole = peer.outstanding.pop(request, None), False
+        asked_s = peer.outstanding.pop(request, None)
+        is_whole = False
         is_accepted = asked_s is not None or request.index not in self.picker.suspect
         if is_accepted and self.picker.mark_received(request):
             peer.received += request.length
@@ -139,7 +145,8 @@ class Downloader:
             if peer.outstanding and silent_s > self.config.patience_s:
                 peer.depth = 2
                 self._release(peer)
-            peer.last_received, peer.received = peer.received, 0
+            peer.last_received = peer.received
+            peer.received = 0
             self.request_blocks(peer)
 
     def forget(self, peer: Neighbor) -> None:

@@ -23,13 +23,15 @@ PRIME = int(
     "F44C42E9A63A36210000000000090563",
     16,
 )
-KEY_BYTES, MAX_PADDING = 96, 512
+KEY_BYTES = 96
+MAX_PADDING = 512
 
 VERIFICATION = bytes(8)
 """The verification constant, which each end decrypts first to confirm the key."""
 
-PLAINTEXT, ENCRYPTED = 1, 2
-"""The crypto methods for the stream after the handshake: plaintext or RC4."""
+# The crypto methods for the stream after the handshake: plaintext or RC4.
+PLAINTEXT = 1
+ENCRYPTED = 2
 
 CRYPTO_HEADER = struct.Struct("!IH")
 """The crypto method field, and the length of the padding that follows."""
@@ -49,7 +51,8 @@ class PeerStream:
         self._framing = m.PeerFraming()
         self._steps: Steps | None = self._key_exchange()
         self._sent_plaintext = False  # we have sent plaintext
-        self._inbox, self._decrypted = bytearray(), bytearray()
+        self._inbox = bytearray()
+        self._decrypted = bytearray()
         self._private_key = self._peer_key = (
             0  # our private key and the peer's public key
         )
@@ -104,7 +107,8 @@ class PeerStream:
         """Return our next message in the key exchange."""
         if self._private_key:
             return self._build_proof() if self._encrypt is None else self._pending
-        number, padding = secret.chance[:20], secret.chance[20:]
+        number = secret.chance[:20]
+        padding = secret.chance[20:]
         self._private_key = int.from_bytes(number, "big") | 1
         names = secret.names
         self._infohashes = [names[at : at + 20] for at in range(0, len(names), 20)]

@@ -49,7 +49,9 @@ class Exchange:
         neighbors: dict[Address, Neighbor],
         ban: Callable[[Neighbor], None],
     ) -> None:
-        self.ctx, self.content, self.neighbors = ctx, content, neighbors
+        self.ctx = ctx
+        self.content = content
+        self.neighbors = neighbors
         self.downloader = Downloader(ctx, config, content, neighbors, ban)
         self.picker = self.downloader.picker
         self.uploader = Uploader(ctx, config, content, neighbors, self.picker.copies)
@@ -62,7 +64,8 @@ class Exchange:
 
     def send_bitfield(self, peer: Neighbor) -> None:
         """Send our bitfield, as the first message after the handshake."""
-        has, count = self.content.pieces, self.content.metainfo.count
+        has = self.content.pieces
+        count = self.content.metainfo.count
         if peer.is_fast and not (has and self.content.missing):
             self.ctx.send(peer.stream, m.HaveAll() if has else m.HaveNone())
         elif has:
@@ -70,7 +73,8 @@ class Exchange:
 
     def receive(self, peer: Neighbor, message: Any) -> None:
         """Handle one message from a neighbor."""
-        known, count = self.content.check_index, self.content.metainfo.count
+        known = self.content.check_index
+        count = self.content.metainfo.count
         match message:
             case m.Piece():
                 if self.downloader.on_piece(peer, message):

@@ -54,11 +54,12 @@ def read_extension_handshake(peer: Neighbor, payload: bytes) -> int:
     fields = _decode_dict(payload)
     numbers = fields.get(b"m", {})
     # A later handshake lists only changes, and 0 turns an extension off.
-    for name in EXTENSION_IDS if isinstance(numbers, dict) else ():
-        if _is_within(numbers.get(name.encode()), 1, 255):
-            peer.extension_ids[name] = numbers[name.encode()]
-        elif name.encode() in numbers:
-            peer.extension_ids.pop(name, None)
+    if isinstance(numbers, dict):
+        for name in EXTENSION_IDS:
+            if _is_within(numbers.get(name.encode()), 1, 255):
+                peer.extension_ids[name] = numbers[name.encode()]
+            elif name.encode() in numbers:
+                peer.extension_ids.pop(name, None)
     if _is_within(fields.get(b"reqq"), 1, 1 << 16):
         peer.max_requests = fields[b"reqq"]
     if peer.address is None and _is_within(fields.get(b"p"), 1, 65_535):
@@ -79,7 +80,8 @@ def peers_message(number: int, peers: Iterable[Address]) -> Extended:
 
 def read_peers(payload: bytes) -> list[Address]:
     """Return the peers listed in a peer exchange message."""
-    fields, found = _decode_dict(payload), list[Address]()
+    fields = _decode_dict(payload)
+    found = list[Address]()
     for name, size in (b"added", IPV4_BYTES), (b"added6", IPV6_BYTES):
         added = fields.get(name, b"")
         if not isinstance(added, bytes) or len(added) % size:
@@ -88,8 +90,9 @@ def read_peers(payload: bytes) -> list[Address]:
     return found[:MAX_PEERS_PER_MESSAGE]
 
 
-IPV4_BYTES, IPV6_BYTES = 6, 18
-"""Size in bytes of a compact IPv4 and IPv6 peer, including the two-byte port."""
+# Size in bytes of a compact IPv4 and IPv6 peer, including the two-byte port.
+IPV4_BYTES = 6
+IPV6_BYTES = 18
 
 
 def unpack_peers(peers: bytes, size: int = IPV4_BYTES) -> list[Address]:
@@ -136,7 +139,9 @@ def _is_within(value: Any, least: int, most: int) -> bool:
 
 UT_METADATA = "ut_metadata"
 PART_BYTES = 1 << 14
-REQUEST, DATA, REJECT = 0, 1, 2
+REQUEST = 0
+DATA = 1
+REJECT = 2
 
 
 class Metadata:
@@ -155,8 +160,11 @@ class Metadata:
         on_known: Callable[[bytes], None],
         ban: Callable[[Neighbor], None],
     ) -> None:
-        self.ctx, self.magnet, self.info = ctx, link, info
-        self._on_known, self._ban = on_known, ban
+        self.ctx = ctx
+        self.magnet = link
+        self.info = info
+        self._on_known = on_known
+        self._ban = ban
         self.sources: dict[Neighbor, int] = {}  # peers that have it, and its size
         self._received = bytearray()  # received from the first of them
         self._last_progress = 0  # bytes received when the last round began
@@ -191,7 +199,8 @@ class Metadata:
         """Handle a ``ut_metadata`` message: a request, a data part or a rejection."""
         fields, end = lenient.value_at(payload, 0)
         fields = fields if isinstance(fields, dict) else {}
-        kind, part = fields.get(b"msg_type"), fields.get(b"piece")
+        kind = fields.get(b"msg_type")
+        part = fields.get(b"piece")
         if type(part) is not int or part < 0:
             raise RemoteProtocolError("malformed metadata")
         is_source = not self.info and peer is next(iter(self.sources), None)

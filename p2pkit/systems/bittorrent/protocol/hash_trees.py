@@ -22,7 +22,8 @@ from p2pkit.core import Address, Context
 from p2pkit.systems.bittorrent.protocol.messages import Hashes, HashReject, HashRequest
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 
-LEAF_BYTES, HASH_BYTES = 1 << 14, 32
+LEAF_BYTES = 1 << 14
+HASH_BYTES = 32
 
 MAX_HASHES = 512
 """Maximum hashes of one level in a message (BEP 52)."""
@@ -119,7 +120,8 @@ class Tree(Struct, frozen=True):
 
     def verify_piece(self, read: Read, index: int) -> bool:
         """Return whether the content of a piece matches its hash."""
-        at, size = index * self.piece_length, self.piece_size(index)
+        at = index * self.piece_length
+        size = self.piece_size(index)
         top = levels(leaves(read, at, size), self.height)[-1][0]
         return self.layer.startswith(top, (index - self.first) * HASH_BYTES)
 
@@ -149,7 +151,8 @@ class Tree(Struct, frozen=True):
             return b""
         found = row[begin:end]
         # The lowest levels above can be computed from the requested hashes alone.
-        lowest, above = tree_height(asked.length), min(asked.proofs + 1, len(rows) - 1)
+        lowest = tree_height(asked.length)
+        above = min(asked.proofs + 1, len(rows) - 1)
         for level in range(lowest, above):
             start, row = rows[level]
             found.append(row[(asked.index >> level ^ 1) - start])
@@ -183,8 +186,10 @@ class LayerFetcher:
         on_known: Callable[[dict[bytes, bytes]], None],
         ban: Callable[[Neighbor], None],
     ) -> None:
-        self.ctx, self.neighbors = ctx, neighbors
-        self._on_known, self._ban = on_known, ban
+        self.ctx = ctx
+        self.neighbors = neighbors
+        self._on_known = on_known
+        self._ban = ban
         self._missing = {one.root: one for one in trees}
         self._layers: dict[bytes, bytes] = {}
         self._received: list[bytes] = []  # hashes received for the current file
@@ -196,7 +201,8 @@ class LayerFetcher:
         """Request the next hashes, choosing a new source if there is none."""
         if self._source is None:
             fit = (x for at, x in self.neighbors.items() if at not in self._failed)
-            self._source, self._received = next(fit, None), []
+            self._source = next(fit, None)
+            self._received = []
         if self._source is not None and self._missing:
             self.ctx.send(self._source.stream, self._next_request())
 
@@ -207,7 +213,8 @@ class LayerFetcher:
             self.request_next()
 
     def _next_request(self) -> HashRequest:
-        tree, index = next(iter(self._missing.values())), len(self._received)
+        tree = next(iter(self._missing.values()))
+        index = len(self._received)
         width = min(MAX_HASHES, 1 << tree_height(tree.count))
         return HashRequest(tree.root, tree.height, index, width, 0)
 

@@ -12,7 +12,8 @@ from p2pkit.core import RemoteProtocolError
 from p2pkit.core.libraries import bdecode
 
 MAX_DEPTH = 200
-INTEGER, LENGTH = re.compile(rb"i(-?\d{1,20})e"), re.compile(rb"(\d{1,10}):")
+INTEGER = re.compile(rb"i(-?\d{1,20})e")
+LENGTH = re.compile(rb"(\d{1,10}):")
 
 
 def decode(data: bytes) -> Any:
@@ -44,7 +45,8 @@ def value_at(data: bytes, at: int, depth: int = 0) -> tuple[Any, int]:
     """Return the value that begins at an offset, and the offset after it."""
     kind = data[at : at + 1]
     if kind in (b"l", b"d") and depth < MAX_DEPTH:
-        items, at = [], at + 1
+        items = []
+        at = at + 1
         while data[at : at + 1] != b"e":
             item, at = value_at(data, at, depth + 1)
             items.append(item)

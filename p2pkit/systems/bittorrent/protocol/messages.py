@@ -99,7 +99,8 @@ class Secret(Message, frozen=True, gc=False):
         """Decode a `Secret` from a payload; return None if it is not one."""
         if not payload.startswith(cls.ASKED):
             return None
-        body, end = payload[len(cls.ASKED) + 1 :], sum(payload[len(cls.ASKED) :][:1])
+        body = payload[len(cls.ASKED) + 1 :]
+        end = sum(payload[len(cls.ASKED) :][:1])
         return cls(body[:end], body[end:])
 
     def payload(self) -> bytes:
@@ -329,13 +330,15 @@ class PeerFraming(Framing):
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Take the complete messages off the front of `buffer`."""
-        found, start = [], 0
+        found = []
+        start = 0
         with memoryview(buffer) as view:
             while len(view) - start >= 4:
                 length = int.from_bytes(view[start : start + 4], "big")
                 begin = start + 4
                 if view[start : start + 4] == HANDSHAKE_PREFIX[:4]:
-                    begin, length = start, HANDSHAKE_BYTES
+                    begin = start
+                    length = HANDSHAKE_BYTES
                 if length > MAX_MESSAGE_BYTES:
                     reason = f"{length} bytes are no message between peers"
                     raise FrameTooLarge(reason)

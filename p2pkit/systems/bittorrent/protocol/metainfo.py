@@ -29,8 +29,9 @@ from p2pkit.systems.bittorrent.protocol.untrusted import File as File
 
 HASH_BYTES = 20
 NO_LAYERS: Mapping[bytes, bytes] = MappingProxyType({})
-MIN_PIECE_BYTES, TARGET_PIECES = 1 << 14, 1_500
-"""The default piece size starts at 16 KiB and doubles until 1,500 pieces suffice."""
+# The default piece size starts at 16 KiB and doubles until 1,500 pieces suffice.
+MIN_PIECE_BYTES = 1 << 14
+TARGET_PIECES = 1_500
 
 
 class Metainfo(Struct, frozen=True):
@@ -72,7 +73,8 @@ class Metainfo(Struct, frozen=True):
         `layers` are the version 2 piece layers, which are stored outside it.
         """
         meta = untrusted.info(info)
-        listing, size = untrusted.PathSanitizer(), meta[b"piece length"]
+        listing = untrusted.PathSanitizer()
+        size = meta[b"piece length"]
         given = untrusted.prefer_utf8(meta, b"name")
         name = listing.name(given, sha1(info).hexdigest())
         is_v2 = untrusted.is_v2_only(meta)
@@ -86,7 +88,8 @@ class Metainfo(Struct, frozen=True):
             files = _with_roots(list(listing.files(meta)), rooted)
         length = sum(one.length for one in files)
         untrusted.require_hashes(meta, length)
-        trees, hashes = tuple(_trees(files, size, layers)), meta.get(b"pieces", b"")
+        trees = tuple(_trees(files, size, layers))
+        hashes = meta.get(b"pieces", b"")
         if hashes and not all(one.layer for one in trees):
             trees = ()  # the version 1 hashes are enough
         second = sha256(info).digest() if rooted else b""
@@ -218,7 +221,8 @@ def describe(
                 for one, path in zip(files, paths, strict=True)
             ]
     if layers:
-        info[b"meta version"], info[b"file tree"] = 2, {}
+        info[b"meta version"] = 2
+        info[b"file tree"] = {}
         for one, path in zip(files, paths, strict=True):
             if not one.is_padding:
                 folder = info[b"file tree"]
@@ -304,7 +308,8 @@ class Magnet(Struct, frozen=True):
             except LocalProtocolError:
                 notes.append(f"the peer {one[:60]!r} is skipped: it is not IP:PORT")
         name = next(iter(params.get("dn", ())), "")
-        trackers, seeds = tuple(params.get("tr", ())), tuple(params.get("ws", ()))
+        trackers = tuple(params.get("tr", ()))
+        seeds = tuple(params.get("ws", ()))
         return cls(infohash, name, tuple(peers), trackers, second, seeds, tuple(notes))
 
     def __str__(self) -> str:

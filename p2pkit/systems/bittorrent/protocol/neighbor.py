@@ -42,7 +42,9 @@ class Neighbor:
     """
 
     def __init__(self, stream: Address, peer_id: bytes, *, is_called: bool) -> None:
-        self.stream, self.peer_id, self.is_outbound = stream, peer_id, is_called
+        self.stream = stream
+        self.peer_id = peer_id
+        self.is_outbound = is_called
         self.address = stream if is_called else None
         self.am_choking = self.peer_choking = True
         self.am_interested = self.peer_interested = False
@@ -53,9 +55,11 @@ class Neighbor:
         self.offered: dict[int, None] = {}  # pieces that we suggested
         self.outstanding: dict[Request, float] = {}
         self.queued: dict[Request, None] = {}
-        self.depth, self.max_requests = 4, 100
+        self.depth = 4
+        self.max_requests = 100
         self.received = self.last_received = 0
-        self.last_block_s, self.unchoked_s = 0.0, NEVER_S
+        self.last_block_s = 0.0
+        self.unchoked_s = NEVER_S
         self.silent_rounds = 0
         self.pex_sent = Recent[Address, None](500)  # addresses already sent to it
         # Messages received before we had the metadata

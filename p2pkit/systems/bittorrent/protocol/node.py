@@ -36,12 +36,15 @@ from p2pkit.systems.piece_map import piece_bar
 CLIENT_PREFIX = b"-PK0001-"
 """The prefix of our peer ids: client and version, in the usual Azureus style."""
 
-MAX_KNOWN_PEERS, MAX_HANDSHAKES, MAX_EARLY_MESSAGES = 500, 50, 10_000
-"""Maximum known peer addresses; connections without a handshake; and messages buffered
-per peer before the metadata is known."""
+# Maximum known peer addresses; connections without a handshake; and messages buffered
+# per peer before the metadata is known.
+MAX_KNOWN_PEERS = 500
+MAX_HANDSHAKES = 50
+MAX_EARLY_MESSAGES = 10_000
 
-PEX_ROUNDS, KEEP_ALIVE_ROUNDS, MAX_SILENT_ROUNDS = 6, 9, 18
-"""Rounds between peer exchanges, between keep-alives, and until a peer times out."""
+PEX_ROUNDS = 6  # rounds between peer exchanges
+KEEP_ALIVE_ROUNDS = 9  # rounds between keep-alives
+MAX_SILENT_ROUNDS = 18  # rounds until a peer times out
 
 ENCRYPTED_RETRY_S = 0.5
 """Delay before retrying with encryption a peer that disconnected. Most were only
@@ -183,8 +186,9 @@ class BitTorrent(core.Protocol):
         A seeder connects too, once: a leecher may be unable to reach it.
         """
         if self.config.grow:
-            for address in peers if self.complete.done else ():
-                self._dial_once.put(address, None)
+            if self.complete.done:
+                for address in peers:
+                    self._dial_once.put(address, None)
             self._remember_peers(peers)
 
     def leave_swarm(self) -> None:
@@ -199,7 +203,8 @@ class BitTorrent(core.Protocol):
         return peer_id in self._banned
 
     def _remember_peers(self, peers: Sequence[Address]) -> None:
-        me, known = self.ctx.me.address, self.known
+        me = self.ctx.me.address
+        known = self.known
         for address in [one for one in peers if one not in known and one != me]:
             known.put(address, None)
         self._dial_peers()
@@ -221,7 +226,8 @@ class BitTorrent(core.Protocol):
             return f"a peer: none answers at {len(self.known)} known addresses"
         if self.exchange is None:
             return "a peer that knows what the torrent is about"
-        lacking, available = self.exchange.content.missing, 0
+        lacking = self.exchange.content.missing
+        available = 0
         for peer in self.peers.values():
             available |= peer.pieces
         if not lacking & available:
@@ -273,7 +279,8 @@ class BitTorrent(core.Protocol):
     def _start_encryption(self, stream: Address) -> None:
         """Give a stream's framing the infohashes and randomness for encryption."""
         if self.metadata is not None:
-            rng, names = self.ctx.rng, b"".join(self.metadata.magnet.names)
+            rng = self.ctx.rng
+            names = b"".join(self.metadata.magnet.names)
             noise = rng.randbytes(20 + rng.randrange(MAX_PADDING))
             self.ctx.send(stream, m.Secret(names, noise))
 

@@ -68,8 +68,10 @@ class Picker:
         choose: Picking,
         rng: Rng,
     ) -> None:
-        self.unstarted, self.blocks = lacking, blocks  # fresh: not started
-        self.choose, self.rng = choose, rng
+        self.unstarted = lacking
+        self.blocks = blocks
+        self.choose = choose
+        self.rng = rng
         self.copies = [0] * count
         self.partial: dict[int, PartialPiece] = {}
         self.suspect: set[int] = set()  # corrupt once; now fetched from a single peer

@@ -37,7 +37,9 @@ def piece_indices(pieces: int) -> list[int]:
     >>> piece_indices(0b1101)
     [0, 2, 3]
     """
-    bits, found, at = f"{pieces:b}"[::-1], list[int](), -1
+    bits = f"{pieces:b}"[::-1]
+    found = list[int]()
+    at = -1
     while (at := bits.find("1", at + 1)) >= 0:
         found.append(at)
     return found
@@ -121,7 +123,8 @@ def is_valid_piece(metainfo: Metainfo, store: Store, index: int) -> bool:
     """
     if metainfo.trees and not metainfo.tree(index).verify_piece(store.read, index):
         return False
-    at, size = index * metainfo.piece_length, metainfo.piece_size(index)
+    at = index * metainfo.piece_length
+    size = metainfo.piece_size(index)
     is_v2 = not metainfo.hashes
     return is_v2 or piece_hash(store.read, at, size) == metainfo.piece_hash(index)
 
@@ -134,7 +137,9 @@ class Content:
     """
 
     def __init__(self, metainfo: Metainfo, store: Store, pieces: int) -> None:
-        self.metainfo, self.store, self.pieces = metainfo, store, pieces
+        self.metainfo = metainfo
+        self.store = store
+        self.pieces = pieces
         self.all = (1 << metainfo.count) - 1
         self.trees = {one.root: one for one in metainfo.trees}
 
@@ -152,19 +157,22 @@ class Content:
     @property
     def missing_bytes(self) -> int:
         """The bytes of files in the missing pieces; padding does not count."""
-        missing, size = set(piece_indices(self.missing)), self.metainfo.piece_length
+        missing = set(piece_indices(self.missing))
+        size = self.metainfo.piece_length
         found = at = 0
         for one in self.metainfo.files:
             end = at + one.length
-            for index in () if one.is_padding else range(at // size, -(-end // size)):
-                if index in missing:
-                    found += min(end, (index + 1) * size) - max(at, index * size)
+            if not one.is_padding:
+                for index in range(at // size, -(-end // size)):
+                    if index in missing:
+                        found += min(end, (index + 1) * size) - max(at, index * size)
             at = end
         return found
 
     def read(self, request: Request) -> bytes:
         """Return a block; nothing if we lack it, or if the file was truncated."""
-        metainfo, end = self.metainfo, request.begin + request.length
+        metainfo = self.metainfo
+        end = request.begin + request.length
         size = metainfo.piece_size(request.index)
         # In version 2 a file's last piece is short, but libtorrent 2.0 asks for whole
         # blocks there and expects zeros after the file's end.
@@ -177,7 +185,8 @@ class Content:
 
     def hashes(self, asked: HashRequest, *, with_blocks: bool) -> bytes:
         """Return the requested version 2 hashes; empty if we lack them."""
-        tree, pieces = self.trees.get(asked.root), self.pieces if with_blocks else 0
+        tree = self.trees.get(asked.root)
+        pieces = self.pieces if with_blocks else 0
         return tree.hashes_for(asked, self.store.read, pieces) if tree else b""
 
     def write(self, request: Request, block: bytes) -> None:
@@ -202,7 +211,8 @@ def describe_bytes(
     name: str, data: bytes, piece_length: int = 0, version: Version = "v1"
 ) -> Metainfo:
     """Return the metainfo of an in-memory file; piece length 0 picks the default."""
-    size, file = piece_length or default_piece_length(len(data)), File((), len(data))
+    size = piece_length or default_piece_length(len(data))
+    file = File((), len(data))
     return metainfo_of_store(name, size, [file], MemoryStore(data).read, version)
 
 
@@ -213,13 +223,16 @@ def metainfo_of_store(
 
     For version 2 and hybrid torrents, the files must be aligned by `pad_to_pieces`.
     """
-    length, hashes = sum(one.length for one in files), list[bytes]()
+    length = sum(one.length for one in files)
+    hashes = list[bytes]()
     if version != "v2":
         places = range(0, length, piece_length)
         hashes = [piece_hash(read, at, min(piece_length, length - at)) for at in places]
     if version == "v1":
         return describe(name, piece_length, hashes, files)
-    rooted, layers, at = list(files), dict[bytes, bytes](), 0
+    rooted = list(files)
+    layers = dict[bytes, bytes]()
+    at = 0
     for index, one in enumerate(files):
         if one.length and not one.is_padding:
             tree = build_tree(read, at, one.length, piece_length)

@@ -144,7 +144,8 @@ class Tracker(core.Protocol):
     def _announce(
         self, host: str, infohash: bytes, params: dict[str, str]
     ) -> dict[bytes, Bencodable]:
-        port, left = _parse_int(params.get("port")), _parse_int(params.get("left"))
+        port = _parse_int(params.get("port"))
+        left = _parse_int(params.get("left"))
         if len(infohash) != 20 or not 0 < port < 65_536:
             return {b"failure reason": b"info_hash has 20 bytes, and port is a number"}
         want = _parse_int(params.get("numwant"), extensions.MAX_PEERS_PER_MESSAGE)
@@ -173,10 +174,8 @@ class Tracker(core.Protocol):
             return
         if not isinstance(message, udp.Announce | udp.Scrape):
             raise RemoteProtocolError("not a tracker request")
-        tid, known = (
-            message.tid,
-            [self._connection_id(sender, now - i) for i in range(3)],
-        )
+        tid = message.tid
+        known = [self._connection_id(sender, now - i) for i in range(3)]
         if message.connection not in known:
             self.ctx.send(sender, udp.Refused(tid, b"connect first"))
         elif isinstance(message, udp.Scrape):
@@ -185,7 +184,8 @@ class Tracker(core.Protocol):
             each = [self._counts(asked[at : at + 20]) for at in places]
             self.ctx.send(sender, udp.Scraped(tid, udp.pack_counts(each)))
         else:
-            peer, event = (sender[0], message.port or sender[1]), message.event
+            peer = (sender[0], message.port or sender[1])
+            event = message.event
             event_name = udp.EVENTS[event] if event < len(udp.EVENTS) else ""
             default = extensions.MAX_PEERS_PER_MESSAGE
             want = message.want if message.want >= 0 else default

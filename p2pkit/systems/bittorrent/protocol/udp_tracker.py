@@ -119,7 +119,8 @@ ITEM_BYTES: dict[type[Any], int] = {Scrape: 20, Announced: 6, Scraped: 12, Refus
 
 def encode(message: Any) -> bytes:
     """Encode a request or a response as a datagram."""
-    kind, fields = type(message), list(astuple(message))
+    kind = type(message)
+    fields = list(astuple(message))
     tail = fields.pop() if kind in ITEM_BYTES else b""
     is_request = kind in REQUESTS
     number = (REQUESTS if is_request else RESPONSES).index(kind)

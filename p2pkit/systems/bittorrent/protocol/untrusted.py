@@ -25,7 +25,10 @@ MAX_TORRENT_BYTES = 1 << 25
 MAX_VALUES = 5_000_000
 """Maximum bencoded values in a torrent; this bounds the memory for decoding."""
 
-MAX_FILES, MAX_FOLDERS, MAX_DEPTH, MAX_WARNINGS = 100_000, 200_000, 100, 20
+MAX_FILES = 100_000
+MAX_FOLDERS = 200_000
+MAX_DEPTH = 100
+MAX_WARNINGS = 20
 MAX_PIECE_BYTES = 1 << 30
 MIN_TREE_BYTES = 1 << 14
 """Minimum piece length in version 2, which has one hash per 16 KiB block."""
@@ -38,8 +41,9 @@ SHA256 = "1220"
 
 BITCOMET_PADDING = b"_____padding_file_"
 
-MAX_NAME_BYTES, SHORTENED_BYTES = 255, 240
-"""The longest name that file systems accept, and the length of truncated names."""
+# The longest name that file systems accept, and the length of truncated names.
+MAX_NAME_BYTES = 255
+SHORTENED_BYTES = 240
 
 
 class File(Struct, frozen=True):
@@ -98,7 +102,8 @@ def web_seeds(whole: dict[bytes, Any]) -> tuple[str, ...]:
 def info(data: bytes) -> dict[bytes, Any]:
     """Decode an info dictionary, validating its name, pieces and piece length."""
     meta = decode_dict(data)
-    version, size = meta.get(b"meta version", 1), meta.get(b"piece length")
+    version = meta.get(b"meta version", 1)
+    size = meta.get(b"piece length")
     if version not in (1, 2):
         _refuse(f"it is of version {version!r:.20}, and 1 and 2 are known")
     hashes = meta.get(b"file tree" if is_v2_only(meta) else b"pieces")
@@ -197,7 +202,8 @@ class PathSanitizer:
         """Yield the files in a BitTorrent v2 file tree; none for a v1 torrent."""
         tree = meta.get(b"file tree") if meta.get(b"meta version") == 2 else None
         path: list[bytes] = []
-        folders, count = [iter(tree.items())] if isinstance(tree, dict) else [], 0
+        folders = [iter(tree.items())] if isinstance(tree, dict) else []
+        count = 0
         while folders:
             part, entry = next(folders[-1], (None, None))
             del path[len(folders) - 1 :]
@@ -211,7 +217,8 @@ class PathSanitizer:
             if not isinstance(one, dict) or b"" in one:
                 folders.append(iter(entry.items()))
                 continue
-            shown, count = b"/".join(path).decode(errors="replace")[:80], count + 1
+            shown = b"/".join(path).decode(errors="replace")[:80]
+            count = count + 1
             if len(entry) > 1 or count > MAX_FILES:
                 _refuse(f"{shown!r} is no file, or there are more than {MAX_FILES:,}")
             root = one.get(b"pieces root")
@@ -257,7 +264,8 @@ class PathSanitizer:
         """Register a path; a name that is taken gets a number before its extension."""
         folder = 0
         for at, name in enumerate(path):
-            is_file, key = at == len(path) - 1, (folder, name)
+            is_file = at == len(path) - 1
+            key = (folder, name)
             while (folder, path[at]) in self._entries and (
                 is_file or not self._entries[folder, path[at]]
             ):

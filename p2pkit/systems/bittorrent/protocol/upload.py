@@ -15,8 +15,9 @@ from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
 from p2pkit.systems.bittorrent.protocol.pieces import BLOCK_BYTES, Content
 
-MAX_QUEUED_REQUESTS, BATCH_SIZE = 2_000, 64
-"""Maximum queued requests per peer, and requests served per batch (a megabyte)."""
+# Maximum queued requests per peer, and requests served per batch (a megabyte).
+MAX_QUEUED_REQUESTS = 2_000
+BATCH_SIZE = 64
 
 SUGGEST_BYTES = 4 * BLOCK_BYTES
 """Bytes of pieces suggested to a newly unchoked peer (at least two pieces)."""
@@ -40,8 +41,11 @@ class Uploader:
         neighbors: dict[Address, Neighbor],
         copies: Sequence[int],
     ) -> None:
-        self.ctx, self.config, self.content = ctx, config, content
-        self.neighbors, self.copies = neighbors, copies
+        self.ctx = ctx
+        self.config = config
+        self.content = content
+        self.neighbors = neighbors
+        self.copies = copies
         self.choker = Choker(config.choking, config.slots, ctx.rng)
         # Peers with requests, in serving order
         self._waiting: dict[Neighbor, None] = {}
@@ -64,7 +68,8 @@ class Uploader:
             self._waiting[peer] = None
         peer.queued[request] = None
         if not self._is_serving:
-            self._is_serving, self._due_s = True, self.ctx.now()
+            self._is_serving = True
+            self._due_s = self.ctx.now()
             self.ctx.after(0.0, self._serve_batch)
 
     def on_cancel(self, peer: Neighbor, request: m.Request) -> None:
@@ -86,7 +91,8 @@ class Uploader:
         Streams flush between calls, so one batch must fit in a stream's queue. With a
         rate limit a batch is one block, so our own requests never queue behind uploads.
         """
-        limit, sent = self.config.max_upload, 0
+        limit = self.config.max_upload
+        sent = 0
         for _ in range(1 if limit else BATCH_SIZE):
             if (peer := next(iter(self._waiting), None)) is None:
                 break

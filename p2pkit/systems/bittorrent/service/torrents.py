@@ -32,8 +32,9 @@ from p2pkit.systems.bittorrent.protocol.untrusted import MAX_NAME_BYTES, truncat
 MAX_OPEN_FILES = 32
 """Maximum number of open files per torrent."""
 
-MIN_THREAD_BYTES, MAX_RUN_BYTES = 1 << 17, 1 << 22
-"""Minimum buffered bytes to write in a worker thread, and maximum bytes buffered."""
+# Minimum buffered bytes to write in a worker thread, and maximum bytes buffered.
+MIN_THREAD_BYTES = 1 << 17
+MAX_RUN_BYTES = 1 << 22
 
 PART_SUFFIX = ".p2pkit-part"
 
@@ -55,7 +56,9 @@ class FileStore(Closing):
     def __init__(
         self, files: Sequence[File], root: Path, *, is_part: bool = False
     ) -> None:
-        self.files, self.root, self.is_part = files, root, is_part
+        self.files = files
+        self.root = root
+        self.is_part = is_part
         self._ends = list(accumulate(one.length for one in files))
         self._open: dict[tuple[int, bool], FileIO] = {}
         self._run: list[bytes] = []  # consecutive blocks that are not written yet
@@ -107,7 +110,9 @@ class FileStore(Closing):
 
     def _write_run(self, *, in_thread: bool) -> None:
         writing, self._writing = self._writing, None
-        run, self._run, self._run_bytes = b"".join(self._run), [], 0
+        run = b"".join(self._run)
+        self._run = []
+        self._run_bytes = 0
         if writing is not None:
             writing.result()
         if in_thread:
@@ -119,7 +124,8 @@ class FileStore(Closing):
     def _write(self, at: int, data: bytes) -> None:
         view = memoryview(data)
         for index, start, length in self.spans(at, len(data)):
-            part, view = view[:length], view[length:]
+            part = view[:length]
+            view = view[length:]
             if self.files[index].is_padding:
                 continue
             try:
@@ -170,7 +176,9 @@ class FileStore(Closing):
             length = min(size, self._ends[index] - at)
             if length:
                 yield index, start, length
-            at, size, index = at + length, size - length, index + 1
+            at = at + length
+            size = size - length
+            index = index + 1
 
     def _get_file(self, index: int, *, is_written: bool) -> FileIO:
         key = index, is_written
@@ -273,9 +281,12 @@ def files_in(path: Path) -> tuple[list[File], list[Path]]:
     """Return the files to share, and skipped paths such as devices or outside links."""
     if not path.is_dir():
         return [_file(path, ())], []
-    files, skipped, root = [], [], path.resolve()
+    files = []
+    skipped = []
+    root = path.resolve()
     for one in sorted(path.rglob("*"), key=_sort_key):
-        parts, target = one.relative_to(path).parts, Path(os.path.realpath(one))
+        parts = one.relative_to(path).parts
+        target = Path(os.path.realpath(one))
         if one.is_symlink() and root in target.parents:
             files.append(File(parts, 0, link=target.relative_to(root).parts))
         elif one.is_file() and not one.is_symlink():

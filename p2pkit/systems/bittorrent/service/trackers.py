@@ -20,7 +20,8 @@ from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
 from p2pkit.systems.bittorrent.protocol.tracker import TrackerReply, read_reply
 from p2pkit.systems.bittorrent.service import web_client
 
-MAX_TRACKERS, MAX_REPLY_BYTES = 200, 1 << 20
+MAX_TRACKERS = 200
+MAX_REPLY_BYTES = 1 << 20
 
 MIN_INTERVAL_S, MAX_INTERVAL_S = 10.0, 3600.0
 """Minimum and maximum interval between announces."""
@@ -58,7 +59,9 @@ class Announcer:
     """Announces one node to one tracker."""
 
     def __init__(self, url: str, node: NetNode, report: Report) -> None:
-        self.url, self.node, self.peer = url, node, node.protocol
+        self.url = url
+        self.node = node
+        self.peer = node.protocol
         self._report = partial(report, f"tracker {url}")
         self._key = self.peer.ctx.rng.getrandbits(32)
         self._tracker_id = b""
@@ -70,15 +73,18 @@ class Announcer:
 
     async def run(self, turn: asyncio.Lock) -> None:
         """Announce until canceled, with exponential backoff after failures."""
-        completed, retry_s = asyncio.Event(), MIN_INTERVAL_S
+        completed = asyncio.Event()
+        retry_s = MIN_INTERVAL_S
         self.peer.complete.then(lambda _: completed.set())
         while True:
-            is_private, was_used = self.peer.is_private, False
+            is_private = self.peer.is_private
+            was_used = False
             async with turn if is_private else nullcontext():
                 while self.peer.is_private == is_private and (
                     wait_s := await self._announce(self._event())
                 ):
-                    retry_s, was_used = MIN_INTERVAL_S, True
+                    retry_s = MIN_INTERVAL_S
+                    was_used = True
                     wake = completed if self._is_listed_as_leecher else asyncio.Event()
                     with suppress(TimeoutError):
                         # Python 3.11's wait_for may swallow the cancellation by `stop`.
@@ -117,7 +123,9 @@ class Announcer:
 
     async def _announce(self, event: str) -> float:
         """Announce the torrent; return the delay until the next, or 0 on failure."""
-        was_complete, replies, errors = self.peer.complete.done, [], []
+        was_complete = self.peer.complete.done
+        replies = []
+        errors = []
         self._idle.clear()
         for name in self.peer.metadata.magnet.names:
             try:
@@ -129,7 +137,8 @@ class Announcer:
         if not replies:  # a tracker may know only one of a hybrid's two infohashes
             self._report(*web_client.describe_error(errors[0]))
             return 0.0
-        self._is_listed, self._is_listed_as_leecher = True, not was_complete
+        self._is_listed = True
+        self._is_listed_as_leecher = not was_complete
         if event != "stopped":
             self._add_peers([x for reply in replies for x in reply.peers], replies[0])
         is_satisfied = self.peer.complete.done or self.peer.peers
@@ -146,7 +155,8 @@ class Announcer:
         self.peer.meet(near)
 
     async def _request(self, name: bytes, event: str) -> TrackerReply:
-        schemes, outside = ("http", "https", "udp"), self.node.network.outside
+        schemes = ("http", "https", "udp")
+        outside = self.node.network.outside
         scheme, address, _ = web_client.split_url(self.url, schemes, outside=outside)
         if scheme == "udp":
             reply = await self._request_udp(address, name, event)
@@ -193,12 +203,14 @@ class Announcer:
         self, address: Address, name: bytes, event: str
     ) -> TrackerReply:
         """Announce over UDP with a new connection id, since the last has expired."""
-        loop, host = asyncio.get_running_loop(), self.node.me.address[0]
+        loop = asyncio.get_running_loop()
+        host = self.node.me.address[0]
         with datagram_socket((host, 0)) as sock:
             await loop.sock_connect(sock, address)
 
             async def ask(kind: type[Any], connection: bytes, *fields: Any) -> Any:
-                tid, reply = self.peer.ctx.rng.randbytes(4), None
+                tid = self.peer.ctx.rng.randbytes(4)
+                reply = None
                 request = udp.encode(kind(connection, tid, *fields))
                 await loop.sock_sendall(sock, request)
                 while reply is None or reply.tid != tid:
@@ -251,7 +263,8 @@ def join_dht(node: NetNode, contacts: Sequence[Address], report: Report) -> Addr
     It uses the peer's port if that is free, and ends with the peer's network. It joins
     through `contacts`, and through the DHT nodes that other peers name.
     """
-    network, (host, port) = node.network, node.me.address
+    network = node.network
+    (host, port) = node.me.address
     name = f"{node.name}-dht"
     try:
         dht = network.add(name, Kademlia, (host, port))
@@ -267,7 +280,8 @@ def join_dht(node: NetNode, contacts: Sequence[Address], report: Report) -> Addr
 
 
 async def _keep_searching(node: NetNode, dht: Kademlia, joined: Operation[int]) -> None:
-    peer, run = node.protocol, node.network.run
+    peer = node.protocol
+    run = node.network.run
     with suppress(P2PError):  # reported by `join_dht`; peers may name other nodes
         await run(joined, web_client.TIMEOUT_S)
     while not peer.is_private:  # a magnet link's torrent may turn out to be private

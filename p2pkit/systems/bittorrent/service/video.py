@@ -27,9 +27,11 @@ class VideoServer:
 
     def __init__(self, node: BitTorrent) -> None:
         assert node.exchange is not None
-        self.node, self.content = node, node.exchange.content
+        self.node = node
+        self.content = node.exchange.content
         self.files: dict[str, tuple[int, int]] = {}  # start and length, by path
-        metainfo, at = self.content.metainfo, 0
+        metainfo = self.content.metainfo
+        at = 0
         for one in metainfo.files:
             if not one.is_padding:
                 self.files["/".join(("", metainfo.name, *one.path))] = at, one.length
@@ -60,7 +62,9 @@ class VideoServer:
     async def _read(
         self, offset: int, start: int, end: int
     ) -> AsyncGenerator[bytes, None]:
-        reader, at, size = object(), offset + start, self.content.metainfo.piece_length
+        reader = object()
+        at = offset + start
+        size = self.content.metainfo.piece_length
         try:
             while at < offset + end:
                 self._playheads[reader] = at

@@ -10,7 +10,9 @@ from p2pkit.core import Address, P2PError, TransportError, format_address
 from p2pkit.core.errors import close_on_error
 from p2pkit.net.node import NetNode, is_allowed_ip
 
-TIMEOUT_S, MAX_HEAD_BYTES, MAX_REDIRECTS = 15.0, 1 << 20, 5
+TIMEOUT_S = 15.0
+MAX_HEAD_BYTES = 1 << 20
+MAX_REDIRECTS = 5
 
 REQUEST_ERRORS = (P2PError, OSError, EOFError)
 """The exceptions that a request may raise; a timeout is an `OSError`."""
@@ -79,7 +81,9 @@ def split_url(
         split = urlsplit(url)
         host, port = (split.hostname or "").encode("idna").decode(), split.port
     except ValueError:  # a bad port, name or IPv6 address
-        split, host, port = urlsplit(""), "", None
+        split = urlsplit("")
+        host = ""
+        port = None
     host = "127.0.0.1" if host == "localhost" else host
     if split.scheme not in schemes or not host:
         reason = f"not a valid {' or '.join(schemes)} URL"

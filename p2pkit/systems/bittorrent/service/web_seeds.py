@@ -16,9 +16,10 @@ from p2pkit.systems.bittorrent.service import web_client
 from p2pkit.systems.bittorrent.service.torrents import FileStore
 from p2pkit.systems.bittorrent.service.trackers import MIN_INTERVAL_S, Report
 
-MAX_PIPELINED, MAX_SKIPPED_BYTES = 8, 1 << 18
-"""Maximum blocks requested and pieces suggested ahead; maximum bytes read and discarded
-to avoid a new request."""
+# Maximum blocks requested and pieces suggested ahead; maximum bytes read and discarded
+# to avoid a new request.
+MAX_PIPELINED = 8
+MAX_SKIPPED_BYTES = 1 << 18
 
 
 class WebSeed:
@@ -29,7 +30,9 @@ class WebSeed:
     """
 
     def __init__(self, url: str, node: NetNode, metainfo: Metainfo) -> None:
-        self.url, self.node, self.metainfo = url, node, metainfo
+        self.url = url
+        self.node = node
+        self.metainfo = metainfo
         self._peer_id = b"-PKWEB-" + sha256(url.encode()).digest()[:13]
         self._files = FileStore(metainfo.files, Path(metainfo.name))
         self._cursor = (-1, 0)  # the file being streamed, and the offset in it
@@ -38,7 +41,8 @@ class WebSeed:
 
     async def serve(self, report: Report) -> None:
         """Serve blocks until the download completes; report failures and retry."""
-        source, (host, port) = f"web seed {self.url}", self.node.me.address
+        source = f"web seed {self.url}"
+        (host, port) = self.node.me.address
         near = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
         while not self.node.protocol.complete.done:
             try:
@@ -59,7 +63,9 @@ class WebSeed:
     async def _act_as_peer(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        codec, framing, buffer = m.PeerCodec(), m.PeerFraming(), bytearray()
+        codec = m.PeerCodec()
+        framing = m.PeerFraming()
+        buffer = bytearray()
 
         def send(*messages: Any) -> None:
             writer.write(b"".join(framing.wrap(codec.encode(x)) for x in messages))
@@ -88,7 +94,8 @@ class WebSeed:
 
     async def _fetch_block(self, request: m.Request) -> bytes:
         """Fetch a block, which may span several files."""
-        at, found = request.index * self.metainfo.piece_length + request.begin, b""
+        at = request.index * self.metainfo.piece_length + request.begin
+        found = b""
         for index, start, length in self._files.spans(at, request.length):
             if self.metainfo.files[index].is_padding:
                 found += bytes(length)
@@ -108,7 +115,8 @@ class WebSeed:
     async def _open(self, index: int, start: int) -> int:
         """Request a file from an offset; return how many leading bytes to skip."""
         self._disconnect()
-        path, url = self.metainfo.files[index].path, self.url
+        path = self.metainfo.files[index].path
+        url = self.url
         if path or url.endswith("/"):
             inside = "/".join(map(quote, (self.metainfo.name, *path)))
             url = f"{url.rstrip('/')}/{inside}"
@@ -119,7 +127,8 @@ class WebSeed:
         except TransportError as error:
             reason = f"{error} for {url}"
             raise type(error)(reason) from None
-        length, size = reply.header("content-length"), self.metainfo.files[index].length
+        length = reply.header("content-length")
+        size = self.metainfo.files[index].length
         if reply.status == 200 and length.isdecimal() and int(length[:18]) < size:
             reason = f"{url} has {length} bytes, and the torrent's file {size}"
             raise web_client.PermanentError(reason)

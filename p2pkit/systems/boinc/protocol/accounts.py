@@ -11,8 +11,11 @@ import hmac
 from p2pkit.systems.boinc.protocol.database import Account, Database
 from p2pkit.systems.boinc.protocol.wire import element
 
-NOT_FOUND, BAD_ADDRESS, BAD_PASSWORD, CLOSED = -136, -205, -206, -208
-"""BOINC's error codes."""
+# BOINC's error codes.
+NOT_FOUND = -136
+BAD_ADDRESS = -205
+BAD_PASSWORD = -206
+CLOSED = -208
 
 MAX_EMAIL_CHARS = 254
 
@@ -26,7 +29,9 @@ class Accounts:
     """The accounts that may request work; `guest_key` opens the guest account."""
 
     def __init__(self, db: Database, secret: bytes, most: int) -> None:
-        self.db, self.secret, self.max_accounts = db, secret, most
+        self.db = db
+        self.secret = secret
+        self.max_accounts = most
         self.guest_key = token(secret, "guest")
         self.by_key = {one.key: one.name for one in db.accounts.values()}
         self.by_key[self.guest_key] = "guest"

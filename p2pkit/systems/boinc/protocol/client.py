@@ -17,15 +17,17 @@ from p2pkit.systems.boinc.protocol.machine import Machine
 from p2pkit.systems.boinc.protocol.session import Session, Steps
 from p2pkit.systems.boinc.protocol.volunteer import Attachment, Volunteer
 
-CONTACT_TIMEOUT_S, JOIN_TIMEOUT_S = 5.0, 20.0
-"""The timeout for each contact, and for joining as a whole."""
+# The timeout for each contact, and for joining as a whole.
+CONTACT_TIMEOUT_S = 5.0
+JOIN_TIMEOUT_S = 20.0
 
 
 class Client:
     """The client side of a node; it has a `volunteer` once it knows a project."""
 
     def __init__(self, ctx: StreamContext, machine: Machine) -> None:
-        self.ctx, self.machine = ctx, machine
+        self.ctx = ctx
+        self.machine = machine
         self.contacts: Sequence[Address] = ()
         self.volunteer: Volunteer | None = None
         self._session: Session | None = None
@@ -71,7 +73,8 @@ class Client:
             self._session.on_closed()
 
     def inspect(self) -> dict[str, Any]:
-        machine, one = self.machine, self.volunteer
+        machine = self.machine
+        one = self.volunteer
         return {
             "role": "volunteer",
             "kind": machine.kind,

@@ -132,6 +132,8 @@ class Database:
     def commit(self) -> None:
         if self._changed:
             self.write(list(self._changed.values()))
-        events, self._events, self._changed = self._events, [], {}
+        events = self._events
+        self._events = []
+        self._changed = {}
         for event in events:
             self.ctx.emit(event)

@@ -24,7 +24,9 @@ PROGRAM = b"compute = lambda data: data[::-1]"
 
 Behavior = Literal["honest", "slow", "lying", "colluding", "vanishing", "greedy"]
 
-PROJECT, BUSY, IDLE = "project server", "computing", "idle"
+PROJECT = "project server"
+BUSY = "computing"
+IDLE = "idle"
 RESULTS = {"valid": "validated by a quorum", "invalid": "outvoted"}
 PENDING = "not validated"
 
@@ -35,7 +37,8 @@ SHOWN_UNITS = 24
 def submit(node: Actor, text: str = "hello", units: int = 2) -> Script:
     """Have the project send work units to volunteers and validate their results."""
     require_between("units", units, 1, 100)
-    stage, project = node.stage, node.stage[0]
+    stage = node.stage
+    project = node.stage[0]
     inputs = [f"{text} {number}".encode() for number in range(units)]
     batch = yield project.submit(PROGRAM, inputs)
 
@@ -61,7 +64,8 @@ def _look(node: Boinc) -> Look:
     if node.project is None:
         it = node.inspect()
         return Look(BUSY if it["task"] else IDLE, group="volunteers", data=it["host"])
-    db, results = node.project.db, dict[int, list[str]]()
+    db = node.project.db
+    results = dict[int, list[str]]()
     units = list(islice(reversed(db.units.values()), SHOWN_UNITS))[::-1]
     for task in (task for one in units for task in one.tasks):
         results.setdefault(task.host, []).append(RESULTS.get(task.state, PENDING))
@@ -71,7 +75,8 @@ def _look(node: Boinc) -> Look:
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
-    crowd, project = (-1.6, 0.6, 1.6, 0.6), (0, -0.7, 0, -0.7)
+    crowd = (-1.6, 0.6, 1.6, 0.6)
+    project = (0, -0.7, 0, -0.7)
     looks = line_up(overview, lambda x: crowd if x.group else project)
     hosts: dict[int, tuple[float, list[str]]] = next(
         (x.data for x in looks.values() if x.color == PROJECT), {}

@@ -21,8 +21,9 @@ VERSION = 100
 BOUNDS = {"rsc_fpops_bound": 1e19, "rsc_memory_bound": 1e8, "rsc_disk_bound": 1e8}
 """Limits at which a client aborts a task; generous, as the estimate may be wrong."""
 
-TRANSIENT_ERROR, PERMANENT_ERROR = 1, -1
-"""Status codes of a rejected upload: transient and permanent."""
+# Status codes of a rejected upload: transient and permanent.
+TRANSIENT_ERROR = 1
+PERMANENT_ERROR = -1
 
 TRANSIENT_REASONS = "upload out of order", "upload damaged"
 
@@ -31,7 +32,9 @@ class Files:
     """The file server for batch programs, work unit inputs and task outputs."""
 
     def __init__(self, db: Database, config: BoincConfig, secret: bytes) -> None:
-        self.db, self.config, self.secret = db, config, secret
+        self.db = db
+        self.config = config
+        self.secret = secret
 
     def describe_program(self, batch: Batch, url: str, platform: str) -> str:
         signed = element("executable"), element("file_signature", batch.signature)
@@ -105,12 +108,14 @@ class Files:
         if asked := text(xml, "get_file_size"):
             size = len(self.db.tasks[asked].output) if asked in self.db.tasks else 0
             return element("data_server_reply", status=0, file_size=size)
-        name, shown = text(xml, "name"), text(xml, "xml_signature").encode()
+        name = text(xml, "name")
+        shown = text(xml, "xml_signature").encode()
         task = self.db.tasks.get(name)
         if task is None or not compare_digest(shown, self._certificate(task).encode()):
             why = f"the upload of {brief(name)} lacks the certificate of such a task"
             raise Refusal("upload without a valid certificate", why)
-        size, offset = int(number(xml, "nbytes")), int(number(xml, "offset"))
+        size = int(number(xml, "nbytes"))
+        offset = int(number(xml, "offset"))
         limit = min(size, self.config.max_output_bytes)
         if (length := max(size, offset + len(data))) > limit:
             why = f"the output of {name} has {length} bytes, and may have {limit}"

@@ -21,16 +21,17 @@ MIN_GFLOPS, MAX_GFLOPS = 0.07, 117.71  # exponential in between
 ON_HOURS = 2.964, 0.393  # Weibull: scale and shape
 OFF_HOURS = -0.586, 2.844  # log-normal: mu and sigma
 
-SLOW_FACTOR, GREEDY_FACTOR, LEAVE_PROBABILITY = 10, 10, 0.25
-"""Slowdown of slow hosts; overclaim of greedy ones; per-task probability of
-vanishing."""
+SLOW_FACTOR = 10  # slowdown of slow hosts
+GREEDY_FACTOR = 10  # overclaim of greedy hosts
+LEAVE_PROBABILITY = 0.25  # of vanishing, per task
 
 
 class Machine:
     """One simulated machine, drawn from the population that the settings describe."""
 
     def __init__(self, config: BoincConfig, rng: Rng) -> None:
-        self.config, self.rng = config, rng
+        self.config = config
+        self.rng = rng
         shares = [getattr(config, flaw) for flaw in FAULTY_KINDS]
         kinds = [*FAULTY_KINDS, "honest"]
         (self.kind,) = rng.choices(kinds, [*shares, 1 - sum(shares)])
@@ -92,7 +93,8 @@ class Machine:
 
     def _sessions(self, from_s: float) -> Iterator[tuple[float, float]]:
         """Yield the intervals in which the machine is on, sampling them lazily."""
-        times_s, rng = self._switches_s, self.rng
+        times_s = self._switches_s
+        rng = self.rng
         at = (bisect_right(times_s, from_s) - 1) // 2 * 2
         while True:
             while len(times_s) < at + 2:
@@ -105,7 +107,8 @@ class Machine:
 
 def assign_kinds(config: BoincConfig, size: int) -> list[str]:
     """Return host kinds in exact shares, since a small sample often has no liar."""
-    kinds, share = list[str](), 0.0
+    kinds = list[str]()
+    share = 0.0
     for flaw in FAULTY_KINDS:
         share += getattr(config, flaw)
         kinds += [flaw] * (round(size * share) - len(kinds))

@@ -40,7 +40,8 @@ class Boinc(Protocol):
         super().__init__(ctx, config or BoincConfig())
         self.machine = Machine(self.config, ctx.rng)
         self.project: Project | None = None
-        self._client, self._server = Client(ctx, self.machine), Server(ctx)
+        self._client = Client(ctx, self.machine)
+        self._server = Server(ctx)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Attach to the project behind the contacts; without any, become one."""
@@ -130,7 +131,8 @@ class Boinc(Protocol):
         if volunteer := self._client.volunteer:
             saved.attachment = volunteer.attachment
         if self.project:
-            saved.secret, saved.rows = self.project.secret, self.project.db.rows()
+            saved.secret = self.project.secret
+            saved.rows = self.project.db.rows()
         return msgspec.msgpack.encode(saved)
 
     def restore(self, saved: bytes) -> None:

@@ -24,14 +24,17 @@ class Project:
     def __init__(
         self, db: Database, config: BoincConfig, secret: bytes, machine: Machine
     ) -> None:
-        self.db, self.config, self.secret = db, config, secret
+        self.db = db
+        self.config = config
+        self.secret = secret
         self.name = f"p2pkit {token(secret, 'name')[:6]}"
         self.url = f"http://{format_address(db.ctx.me.address)}/"
         self.signing_key = SigningKey(secret)
         self.accounts = Accounts(db, secret, config.max_hosts)
         self.files = Files(db, config, secret)
         self.validator = Validator(db, config, machine)
-        self.scheduler, self.counts = self.validator.scheduler, self.validator.counts
+        self.scheduler = self.validator.scheduler
+        self.counts = self.validator.counts
         self.refusals: list[Refusal] = []  # of the latest request
         self._was_starved = False
         for unit in db.units.values():

@@ -20,8 +20,9 @@ from p2pkit.systems.boinc.protocol.wire import Refusal, element, find_all, numbe
 if TYPE_CHECKING:
     from p2pkit.systems.boinc.protocol.project import Project
 
-MAX_REPORTS, MAX_TEXT_CHARS = 1000, 200
-"""Maximum results read from one request, and characters kept of a host's strings."""
+# Maximum results read from one request, and characters kept of a host's strings.
+MAX_REPORTS = 1000
+MAX_TEXT_CHARS = 200
 
 FAR_FUTURE_S = 2e9
 """The time assumed for a host that does not report its clock."""
@@ -96,7 +97,8 @@ def _serve(
     # Not worth a database write
     host.seqno = 0 if is_new else int(number(xml, "rpc_seqno"))
     tasks = [*_lost_tasks(project, host, xml), *_new_tasks(project, host, xml)]
-    db, platform = project.db, text(xml, "platform_name")[:MAX_TEXT_CHARS]
+    db = project.db
+    platform = text(xml, "platform_name")[:MAX_TEXT_CHARS]
     for batch in dict.fromkeys(db.units[task.unit].batch for task in tasks):
         yield project.files.describe_program(db.batches[batch], url, platform)
     now_s = number(xml, "now") or FAR_FUTURE_S
@@ -106,8 +108,10 @@ def _serve(
 
 
 def _handle_report(project: Project, host: Host, report: str) -> None:
-    name, status = text(report, "name"), int(number(report, "exit_status"))
-    task, state = project.db.tasks.get(name), number(report, "state")
+    name = text(report, "name")
+    status = int(number(report, "exit_status"))
+    task = project.db.tasks.get(name)
+    state = number(report, "state")
     if task is None or task.host != host.name:
         why = f"host {host.name} reported {brief(name)}, which it was never given"
         raise Refusal("result not assigned to the host", why)
@@ -147,11 +151,13 @@ def _lost_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
 
 def _new_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
     """Assign and yield tasks to fill the seconds and cores that a host requests."""
-    config, scheduler = project.config, project.scheduler
+    config = project.config
+    scheduler = project.scheduler
     wanted_s = max(number(xml, "work_req_seconds"), number(xml, "cpu_req_secs"))
     cores = number(xml, "cpu_req_instances")
     for _ in range(config.per_host - len(scheduler.unreported[host.name])):
         if max(wanted_s, cores) <= 0 or (task := scheduler.issue(host)) is None:
             return
-        wanted_s, cores = wanted_s - config.gflop / host.gflops, cores - 1
+        wanted_s = wanted_s - config.gflop / host.gflops
+        cores = cores - 1
         yield task

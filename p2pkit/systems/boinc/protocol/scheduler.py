@@ -31,7 +31,9 @@ class Scheduler:
     def __init__(
         self, db: Database, config: BoincConfig, review: Callable[[Unit], None]
     ) -> None:
-        self.db, self.config, self.review = db, config, review
+        self.db = db
+        self.config = config
+        self.review = review
         self.unsent = OrderedDict[str, Unit]()
         self.needs_copy = OrderedDict[str, Unit]()  # started, and needs another copy
         self.backup_queue = OrderedDict[str, Unit]()  # could take a backup copy
@@ -53,7 +55,8 @@ class Scheduler:
         """Assign a host one more task, if it is eligible for any."""
         host.is_overdue = False
         units = () if host.is_banned else self._by_urgency(host)
-        hosts, config = self.db.hosts, self.config
+        hosts = self.db.hosts
+        config = self.config
         fit = (one for one in units if replication.may_vote(host, one, hosts, config))
         if (unit := next(fit, None)) is None:
             self.idle.add(host.name)
@@ -72,7 +75,8 @@ class Scheduler:
 
     def end(self, task: Task, state: TaskState) -> Unit:
         """End a task in `state`, remove it from its host, and return its unit."""
-        task.state, task.ended_s = state, self.db.now()
+        task.state = state
+        task.ended_s = self.db.now()
         del self.unreported[task.host][task.name]
         self.db.put(unit := self.db.units[task.unit])
         return unit
@@ -96,7 +100,8 @@ class Scheduler:
 
     def why_starved(self, gone: int = 0) -> str:
         """Return why no work unit can progress if `gone` hosts have left, or ""."""
-        waiting, present = self.needs_copy or self.unsent, len(self.db.hosts) - gone
+        waiting = self.needs_copy or self.unsent
+        present = len(self.db.hosts) - gone
         if not waiting or len(self.idle) < present:
             return ""
         held = (task for its in self.unreported.values() for task in its.values())
@@ -120,7 +125,8 @@ class Scheduler:
         yield from self.unsent.values()
         yield from short
         if not self.unreported[host.name]:
-            now_s, ends_s = self.db.now(), self._expected_s(host)
+            now_s = self.db.now()
+            ends_s = self._expected_s(host)
             for unit in list(islice(self.backup_queue.values(), MAX_SCANNED_UNITS)):
                 self.backup_queue.move_to_end(unit.name)
                 if replication.would_speed_up(unit, now_s, ends_s):

@@ -65,7 +65,8 @@ class Server:
 
 def _route(project: Project, request: Request) -> Response:
     # A client expects the same URL that it used to reach us.
-    host, kind = request.header("host"), "text/xml"
+    host = request.header("host")
+    kind = "text/xml"
     url = f"http://{host}/" if re.fullmatch(r"[][\w.:-]{1,99}", host) else project.url
     match request.path.strip("/").split("/"):
         case ["scheduler"]:

@@ -18,7 +18,8 @@ T = TypeVar("T")
 Steps = Generator[Request | float | Operation[Any], Any, T]
 
 RESPONSE_TIMEOUT_S = 60.0
-FIRST_BACKOFF_S, MAX_BACKOFF_S = 0.25, 60.0
+FIRST_BACKOFF_S = 0.25
+MAX_BACKOFF_S = 60.0
 
 LINGER_S = 0.1
 """The connection stays open during a pause shorter than this."""
@@ -28,7 +29,9 @@ class Session:
     """An HTTP client session with the server at `address`, driven by `steps`."""
 
     def __init__(self, ctx: StreamContext, address: Address, steps: Steps[Any]) -> None:
-        self.ctx, self.address, self.steps = ctx, address, steps
+        self.ctx = ctx
+        self.address = address
+        self.steps = steps
         self._headers = (("Host", core.format_address(address)),)
         self._request: Request | None = None
         self._timer: Timer = ctx.after(0, self._step)
@@ -52,7 +55,8 @@ class Session:
         if self._request is None:
             raise core.RemoteProtocolError("reply out of order")
         self._timer.cancel()
-        self._request, self._backoff_s = None, FIRST_BACKOFF_S
+        self._request = None
+        self._backoff_s = FIRST_BACKOFF_S
         self._step(response)
 
     def end(self) -> None:

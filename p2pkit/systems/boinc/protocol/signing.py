@@ -17,7 +17,8 @@ from textwrap import wrap
 
 from p2pkit.systems.boinc.protocol.wire import checksum
 
-KEY_BYTES, EXPONENT = 128, 65537
+KEY_BYTES = 128
+EXPONENT = 65537
 _SMALL_FACTORS = factorial(2000)
 
 
@@ -33,8 +34,10 @@ class SigningKey:
     """
 
     def __init__(self, secret: bytes) -> None:
-        p, q = _random_prime(secret + b"p"), _random_prime(secret + b"q")
-        self._modulus, self._private = p * q, pow(EXPONENT, -1, (p - 1) * (q - 1))
+        p = _random_prime(secret + b"p")
+        q = _random_prime(secret + b"q")
+        self._modulus = p * q
+        self._private = pow(EXPONENT, -1, (p - 1) * (q - 1))
         self.public = f"{8 * KEY_BYTES}\n{_to_text(p * q, EXPONENT)}"
 
     def sign(self, data: bytes) -> str:

@@ -29,13 +29,16 @@ class Validator:
     """The result validator; `machine` recomputes a work unit for a spot check."""
 
     def __init__(self, db: Database, config: BoincConfig, machine: Machine) -> None:
-        self.db, self.config, self.machine = db, config, machine
+        self.db = db
+        self.config = config
+        self.machine = machine
         self.counts = Counter[str]()  # errors, by reason
         self.scheduler = Scheduler(db, config, self.review)
 
     def on_result(self, task: Task, claim: float) -> None:
         task.claim = claim
-        unit, rng = self.scheduler.end(task, "returned"), self.db.ctx.rng
+        unit = self.scheduler.end(task, "returned")
+        rng = self.db.ctx.rng
         if unit.state == "open" and rng.random() < self.config.spot_probability:
             self.spot_check(unit)
         self.review(unit)
@@ -60,13 +63,15 @@ class Validator:
         self.scheduler.queue(unit)
 
     def give_up(self, unit: Unit, why: str) -> None:
-        unit.state, unit.error = "failed", why
+        unit.state = "failed"
+        unit.error = why
         self._close(unit, events.GivenUp(unit.name, why))
 
     def spot_check(self, unit: Unit) -> None:
         def on_truth(truth: Operation[bytes]) -> None:
             if unit.state == "checking":
-                unit.state, unit.is_checked = "open", truth.error is None
+                unit.state = "open"
+                unit.is_checked = truth.error is None
                 if unit.is_checked:
                     self._accept(unit, truth.result)
                 self.review(unit)
@@ -77,7 +82,9 @@ class Validator:
         self.db.ctx.after(0, lambda: self.machine.run(*job).then(on_truth))
 
     def _accept(self, unit: Unit, output: bytes) -> None:
-        unit.state, unit.output, unit.error = "accepted", output, ""
+        unit.state = "accepted"
+        unit.output = output
+        unit.error = ""
         hosts = (one.host for one in unit.tasks_in("returned") if one.output == output)
         self._close(unit, events.Accepted(unit.name, tuple(hosts)))
 
@@ -93,7 +100,8 @@ class Validator:
         """Compare each new result with the accepted one; score and credit hosts."""
         caught = []
         for task in unit.tasks_in("returned"):
-            host, is_valid = self.db.hosts[task.host], task.output == unit.output
+            host = self.db.hosts[task.host]
+            is_valid = task.output == unit.output
             task.state = "valid" if is_valid else "invalid"
             if is_valid:
                 self._grant_credit(task, credit_for(task, unit, self.config))
@@ -132,7 +140,9 @@ class Validator:
             self.review(unit)
 
     def _reopen(self, unit: Unit) -> None:
-        unit.state, unit.ended_s, unit.quorum = "open", None, self.config.quorum
+        unit.state = "open"
+        unit.ended_s = None
+        unit.quorum = self.config.quorum
         self.db.open_units[unit.batch] += 1
         for task in unit.tasks_in("valid", "invalid"):
             if task.credit:

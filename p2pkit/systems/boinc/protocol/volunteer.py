@@ -36,7 +36,9 @@ class Volunteer:
     """A client that works for one project; a `Session` drives the `work` generator."""
 
     def __init__(self, ctx: Context, machine: Machine, at: Attachment) -> None:
-        self.ctx, self.machine, self.attachment = ctx, machine, at
+        self.ctx = ctx
+        self.machine = machine
+        self.attachment = at
         self.task = ""  # name of the running task
         self._program = b""  # the latest program with a valid signature
 
@@ -60,9 +62,11 @@ class Volunteer:
                 yield self._wall_time_s(delay_s * self.ctx.rng.uniform(0.5, 1.5))
 
     def _call_scheduler(self, reports: list[str]) -> Steps[str]:
-        at, machine = self.attachment, self.machine
+        at = self.attachment
+        machine = self.machine
         if not at.key:
-            name, password = f"{self.ctx.me.id:x}", self.ctx.rng.randbytes(16).hex()
+            name = f"{self.ctx.me.id:x}"
+            password = self.ctx.rng.randbytes(16).hex()
             form = f"email_addr={password[:8]}@{name}.invalid&passwd_hash={password}"
             account = yield from _request("GET", f"/create_account.php?{form}")
             at.key = text(account, "authenticator")

@@ -19,8 +19,9 @@ from p2pkit.systems.boinc.protocol.config import MAX_FILE_BYTES
 
 MAX_BYTES = MAX_FILE_BYTES + MAX_HEAD_BYTES
 
-COMPUTE_ERROR, UPLOADED = 3, 5
-"""States of a reported task."""
+# States of a reported task.
+COMPUTE_ERROR = 3
+UPLOADED = 5
 
 DOWNLOAD_FAILED = -186
 """Exit status of a task that never ran because a file was missing or forged."""
@@ -58,7 +59,9 @@ def element(tag: str, /, *children: str, **fields: object) -> str:
 
 def find_all(xml: str, tag: str) -> Iterator[str]:
     """Yield the content of each element with this tag."""
-    opening, closing, end = f"<{tag}>", f"</{tag}>", 0
+    opening = f"<{tag}>"
+    closing = f"</{tag}>"
+    end = 0
     while (at := xml.find(opening, end)) >= 0 and (end := xml.find(closing, at)) >= 0:
         yield xml[at + len(opening) : end].strip()
 

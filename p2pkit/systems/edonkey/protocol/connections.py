@@ -31,7 +31,8 @@ class Connections:
     """All of a peer's connections to other peers."""
 
     def __init__(self, ctx: StreamContext, session: Session) -> None:
-        self.ctx, self.session = ctx, session
+        self.ctx = ctx
+        self.session = session
         self.by_stream: dict[Address, Connection] = {}
         self.is_firewalled = session.config.firewalled
 

@@ -22,8 +22,12 @@ from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 
 PART_BYTES = 10_240
 
-SERVER, HIGH, LOW = "index server", "high ID", "low ID (firewalled)"
-PART, SLOT, QUEUED = "verified part", "upload slot", "waits in the queue"
+SERVER = "index server"
+HIGH = "high ID"
+LOW = "low ID (firewalled)"
+PART = "verified part"
+SLOT = "upload slot"
+QUEUED = "waits in the queue"
 
 
 def _content(name: str) -> bytes:
@@ -92,7 +96,9 @@ def _look(node: Edonkey) -> Look:
     """Draw the parts of a peer's two newest files, its upload slots and its queue."""
     if node.server:
         return Look(SERVER, f"index of {len(node.server.index)} files")
-    me, uploads, files = node.ctx.me.address, node.uploads, list(node.files.values())
+    me = node.ctx.me.address
+    uploads = node.uploads
+    files = list(node.files.values())
     parts = [PART * (x.have >> i & 1) for x in files[-2:] for i in range(x.parts)[:8]]
     trails = [
         Trail((me, (x.peer.stream[0], x.peer.port)), kind, kind, dashed=kind == QUEUED)
@@ -124,7 +130,9 @@ def _tables(node: Edonkey) -> Iterator[PanelTable]:
     if node.server:
         yield from _server_tables(node.server)
         return
-    session, uploads, slots = node.session, node.uploads, node.uploads.slots
+    session = node.session
+    uploads = node.uploads
+    slots = node.uploads.slots
     servers = session.servers[:1] if session.id else []
     login = [(Peer(x), session.id, session.endpoint.is_low) for x in servers]
     yield PanelTable("Server", ("node", "our id", "low id"), login)

@@ -82,10 +82,13 @@ class Download:
     """The download of one file; `operation` ends when every part is verified."""
 
     def __init__(self, file: File, connections: Connections) -> None:
-        self.file, self.connections = file, connections
+        self.file = file
+        self.connections = connections
         self.session = connections.session
-        self.ctx, self.config = connections.ctx, self.session.config
-        self.hash, self.name = file.link.hash, file.link.name
+        self.ctx = connections.ctx
+        self.config = self.session.config
+        self.hash = file.link.hash
+        self.name = file.link.name
         self.operation: Operation[None] = Operation("download", began_s=self.ctx.now())
         self.sources: dict[m.Endpoint, Source] = {}
         self.partials: dict[int, PartialPart] = {}
@@ -132,7 +135,9 @@ class Download:
         if source.state == "sending" or source.has_slot or forget:
             self._release(source)
         was_queued = source.state == "queued"
-        source.peer, source.part, source.has_slot = None, None, False
+        source.peer = None
+        source.part = None
+        source.has_slot = False
         # A source that closes an idle connection keeps our place and calls back.
         calls_back = was_queued and source.attempts > 2
         pause_s = REASK_S if calls_back else self._backoff(source)
@@ -152,7 +157,8 @@ class Download:
                 if source.state in ("queued", "idle"):
                     self._advance(source)
             case m.SlotTaken() if source.has_slot:
-                source.has_slot, source.part = False, None
+                source.has_slot = False
+                source.part = None
                 if source.state == "sending":
                     self._set_state(source, "queued", REASK_S)
                     self._wake_idle()
@@ -193,13 +199,15 @@ class Download:
         """Pick an unassigned file part: a partly received one, else the rarest."""
         others = [x for x in self.sources.values() if x.peer and x is not source]
         busy = {one.part for one in others}
-        wanted, choices = source.has & ~self.file.have, []
+        wanted = source.has & ~self.file.have
+        choices = []
         for part in range(wanted.bit_length()):
             if wanted >> part & 1 and part not in busy and self.file.span(part):
                 holders = [x for x in others if x.has >> part & 1]
                 spoiled = source.corrupt.count(part)
                 if not any(x.corrupt.count(part) < spoiled for x in holders):
-                    is_new, draw = part not in self.partials, self.ctx.rng.random()
+                    is_new = part not in self.partials
+                    draw = self.ctx.rng.random()
                     choices.append(((spoiled, is_new, len(holders), draw), part))
         return min(choices)[1] if choices else None
 
@@ -211,7 +219,8 @@ class Download:
             self._release(source)
             self._set_state(source, "idle", self.config.retry_s)
         elif source.has_slot:
-            source.part, source.requested = part, ()
+            source.part = part
+            source.requested = ()
             self.partials.setdefault(part, PartialPart(self.file.span(part).start))
             self._request(source, part)
         else:
@@ -221,9 +230,11 @@ class Download:
     def _request(self, source: Source, part: int) -> None:
         """Keep up to three blocks of the part requested."""
         self._set_state(source, "sending", self.config.timeout_s)
-        offset, stop = self.partials[part].offset, self.file.span(part).stop
+        offset = self.partials[part].offset
+        stop = self.file.span(part).stop
         ranges = [one for one in source.requested if one[1] > offset]
-        start, still_open = ranges[-1][1] if ranges else offset, len(ranges)
+        start = ranges[-1][1] if ranges else offset
+        still_open = len(ranges)
         if starts := range(start, stop, m.BLOCK_BYTES)[: 3 - still_open]:
             ranges += [(one, min(one + m.BLOCK_BYTES, stop)) for one in starts]
             source.requested = tuple(ranges)
@@ -234,7 +245,8 @@ class Download:
             raise RemoteProtocolError("wrong data length")
         if (part := source.part) is None:
             return  # sent before our SlotRelease arrived
-        partial, stop = self.partials[part], self.file.span(part).stop
+        partial = self.partials[part]
+        stop = self.file.span(part).stop
         if not packet.start <= partial.offset < packet.end <= stop:
             return
         data = packet.data[partial.offset - packet.start :]
@@ -243,7 +255,8 @@ class Download:
         partial.offset = packet.end
         partial.senders.add(source.endpoint)
         self.received_bytes += len(data)
-        source.attempts, self._last_data_s = 0, self.ctx.now()
+        source.attempts = 0
+        self._last_data_s = self.ctx.now()
         if partial.offset < stop:
             self._request(source, part)
             return
@@ -291,7 +304,8 @@ class Download:
             if now_s >= source.due_s and len(source.corrupt) < MAX_CORRUPT_PARTS:
                 self._on_due(source)
         states = [one.state for one in self.sources.values()]
-        is_sending, idle_s = "sending" in states, now_s - self._last_data_s
+        is_sending = "sending" in states
+        idle_s = now_s - self._last_data_s
         if "queued" in states:
             self._queued_s = now_s
             is_waiting = not is_sending and idle_s > self.config.retry_s
@@ -350,10 +364,12 @@ class Download:
     def _release(self, source: Source) -> None:
         if source.has_slot or source.state == "queued":
             self._send(source, m.SlotRelease())
-        source.has_slot, source.part = False, None
+        source.has_slot = False
+        source.part = None
 
     def _set_state(self, source: Source, state: Any, timeout_s: float) -> None:
-        source.state, source.due_s = state, self.ctx.now() + timeout_s
+        source.state = state
+        source.due_s = self.ctx.now() + timeout_s
 
     def _send(self, source: Source, message: Any) -> None:
         if source.peer is not None:

@@ -78,7 +78,8 @@ class Ed2kLink(NamedTuple):
         return cls(name, int(size), bytes.fromhex(digits), tuple(sources))
 
     def __str__(self) -> str:
-        name, digits = quote(self.name, safe=""), self.hash.hex().upper()
+        name = quote(self.name, safe="")
+        digits = self.hash.hex().upper()
         link = f"ed2k://|file|{name}|{self.size_bytes}|{digits}|/"
         sources = ",".join(map(core.format_address, self.sources))
         return f"{link}|sources,{sources}|/" if sources else link
@@ -179,7 +180,8 @@ class File:
 
     def hash_of(self, part: int) -> bytes:
         """Return the MD4 of a part as currently stored."""
-        digest, span = md4(), self.span(part)
+        digest = md4()
+        span = self.span(part)
         for start in span[::READ_BYTES]:
             digest.update(self.store.read(start, min(READ_BYTES, span.stop - start)))
         return bytes(digest.digest())

@@ -62,7 +62,8 @@ class Edonkey(core.Protocol):
         """Log in to a server via the contacts; without any, become the server."""
         me = self.ctx.me.address
         others = [m.Endpoint.at(x).address for x in contacts if x != me]
-        role, is_alone = self.config.role, not (others or self.session.servers)
+        role = self.config.role
+        is_alone = not (others or self.session.servers)
         if self.server or role == "server" or (role == "auto" and is_alone):
             self.server = self.server or Ed2kServer(self.ctx, self.config)
             return self.server.bootstrap([])
@@ -112,7 +113,8 @@ class Edonkey(core.Protocol):
     def add_file(self, file: File, sources: Sequence[Address] = ()) -> Operation[None]:
         """Share a `File` in any store; the operation ends when it is complete."""
         self._require_peer()
-        key, endpoints = file.link.hash, [m.Endpoint.at(one) for one in sources]
+        key = file.link.hash
+        endpoints = [m.Endpoint.at(one) for one in sources]
         if key not in self.files and len(self.files) >= self.config.max_files:
             reason = f"cannot share over {len(self.files)} files: raise max_files"
             raise LocalProtocolError(reason)
@@ -150,8 +152,9 @@ class Edonkey(core.Protocol):
             del self.files[download.hash]
 
     def _run_downloads(self) -> None:
-        for peer in self.connections if self.downloads else ():
-            self._assign(peer)
+        if self.downloads:
+            for peer in self.connections:
+                self._assign(peer)
         for download in list(self.downloads.values()):
             download.tick()
 

@@ -213,7 +213,8 @@ class Ed2kServer(Protocol):
 
     def inspect(self) -> dict[str, Any]:
         """Return the numbers of clients and indexed files."""
-        clients, files = len(self.clients), len(self.index)
+        clients = len(self.clients)
+        files = len(self.index)
         return {"role": "server", "clients": clients, "files": files}
 
 

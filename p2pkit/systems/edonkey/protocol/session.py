@@ -40,7 +40,9 @@ class Session:
     def __init__(
         self, ctx: StreamContext, config: EdonkeyConfig, files: dict[bytes, File]
     ) -> None:
-        self.ctx, self.config, self.files = ctx, config, files
+        self.ctx = ctx
+        self.config = config
+        self.files = files
         self.user = m.user_hash(ctx.me.id)
         self.servers: list[Address] = []  # the last one that worked comes first
         self.stream: Address | None = None
@@ -60,7 +62,8 @@ class Session:
         self.servers = list(dict.fromkeys([*self.servers, *servers]))[:MAX_SERVERS]
         if self.joined.done:
             self.joined = Operation("bootstrap", began_s=self.ctx.now())
-        self._tried, self.id = [], 0
+        self._tried = []
+        self.id = 0
         if self.stream:
             self.ctx.close(self.stream)
         elif self.servers:
@@ -77,7 +80,8 @@ class Session:
             self.ctx.connect(self.stream)
             return
         tried = ", ".join(map(core.format_address, self._tried))
-        self.stream, self._tried = None, []
+        self.stream = None
+        self._tried = []
         self.due_s = self.ctx.now() + self._backoff_s
         self._backoff_s = min(2 * self._backoff_s, MAX_RETRY_S)
         reason = f"cannot log in at {tried}: check that an eDonkey server runs there"
@@ -96,7 +100,9 @@ class Session:
         self.ctx.send(stream, m.Login(self.user, self.endpoint))
 
     def on_closed(self) -> None:
-        was_logged_in, self.id, self.stream = self.id, 0, None
+        was_logged_in = self.id
+        self.id = 0
+        self.stream = None
         searches, self._searches = self._searches, deque()
         for search in searches:
             reason = "the server disconnected or did not answer: search again later"
@@ -109,7 +115,8 @@ class Session:
     def receive(self, stream: Address, message: Any) -> None:
         match message:
             case m.IdChange() if message.id:
-                self.id, self._tried = message.id, []
+                self.id = message.id
+                self._tried = []
                 self._backoff_s = self.config.retry_s
                 self.servers.sort(key=lambda one: one != stream)
                 self.offer(self.files.values())

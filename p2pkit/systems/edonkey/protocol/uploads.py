@@ -61,8 +61,10 @@ class Uploads:
     """Answers requests for files, and shares the upload slots among the peers."""
 
     def __init__(self, files: dict[bytes, File], connections: Connections) -> None:
-        self.ctx, self.config = connections.ctx, connections.session.config
-        self.files, self.connections = files, connections
+        self.ctx = connections.ctx
+        self.config = connections.session.config
+        self.files = files
+        self.connections = connections
         self.queue: dict[bytes, QueuedPeer] = {}  # this and the next two: by user hash
         self.slots: dict[bytes, QueuedPeer] = {}
         self.accounts: Recent[bytes, Account] = Recent(MAX_CREDITS)
@@ -74,7 +76,8 @@ class Uploads:
         return self.accounts[user]
 
     def credit_of(self, user: bytes) -> float:
-        account, unit = self.accounts.get(user), self.config.credit_bytes
+        account = self.accounts.get(user)
+        unit = self.config.credit_bytes
         if account is None or not self.config.credits:
             return 1.0
         return credit(account.received / unit, account.sent / unit)
@@ -126,14 +129,18 @@ class Uploads:
     def _enqueue(self, peer: Connection) -> None:
         now_s = self.ctx.now()
         if slot := self.slots.get(peer.user):
-            slot.peer, slot.is_connected, slot.requested = peer, True, ()
+            slot.peer = peer
+            slot.is_connected = True
+            slot.requested = ()
             slot.pending.clear()
             self.ctx.send(peer.stream, m.SlotGiven())
             return
         if peer.user not in self.queue and len(self.queue) >= MAX_QUEUE:
             raise RemoteProtocolError("queue full")
         waiter = self.queue.setdefault(peer.user, QueuedPeer(peer, now_s, now_s))
-        waiter.peer, waiter.is_connected, waiter.active_s = peer, True, now_s
+        waiter.peer = peer
+        waiter.is_connected = True
+        waiter.active_s = now_s
         self._fill_slots()
 
     def _on_request(self, peer: Connection, file: File, ranges: Any) -> None:
@@ -190,7 +197,8 @@ class Uploads:
         return len(data)
 
     def _requeue(self, slot: QueuedPeer) -> None:
-        peer, now_s = slot.peer, self.ctx.now()
+        peer = slot.peer
+        now_s = self.ctx.now()
         del self.slots[peer.user]
         self.ctx.send(peer.stream, m.SlotTaken())
         self._fill_slots()
@@ -199,7 +207,8 @@ class Uploads:
     def on_hello(self, peer: Connection) -> None:
         waiter = self.slots.get(peer.user) or self.queue.get(peer.user)
         if waiter and not waiter.is_connected:
-            waiter.peer, waiter.is_connected = peer, True
+            waiter.peer = peer
+            waiter.is_connected = True
             if peer.user in self.slots:
                 self.ctx.send(peer.stream, m.SlotGiven())
             self._fill_slots()

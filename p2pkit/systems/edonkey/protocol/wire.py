@@ -13,10 +13,13 @@ from msgspec.structs import astuple
 from p2pkit.core import FrameTooLarge, Framing, Message, RemoteProtocolError
 from p2pkit.systems.edonkey.protocol import messages as m
 
-EDONKEY, EMULE, COMPRESSED = 0xE3, 0xC5, 0xD4
+EDONKEY = 0xE3
+EMULE = 0xC5
+COMPRESSED = 0xD4
 HEADER = struct.Struct("<BIB")  # the length counts the opcode
 MAX_MESSAGE_BYTES = 1 << 18
-MAX_QUERY_DEPTH, MAX_QUERY_BYTES = 32, 1024
+MAX_QUERY_DEPTH = 32
+MAX_QUERY_BYTES = 1024
 
 NAME, SIZE, KIND, EXTENSION, VERSION, SOURCES = (
     bytes([tag]) for tag in (0x01, 0x02, 0x03, 0x04, 0x11, 0x15)
@@ -29,7 +32,8 @@ class Reader:
     """Reads the fields of a message sequentially."""
 
     def __init__(self, data: bytes) -> None:
-        self.data, self.offset = data, HEADER.size
+        self.data = data
+        self.offset = HEADER.size
 
     @property
     def left(self) -> int:
@@ -106,8 +110,12 @@ def _tag(tags: dict[bytes, Any], name: bytes, default: Any) -> Any:
 
 
 def _read_file(reader: Reader) -> m.FileInfo:
-    file_hash, owner, tags = reader.take(16), ENDPOINT.read(reader), reader.tags()
-    name, size, kind = _tag(tags, NAME, ""), _tag(tags, SIZE, 0), tags.get(KIND)
+    file_hash = reader.take(16)
+    owner = ENDPOINT.read(reader)
+    tags = reader.tags()
+    name = _tag(tags, NAME, "")
+    size = _tag(tags, SIZE, 0)
+    kind = tags.get(KIND)
     kind = kind if isinstance(kind, str) else ""  # some clients send a number
     return m.FileInfo(file_hash, owner, name, size, kind, _tag(tags, SOURCES, 0))
 
@@ -155,7 +163,9 @@ def _write_ranges(ranges: tuple[tuple[int, int], ...]) -> bytes:
     return struct.pack("<6I", *starts, *ends)
 
 
-U8, U16, U32 = _number_field(1), _number_field(2), _number_field(4)
+U8 = _number_field(1)
+U16 = _number_field(2)
+U32 = _number_field(4)
 OPTIONAL = Field(lambda r: r.number(min(4, r.left)), U32.write)
 FLAG = Field(lambda r: bool(r.number(min(1, r.left))), U8.write)
 HASH = Field(lambda r: r.take(16), bytes)
@@ -248,7 +258,8 @@ class EdonkeyFraming(Framing):
     """Splits a stream into frames, which keep their headers."""
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        frames, start = [], 0
+        frames = []
+        start = 0
         while len(buffer) - start >= HEADER.size:
             length = _frame_bytes(buffer, start)
             if length > MAX_MESSAGE_BYTES:

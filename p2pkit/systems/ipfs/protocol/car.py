@@ -24,7 +24,13 @@ from p2pkit.systems.ipfs.protocol.cid import (
 from p2pkit.systems.ipfs.protocol.dag import Blocks, walk
 from p2pkit.systems.ipfs.protocol.libp2p import encoding
 
-NUMBER, BYTES, TEXT, ARRAY, MAP, TAG = 0, 2, 3, 4, 5, 6  # major types of CBOR
+# major types of CBOR
+NUMBER = 0
+BYTES = 2
+TEXT = 3
+ARRAY = 4
+MAP = 5
+TAG = 6
 CID_TAG = 42
 V2_HEADER = struct.Struct("<16xQQ8x")  # where the CARv1 inside starts, and its length
 MAX_SECTION_BYTES = MAX_BLOCK_BYTES + 2 * MAX_DIGEST_BYTES
@@ -40,7 +46,8 @@ def export_car(root: Cid, blocks: Blocks) -> bytes:
 
 def import_car(source: Source, blocks: Blocks) -> list[Cid]:
     """Store a CAR's blocks and return its roots; `ContentError` if incomplete."""
-    car, named = CarReader(as_file(source)), set[tuple[int, bytes]]()
+    car = CarReader(as_file(source))
+    named = set[tuple[int, bytes]]()
     for cid, block in car:
         blocks.put(cid, block)
         named.add((cid.codec, cid.multihash))
@@ -68,7 +75,10 @@ class CarReader:
     """An iterator over a CAR's verified blocks; `at` is the end of the valid data."""
 
     def __init__(self, file: IO[bytes], *, skip_damaged: bool = False) -> None:
-        self.file, self.skip_damaged, self.at, self._end = file, skip_damaged, 0, inf
+        self.file = file
+        self.skip_damaged = skip_damaged
+        self.at = 0
+        self._end = inf
         self.roots: list[Cid] = []  # known once reading has begun
 
     def __iter__(self) -> Iterator[tuple[Cid, bytes]]:

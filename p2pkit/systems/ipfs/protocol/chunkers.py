@@ -51,7 +51,8 @@ def by_size(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
 def by_content(source: Source, size: int = CHUNK_BYTES) -> Iterator[bytes]:
     """Yield chunks of `size` bytes on average, each ending where the hash is low."""
     _require_size(size, SIZE_RATIO * WINDOW_BYTES)
-    file, ahead = as_file(source), b""
+    file = as_file(source)
+    ahead = b""
     while ahead := ahead + file.read(SIZE_RATIO * size - len(ahead)):
         end = first_cut(ahead, size)
         yield ahead[:end]

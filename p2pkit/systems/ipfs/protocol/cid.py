@@ -19,8 +19,10 @@ import msgspec
 from p2pkit.core import LocalProtocolError, ProtocolError, RemoteProtocolError, brief
 from p2pkit.systems.ipfs.protocol.libp2p import encoding
 
-RAW, DAG_PB = 0x55, 0x70
-IDENTITY, SHA2_256 = 0x00, 0x12
+RAW = 0x55
+DAG_PB = 0x70
+IDENTITY = 0x00
+SHA2_256 = 0x12
 MAX_DIGEST_BYTES = 128
 MAX_BLOCK_BYTES = 2 << 20  # Bitswap's limit
 
@@ -94,9 +96,12 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
     @classmethod
     def read(cls, data: bytes) -> tuple[Self, int]:
         """Return the CID that `data` starts with, and where it ends."""
-        version, codec, at = 0, DAG_PB, 0
+        version = 0
+        codec = DAG_PB
+        at = 0
         if not data.startswith(b"\x12\x20"):
-            version, (codec, at) = 1, encoding.read_varint(data, 1)
+            version = 1
+            (codec, at) = encoding.read_varint(data, 1)
         function, at = encoding.read_varint(data, at)
         length, at = encoding.read_varint(data, at)
         cid = cls(version, codec, function, data[at : at + length])

@@ -35,7 +35,8 @@ class Blocks:
     """An in-memory block store of up to `max_bytes`; callers verify blocks first."""
 
     def __init__(self, max_bytes: int = MEMORY_BYTES) -> None:
-        self.max_bytes, self.size_bytes = max_bytes, 0
+        self.max_bytes = max_bytes
+        self.size_bytes = 0
         self._cids: dict[bytes, Cid] = {}  # by multihash, as is the data
         self._data: dict[bytes, bytes] = {}
 
@@ -131,7 +132,9 @@ def walk(blocks: Blocks, root: Cid, *, repeat: bool = False) -> Iterator[Cid]:
 
     Each is yielded before its block is read, so the caller may fetch it then.
     """
-    todo, seen, count = [(root, 0)], set[Cid](), 0
+    todo = [(root, 0)]
+    seen = set[Cid]()
+    count = 0
     while todo:
         cid, depth = todo.pop()
         if repeat or cid not in seen:

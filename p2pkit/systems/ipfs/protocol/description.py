@@ -29,7 +29,9 @@ FILES = 7
 SHOWN_BLOCKS = 24
 """How many of a node's newest blocks are drawn."""
 
-INNER, LEAF, WANTED = "Merkle DAG node", "raw block", "on the want list"
+INNER = "Merkle DAG node"
+LEAF = "raw block"
+WANTED = "on the want list"
 TRANSFER = "blocks fetched by CID"
 
 
@@ -47,7 +49,8 @@ def get(node: Actor, cid: str = "") -> Script:
 
 
 def _add_then_get(stage: Stage) -> Script:
-    owner, word = stage.pick(), stage.word()
+    owner = stage.pick()
+    word = stage.word()
     folder = {f"{i}.txt": f"{word} {i}".encode() * 100 for i in range(FILES)}
     cid = yield owner.add(folder)
     reader = stage.pick(one for one in stage.alive if one.index != owner.index)

@@ -36,7 +36,8 @@ def read(
 ) -> Iterator[Cid | bytes]:
     """Yield a file's bytes in ``[start, end)``, and the CIDs of the blocks used."""
     yield root
-    size, links = blocks.node(root).size, 0
+    size = blocks.node(root).size
+    links = 0
     end = size if end is None else end
     todo = [(root, 0, size, 0)]
     while todo:
@@ -61,7 +62,8 @@ def read(
 
 def scan(blocks: Blocks, root: Cid) -> Iterator[Cid | Link]:
     """Yield the entries of a folder, and the CIDs of the blocks that list them."""
-    todo, links = [root], 0
+    todo = [root]
+    links = 0
     while todo:
         yield (cid := todo.pop())
         node = blocks.node(cid)
@@ -97,7 +99,8 @@ def resolve(blocks: Blocks, cid: Cid, names: Sequence[str]) -> Iterator[Cid]:
 
 
 def _look_up(blocks: Blocks, folder: Cid, name: str) -> Generator[Cid, None, Cid]:
-    cid, wanted = folder, encode_name(name)
+    cid = folder
+    wanted = encode_name(name)
     for level in count():
         yield cid
         node = blocks.node(cid)

@@ -16,7 +16,8 @@ from p2pkit.systems.ipfs.protocol.unixfs import DagNode, Kind, Link
 
 FANOUT = 256
 MASK = 2**64 - 1
-C1, C2 = 0x87C37B91114253D5, 0x4CF5AD432745937F
+C1 = 0x87C37B91114253D5
+C2 = 0x4CF5AD432745937F
 
 
 def shard(

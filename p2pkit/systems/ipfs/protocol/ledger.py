@@ -46,7 +46,8 @@ class Ledger:
 
     def answer(self, blocks: Blocks) -> Bitswap:
         """Build the next response, serving the oldest wants first."""
-        message, size = Bitswap(), 0
+        message = Bitswap()
+        size = 0
         while self.due and size < BATCH_BYTES:
             cid, want = self.due.popitem(last=False)
             size += len(bytes(cid))

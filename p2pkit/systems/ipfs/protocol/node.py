@@ -173,7 +173,8 @@ class Ipfs(Protocol):
             self._serve(peer)
 
     def _serve(self, peer: str) -> None:
-        ledger, connection = self.ledgers[peer], self.host.peers[peer]
+        ledger = self.ledgers[peer]
+        connection = self.host.peers[peer]
         while ledger.due and connection.backlog_bytes < BATCH_BYTES:
             if data := ledger.answer(self.blocks).encode():
                 connection.send(data)

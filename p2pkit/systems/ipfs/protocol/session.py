@@ -23,8 +23,11 @@ class Session:
     def __init__(
         self, wants: Wants, blocks: Blocks, path: Cid | str, *, is_deep: bool
     ) -> None:
-        self.wants, self.blocks, self.is_deep = wants, blocks, is_deep
-        self.ctx, self.config = wants.ctx, wants.config
+        self.wants = wants
+        self.blocks = blocks
+        self.is_deep = is_deep
+        self.ctx = wants.ctx
+        self.config = wants.config
         self.operation: Operation[Cid] = Operation("fetch", began_s=self.ctx.now())
         self.target, names = parse_path(path)
         self._path = resolve(blocks, self.target, names)
@@ -41,7 +44,8 @@ class Session:
             self.operation.fail(error)
 
     def _on_block(self, cid: Cid, block: bytes) -> None:
-        self._progress_s, depth = self.ctx.now(), self._wanted.pop(cid)
+        self._progress_s = self.ctx.now()
+        depth = self._wanted.pop(cid)
         try:
             self.blocks.put(cid, block)
             if self._seen:

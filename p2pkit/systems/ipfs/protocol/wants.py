@@ -42,7 +42,9 @@ class Wants:
     """The Bitswap client; its messages are queued and sent by `flush`."""
 
     def __init__(self, ctx: Context, config: IpfsConfig, host: Host) -> None:
-        self.ctx, self.config, self.host = ctx, config, host
+        self.ctx = ctx
+        self.config = config
+        self.host = host
         self.searches: dict[Cid, WantState] = {}
         self.forgers: set[str] = set()
         # Late duplicates are not forged
@@ -129,7 +131,8 @@ class Wants:
                 peer = min(search.holders, key=lambda p: (p in self.forgers, -free[p]))
                 if free[peer] > 0:
                     free[peer] -= 1
-                    search.asked, search.since_s = peer, self.ctx.now()
+                    search.asked = peer
+                    search.since_s = self.ctx.now()
                     self._outbox[peer][cid] = Want(cid)
         for peer, wants in self._outbox.items():
             if wants:

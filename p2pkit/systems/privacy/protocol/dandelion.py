@@ -78,7 +78,8 @@ class Dandelion(Diffusion):
 
     def receive(self, sender: Address, message: Stem | Tell) -> None:
         """Handle one message."""
-        body, rumor = message.body, rumor_id(message.body)
+        body = message.body
+        rumor = rumor_id(message.body)
         if isinstance(message, Tell):
             self._diffuse(body, sender)
         elif rumor in self.embargoes:  # the stem has looped back

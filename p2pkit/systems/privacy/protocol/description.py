@@ -28,8 +28,12 @@ from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 STEM_TIMEOUT_S = 60.0
 """Maximum wait for a diffusion to start; a lost stem waits for a random timer."""
 
-SOURCE, STEM, FLUFF, UNAWARE = "source", "stem phase", "fluff phase", "not reached"
-SENDER, IDLE = "sender", "other relay"
+SOURCE = "source"
+STEM = "stem phase"
+FLUFF = "fluff phase"
+UNAWARE = "not reached"
+SENDER = "sender"
+IDLE = "other relay"
 LAYERS = "guard", "middle relay", "exit relay", "destination"
 """The nodes of a circuit after the sender; a layer has the color of its remover."""
 
@@ -96,7 +100,8 @@ def _draw_circuit(overview: Overview) -> dict[str, Look]:
         if isinstance(done := record.event, Finished) and done.steps:
             path = [record.node, *(names.get(one.peer, "") for one in done.steps)]
             for hop, (name, to) in enumerate(pairwise([*path, ""])):
-                role, left = (SENDER, *LAYERS)[hop], LAYERS[hop:]
+                role = (SENDER, *LAYERS)[hop]
+                left = LAYERS[hop:]
                 badge = f"{role}: {len(left)} layer{'s' * (len(left) != 1)}"
                 trails = [Trail((name, to), "", outer) for outer in left[:1]]
                 looks[name] = Look(role, badge, rings=left[::-1], trails=trails)

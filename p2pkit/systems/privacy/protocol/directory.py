@@ -34,7 +34,8 @@ class Directory:
     """The relays that a node was given, and the keys of those that have responded."""
 
     def __init__(self, ctx: Context, public: bytes) -> None:
-        self.ctx, self.public = ctx, public
+        self.ctx = ctx
+        self.public = public
         self.keys: dict[Address, bytes] = {}
         self._missing: dict[Address, None] = {}
         self._fetching: Operation[None] = Operation("add_relays")

@@ -22,11 +22,14 @@ KEY_BYTES = 32
 MAX_MESSAGE_BYTES = 512
 """Maximum message length, to which all are padded; about one Tor cell."""
 
-FORWARD, DELIVER, PUBLISH = b"F", b"D", b"P"
-"""Commands, in a layer's first byte, for the node that removes the layer."""
+# Commands, in a layer's first byte, for the node that removes the layer.
+FORWARD = b"F"
+DELIVER = b"D"
+PUBLISH = b"P"
 
-OUT_NONCE, BACK_NONCE = bytes(12), bytes(11) + b"\x01"
-"""Nonces. Constants are safe, since a key encrypts once in each direction."""
+# Nonces. Constants are safe, since a key encrypts once in each direction.
+OUT_NONCE = bytes(12)
+BACK_NONCE = bytes(11) + b"\x01"
 
 
 class Layer(NamedTuple):
@@ -79,7 +82,8 @@ def wrap(
         )
         raise LocalProtocolError(reason)
     plain = command + len(message).to_bytes(2) + message.ljust(MAX_MESSAGE_BYTES, b"\0")
-    onion, keys = b"", list[bytes]()
+    onion = b""
+    keys = list[bytes]()
     for hop in reversed(path):
         once = KeyPair(rng)
         keys.insert(0, once.agree(hop))
@@ -92,7 +96,8 @@ def peel(own: KeyPair, onion: bytes) -> Layer:
     """Remove the outer layer; raise `RemoteProtocolError` if it does not decrypt."""
     key = own.agree(onion[:KEY_BYTES])
     plain = decrypt(key, OUT_NONCE, onion[KEY_BYTES:])
-    command, rest = plain[:1], plain[1:]
+    command = plain[:1]
+    rest = plain[1:]
     if command == FORWARD:
         return Layer(command, rest[:KEY_BYTES], rest[KEY_BYTES:], key)
     if command not in (DELIVER, PUBLISH) or len(rest) != 2 + MAX_MESSAGE_BYTES:

@@ -99,7 +99,8 @@ class Onion(Diffusion):
         return self._send("publish", to, layers.PUBLISH, body, rumor_id(body))
 
     def _choose_path(self, to: Address) -> list[Address]:
-        rng, relays = self.ctx.rng, [one for one in self._relays() if one != to]
+        rng = self.ctx.rng
+        relays = [one for one in self._relays() if one != to]
         if not self.config.guards:
             return rng.sample(relays, HOPS)
         # A second guard is drawn only for messages to the first.
@@ -158,7 +159,8 @@ class Onion(Diffusion):
                 self._diffuse(message.body, sender)
 
     def _on_cell(self, previous: Address, onion: bytes) -> None:
-        layer, circuit = self.peel(onion), onion[:KEY_BYTES]
+        layer = self.peel(onion)
+        circuit = onion[:KEY_BYTES]
         if circuit in self._seen:  # a copy would take the same path and reveal it
             raise core.RemoteProtocolError("replayed onion")
         self._seen.put(circuit, None)

@@ -22,7 +22,8 @@ from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import await_agreement, on_its_side, require_between
 from p2pkit.systems.storage.crdt.node import Crdt
 
-FRESH, STALE = "converged replica", "stale replica"
+FRESH = "converged replica"
+STALE = "stale replica"
 ELEMENT = "element of the OR-set cart"
 
 MAX_ELEMENTS = 16
@@ -32,7 +33,8 @@ MAX_ELEMENTS = 16
 def increment(node: Actor, counter: str = "likes", by: int = 1) -> Script:
     """Add to a counter; concurrent increments all count."""
     require_between("by", by, -(10**9), 10**9)
-    stage, name = node.stage, counter.encode()
+    stage = node.stage
+    name = counter.encode()
     yield node.increment(name, by)
     total = yield from await_agreement(stage, counter, lambda x: x.count(name), node)
     replicas = f"every replica{on_its_side(node)}"
@@ -52,14 +54,16 @@ def remove(node: Actor, element: str = "milk", of: str = "cart") -> Script:
 
 
 def _elements(node: Actor, name: str) -> Script:
-    stage, key = node.stage, name.encode()
+    stage = node.stage
+    key = name.encode()
     held = yield from await_agreement(stage, name, lambda x: x.elements(key), node)
     elements = b", ".join(held).decode(errors="replace")
     return f"{name} is {{{elements}}} at every replica{on_its_side(node)}"
 
 
 def _update(stage: Stage) -> Script:
-    node, element = stage.pick(), stage.rng.choice(SAMPLE_WORDS[:4])
+    node = stage.pick()
+    element = stage.rng.choice(SAMPLE_WORDS[:4])
     held = yield node.elements(b"cart")
     change = remove if element.encode() in held else add
     return (yield from change(node, element) if stage.number % 2 else increment(node))
@@ -67,7 +71,8 @@ def _update(stage: Stage) -> Script:
 
 def _look(node: Crdt) -> Look:
     clocks = {key: held[-1].clock for key, held in node.gossip.store.current.items()}
-    likes, cart = node.count(b"likes"), node.elements(b"cart")
+    likes = node.count(b"likes")
+    cart = node.elements(b"cart")
     return Look(badge=f"{likes} like{'s' * (likes != 1)}", data=(clocks, cart))
 
 

@@ -22,8 +22,9 @@ from p2pkit.systems.storage.crdt import types as t
 from p2pkit.systems.storage.dynamo.merkle import digest
 from p2pkit.systems.storage.protocol.members import require_bytes, require_type
 
-MAX_NAME_BYTES, MAX_VALUE_BYTES = 64, 256
-"""Limits that let a delta fit in one anti-entropy entry."""
+# Limits that let a delta fit in one anti-entropy entry.
+MAX_NAME_BYTES = 64
+MAX_VALUE_BYTES = 256
 
 T = TypeVar("T")
 Delta = t.Totals | t.Tag | t.Assignment
@@ -73,7 +74,8 @@ class Crdt(Protocol):
     def write(self, name: bytes, value: bytes) -> None:
         """Set a register."""
         value = require_bytes("a value", value, MAX_VALUE_BYTES)
-        register, time_us = self._find(t.LWWRegister, name), round(self.ctx.now() * 1e6)
+        register = self._find(t.LWWRegister, name)
+        time_us = round(self.ctx.now() * 1e6)
         self._change(name, register.write(self.writer, value, time_us))
 
     def read(self, name: bytes) -> bytes | None:

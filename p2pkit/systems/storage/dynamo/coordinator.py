@@ -24,7 +24,8 @@ class Coordinator:
     """Executes gets and puts; it keeps no state between them."""
 
     def __init__(self, members: Members, config: m.DynamoConfig) -> None:
-        self.members, self.config = members, config
+        self.members = members
+        self.config = config
         self.quorum = partial(Quorum, members, config)
 
     def get(self, key: bytes) -> Task[Siblings]:
@@ -45,7 +46,8 @@ class Coordinator:
 
     def put(self, key: bytes, value: bytes | None, context: Clock | None) -> Task[None]:
         """Write a version that supersedes those in `context` to W replicas."""
-        config, time_us = self.config, max(0, round(self.members.ctx.now() * 1e6))
+        config = self.config
+        time_us = max(0, round(self.members.ctx.now() * 1e6))
         has_clocks = config.merge == "siblings"
         read = None
         if config.read_first and (context is None or not has_clocks):

@@ -31,7 +31,8 @@ from p2pkit.systems.storage.protocol.description import members
 SHOWN_KEYS = 5
 """How many of the keys that were written last are drawn."""
 
-FRESH, HANDOFF = "has the latest write", "hinted handoff"
+FRESH = "has the latest write"
+HANDOFF = "hinted handoff"
 
 
 def put(node: Actor, key: str = "cart", value: str = "milk") -> Script:
@@ -48,8 +49,10 @@ def get(node: Actor, key: str = "cart") -> Script:
 
 
 def _write_then_read(stage: Stage) -> Script:
-    writer, reader = stage.pick(), stage.pick()
-    key, value = SAMPLE_WORDS[stage.number % len(SAMPLE_WORDS)], stage.word()
+    writer = stage.pick()
+    reader = stage.pick()
+    key = SAMPLE_WORDS[stage.number % len(SAMPLE_WORDS)]
+    value = stage.word()
     yield writer.put(key.encode(), value.encode())
     yield 0.5
     reading = yield reader.get(key.encode())
@@ -59,7 +62,8 @@ def _write_then_read(stage: Stage) -> Script:
 
 def _look(node: Dynamo) -> Look:
     """Report the latest writes; a node with a single token is drawn at that token."""
-    me, held = node.members.me, node.replica.data
+    me = node.members.me
+    held = node.replica.data
     writes = ((x.versions[-1].time_us, key) for key, x in held.items() if x.versions)
     homes = sorted({one for some in node.replica.hints.values() for one in some})
     token = hash_of(f"{format_address(me)}/0") / 2**64

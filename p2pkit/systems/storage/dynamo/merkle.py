@@ -43,7 +43,8 @@ class MerkleTree:
         path = digest(key).hex()[:DEPTH].encode() + b"/" + key
         self.hashes[path] = hashed
         for depth in range(DEPTH, -1, -1):
-            child, path = path, path[:depth]
+            child = path
+            path = path[:depth]
             self.children.setdefault(path, set()).add(child)
             self.hashes.pop(path, None)
 

@@ -50,7 +50,9 @@ class Dynamo(members.Member):
         super().__init__(ctx, config)
         self.coordinator = Coordinator(self.members, self.config)
         self.replica = Replica(self.members, self.config)
-        self._handoff, self._sync, self._syncs = done("handoff"), done("sync"), 0
+        self._handoff = done("handoff")
+        self._sync = done("sync")
+        self._syncs = 0
 
     def get(self, key: bytes) -> Operation[m.Reading]:
         """Read all siblings of a key, and the context with which to replace them."""
@@ -95,7 +97,8 @@ class Dynamo(members.Member):
     def _handle_request(
         self, request: m.Read | m.Stamp | m.Write | m.Compare
     ) -> members.Reply:
-        replica, tid = self.replica, request.tid
+        replica = self.replica
+        tid = request.tid
         match request:
             case m.Read():
                 return m.State(tid, replica.get(request.key))
@@ -110,7 +113,8 @@ class Dynamo(members.Member):
         return m.Full(tid)
 
     def _maintain(self) -> None:
-        replica, every = self.replica, self.config.sync_rounds
+        replica = self.replica
+        every = self.config.sync_rounds
         replica.sync_with_ring()
         if replica.hints and self._handoff.done:
             tasks = map(replica.hand_off, replica.deliverable_keys())
@@ -124,7 +128,8 @@ class Dynamo(members.Member):
 
     def inspect(self) -> dict[str, Any]:
         """Return values, clocks and hints, each by key in hexadecimal."""
-        data, hints = sorted(self.replica.data.items()), self.replica.hints
+        data = sorted(self.replica.data.items())
+        hints = self.replica.hints
         return {
             "data": {key.hex(): [v.value for v in one.versions] for key, one in data},
             "clocks": {key.hex(): dict(one.clock) for key, one in data},

@@ -34,8 +34,12 @@ class Quorum:
         expected: type[Reply],
         needed: int,
     ) -> None:
-        self.members, self.config, self.key = members, config, key
-        self.request, self.expected, self.needed = request, expected, needed
+        self.members = members
+        self.config = config
+        self.key = key
+        self.request = request
+        self.expected = expected
+        self.needed = needed
         self.homes = members.owners(key, config.n)
         has_fallbacks = config.sloppy or (config.handoff and expected is Written)
         others = members.walk(key) if has_fallbacks else ()
@@ -50,8 +54,10 @@ class Quorum:
 
     def _ask(self, peer: Address, home: Address) -> None:
         self.waiting += 1
-        is_up, replace = peer in self.members.up, partial(self._ask_fallback, home)
-        request, on_slow = partial(self.request, home), replace if is_up else None
+        is_up = peer in self.members.up
+        replace = partial(self._ask_fallback, home)
+        request = partial(self.request, home)
+        on_slow = replace if is_up else None
         asked = self.members.ask(peer, request, self.expected, on_slow)
         asked.then(partial(self._on_reply, peer))
         if not is_up:  # it was queried anyway, since it may have recovered

@@ -35,7 +35,9 @@ class Replica:
     """The local store of one node: its keys, hints and Merkle trees."""
 
     def __init__(self, members: Members, config: m.DynamoConfig) -> None:
-        self.members, self.config, self.ring = members, config, members.ring
+        self.members = members
+        self.config = config
+        self.ring = members.ring
         self.merge = MERGE_POLICIES[config.merge]
         self.data: dict[bytes, Siblings] = {}
         self.hints: dict[bytes, set[Address]] = {}  # intended replicas, by key
@@ -61,7 +63,8 @@ class Replica:
         """Give a new write its version id (dot), store it, and return success."""
         key = write.key
         if write.nonce not in self.nonces and self._can_store(key):
-            old, name = self.get(key), self.writers[key]
+            old = self.get(key)
+            name = self.writers[key]
             new = old.write(name, write.value, write.context, write.time_us)
             if self.accept(key, new):
                 self.nonces.put(write.nonce, None)
@@ -99,7 +102,8 @@ class Replica:
     def store(self, key: bytes, state: Siblings, hint: Address | None = None) -> None:
         """Store a key; add it to the Merkle trees if it is ours, else to the hints."""
         self.data[key] = state
-        homes, me = self.members.owners(key, self.config.n), self.members.me
+        homes = self.members.owners(key, self.config.n)
+        me = self.members.me
         if me in homes:
             self.hints.pop(key, None)
             hashed = digest(msgpack.encode(state))

@@ -29,8 +29,10 @@ from p2pkit.systems.storage.protocol.node import SavedState, Storage
 SHOWN_KEY = key_of(b"hello")
 """The value that the scene stores and draws."""
 
-DATA, PARITY = "data fragment", "parity fragment"
-SPARE, OTHER = "no fragment", "fragment of another value"
+DATA = "data fragment"
+PARITY = "parity fragment"
+SPARE = "no fragment"
+OTHER = "fragment of another value"
 
 
 def get(node: Actor, value: str = "hello") -> Script:
@@ -48,7 +50,9 @@ def _read(stage: Stage) -> Script:
 
 def _look(node: Storage) -> Look:
     """Draw the fragment of 'hello', and a cell for each of another value."""
-    k, n, held = node.config.k, node.config.n, node.disk.fragments
+    k = node.config.k
+    n = node.config.n
+    held = node.disk.fragments
     others = [OTHER] * min(len(held) - (SHOWN_KEY in held), 16)
     if SHOWN_KEY not in held:
         return Look(SPARE, cells=others, group="spare nodes, for repair")

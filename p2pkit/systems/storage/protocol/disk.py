@@ -14,7 +14,8 @@ class Disk:
     """Fragments by the key of their value."""
 
     def __init__(self, config: StorageConfig) -> None:
-        self.config, self.used_bytes = config, 0
+        self.config = config
+        self.used_bytes = 0
         self.fragments: dict[bytes, Fragment] = {}
         self._partial: dict[tuple[bytes, int], bytearray] = {}
         self._partial_bytes = 0
@@ -35,7 +36,9 @@ class Disk:
 
     def write(self, store: Store) -> bool:
         """Write one slice of a fragment idempotently; return whether accepted."""
-        key, part, config = store.key, store.part, self.config
+        key = store.key
+        part = store.part
+        config = self.config
         held = self.fragments.get(key)
         if held and (held.index == part.index or held.index != store.replaces):
             return held.checksum == part.checksum

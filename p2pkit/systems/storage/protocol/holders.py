@@ -24,8 +24,12 @@ class Holders:
     """The nodes that hold one value's fragments, as discovered by probing."""
 
     def __init__(self, members: Members, config: m.StorageConfig, key: bytes) -> None:
-        self.members, self.key, self.k, self.n = members, key, config.k, config.n
-        self.unasked, self.asked = members.walk(key), list[Address]()
+        self.members = members
+        self.key = key
+        self.k = config.k
+        self.n = config.n
+        self.unasked = members.walk(key)
+        self.asked = list[Address]()
         self.answers: dict[Address, int | None] = {}  # the index that each holds
 
     def holding(self) -> dict[Address, int]:
@@ -61,7 +65,8 @@ class Holders:
 
     def fetch(self) -> Task[bytes | None]:
         """Download k fragments, preferring the local one, and decode the value."""
-        left, got = self.holding(), dict[int, m.Fragment]()
+        left = self.holding()
+        got = dict[int, m.Fragment]()
 
         def download(peer: Address) -> Task[None]:
             del left[peer]

@@ -15,7 +15,9 @@ from p2pkit.systems.storage.protocol import reed_solomon
 
 # pyeclib begins each fragment with liberasurecode's header, which we do not store:
 # index, length, 0, size of the data; the backend; magic and version; checksum.
-HEADER_BYTES, CHECKED_BYTES, CHECKSUM_AT = 80, 59, 67
+HEADER_BYTES = 80
+CHECKED_BYTES = 59
+CHECKSUM_AT = 67
 SIZES = struct.Struct("=IIIQ")
 
 MAX_FRAGMENTS = 32
@@ -45,7 +47,8 @@ def encode(data: bytes, k: int, n: int) -> list[bytes]:
     """Encode `data` into n fragments, each 1/k of its length."""
     if (fast := driver(k, n)) is None:
         return reed_solomon.encode(data, k, n)
-    pieces, parity = reed_solomon.split(data, k), [BytesIO() for _ in range(k, n)]
+    pieces = reed_solomon.split(data, k)
+    parity = [BytesIO() for _ in range(k, n)]
     for at in range(0, len(pieces[0]), STRIPE_BYTES):
         coded = fast.encode(b"".join([one[at : at + STRIPE_BYTES] for one in pieces]))
         for fragment, stripe in zip(parity, coded[k:], strict=True):
@@ -60,7 +63,8 @@ def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
         return b"".join(fragments[index] for index in indices)[:size]
     if (fast := driver(k, indices[-1] + 1)) is None:
         return reed_solomon.decode(fragments, k, size)
-    length, data = reed_solomon.fragment_bytes(size, k), BytesIO()
+    length = reed_solomon.fragment_bytes(size, k)
+    data = BytesIO()
     for at in range(0, length, STRIPE_BYTES):
         step = min(STRIPE_BYTES, length - at)
         coded = [_header(fast, i, step) + fragments[i][at : at + step] for i in indices]

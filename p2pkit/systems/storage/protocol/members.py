@@ -122,8 +122,12 @@ class Members:
         terms: str,
         answer: Callable[[Any], Reply],
     ) -> None:
-        self.ctx, self.config, self.terms, self.answer = ctx, config, terms, answer
-        self.me, self.round = ctx.me.address, 0
+        self.ctx = ctx
+        self.config = config
+        self.terms = terms
+        self.answer = answer
+        self.me = ctx.me.address
+        self.round = 0
         self.heartbeats: dict[Address, int] = {}
         self.up: dict[Address, int] = {}  # with the round of its last heartbeat
         self.ring: frozenset[Address] = frozenset()  # all but the retired
@@ -191,7 +195,8 @@ class Members:
 
     def join(self, contacts: Sequence[Address]) -> Task[None]:
         """Send `Join` to the contacts, and then to every member that they list."""
-        greeted, answered = {self.me}, list[Address]()
+        greeted = {self.me}
+        answered = list[Address]()
         is_guest = self.config.read_only
 
         def greet(peer: Address) -> Task[None]:
@@ -319,7 +324,8 @@ class Member(Protocol):
         """Run an operation's task, and emit an event when it ends."""
         self._operations += 1
         operation = start(task, verb)
-        operation.number, operation.began_s = self._operations, self.ctx.now()
+        operation.number = self._operations
+        operation.began_s = self.ctx.now()
         operation.then(lambda ended: self.ctx.emit(ended.event()))
         return operation
 

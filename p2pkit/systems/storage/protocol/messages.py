@@ -124,7 +124,8 @@ class StorageConfig(members.MemberConfig, frozen=True, kw_only=True):
     capacity_bytes: Annotated[int, Meta(ge=0)] = 1 << 28
 
     def __post_init__(self) -> None:
-        k, n = self.k, self.n
+        k = self.k
+        n = self.n
         require_code(k, n)
         wanted = f"w is from k={k} to n={n} fragments"
         validate(self.w is None or k <= self.w <= n, wanted, self.w)

@@ -71,7 +71,8 @@ class Storage(members.Member):
         return Id.from_bytes(holders.key)
 
     def _get(self, key: bytes) -> Task[bytes | None]:
-        k, ring_size = self.config.k, len(self.members.ring)
+        k = self.config.k
+        ring_size = len(self.members.ring)
         written = self.config.w or self.config.n
         for wanted in (k, ring_size + 1):  # the first k to answer; if they fail, all
             holders = Holders(self.members, self.config, key)

@@ -29,12 +29,15 @@ class Repair:
     """The repair process for the values of which one node holds a fragment."""
 
     def __init__(self, members: Members, disk: Disk, config: StorageConfig) -> None:
-        self.members, self.disk, self.config = members, disk, config
+        self.members = members
+        self.disk = disk
+        self.config = config
         self.ctx = members.ctx
         self.threshold = config.n - 1 if config.repair_at is None else config.repair_at
         self.due: dict[bytes, float] = {}  # when to check a value, earliest first
         self.stuck: dict[bytes, None] = {}  # values that lack fragments or free nodes
-        self.lost, self.up = set[Address](), set[Address]()
+        self.lost = set[Address]()
+        self.up = set[Address]()
         self.audit_s = self.ctx.now() + config.audit_s
         self.running = done("repair")
         members.on_lost = self.lost.add
@@ -64,7 +67,8 @@ class Repair:
         """Move this retired node's fragment of a value to an active member."""
         holders = Holders(self.members, self.config, key)
         yield from holders.find(wanted=self.config.n, needed=0)
-        own, placed = self.disk.fragments.get(key), holders.answers.values()
+        own = self.disk.fragments.get(key)
+        placed = holders.answers.values()
         if own and own.index not in placed and holders.count() < self.config.n:
             yield from holders.place([own])
             if own.index not in placed:

@@ -48,10 +48,14 @@ class Segment:
     """About one second of the stream; times are on the local clock."""
 
     def __init__(self, announce: messages.Announce, now_s: float) -> None:
-        self.header, self.signature = announce.header, announce.signature
-        self.number, self.stream_id = announce.header.number, announce.header.key[:4]
-        self.announced_s, self.created_s = now_s, now_s - announce.age_s
-        self.chunks, self.mask = [b""] * messages.CHUNKS, 0
+        self.header = announce.header
+        self.signature = announce.signature
+        self.number = announce.header.number
+        self.stream_id = announce.header.key[:4]
+        self.announced_s = now_s
+        self.created_s = now_s - announce.age_s
+        self.chunks = [b""] * messages.CHUNKS
+        self.mask = 0
 
     def announce(self, now_s: float) -> messages.Announce:
         return messages.Announce(self.header, self.signature, now_s - self.created_s)

@@ -22,13 +22,17 @@ from p2pkit.systems.streaming.protocol.playback import Buffered
 SEGMENT_BYTES = 16_000
 """Size of one second of the sample stream."""
 
-SOURCE, VIEWER, STALLED = "live source", "viewer", "stalled viewer"
-COMPLETE, PARTIAL = "video segment", "segment with missing chunks"
+SOURCE = "live source"
+VIEWER = "viewer"
+STALLED = "stalled viewer"
+COMPLETE = "video segment"
+PARTIAL = "segment with missing chunks"
 
 
 def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
     """Send one more second of video from the source; this node if there is none."""
-    stage, nodes = node.stage, node.stage.alive
+    stage = node.stage
+    nodes = node.stage.alive
     expect(0 < kilobytes <= 1000, f"a segment has 1 to 1000 kB, not {kilobytes}")
     are_sources = yield [one.apply(_is_source) for one in nodes]
     source = nodes[are_sources.index(True)] if any(are_sources) else node
@@ -48,7 +52,8 @@ def _is_source(node: Stream) -> bool:
 
 def _look(node: Stream) -> Look:
     """Draw the buffer map of the six newest segments."""
-    playback, buffer = node.spreading.playback, node.spreading.playback.buffer
+    playback = node.spreading.playback
+    buffer = node.spreading.playback.buffer
     masks = [buffer[one].mask if one in buffer else 0 for one in buffer.window[-6:]]
     cells = [COMPLETE if one == FULL_MASK else PARTIAL * bool(one) for one in masks]
     color = SOURCE if _is_source(node) else STALLED if playback.is_stalled else VIEWER

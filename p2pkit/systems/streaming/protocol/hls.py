@@ -167,11 +167,14 @@ class LivePlaylist:
     def __init__(self) -> None:
         self.slots: deque[PlaylistSlot] = deque(maxlen=MAX_SLOTS)
         self.has_ended = False
-        self._target_s, self._target_frozen = 1, False
+        self._target_s = 1
+        self._target_frozen = False
 
     def add(self, segment: Segment, target_s: int = 0) -> None:
         """Append a segment; `target_s` is the camera's target duration, if known."""
-        header, sequence, gaps = segment.header, 0, 0
+        header = segment.header
+        sequence = 0
+        gaps = 0
         if self.slots:
             last = self.slots[-1]
             follows = segment.stream_id, segment.number - 1
@@ -182,7 +185,8 @@ class LivePlaylist:
         if header.size:
             if self.has_ended:
                 self.slots.clear()
-                self._target_s, self._target_frozen = 1, False
+                self._target_s = 1
+                self._target_frozen = False
             if not self._target_frozen:
                 rounded_s = int(header.duration_s + 0.5)
                 self._target_s = max(self._target_s, target_s, rounded_s)
@@ -196,7 +200,8 @@ class LivePlaylist:
         self.has_ended = not header.size
 
     def _playlist_entries(self) -> list[PlaylistSlot]:
-        found, lasts_s = list[PlaylistSlot](), 0.0
+        found = list[PlaylistSlot]()
+        lasts_s = 0.0
         for slot in reversed(self.slots):
             if len(found) >= MIN_ENTRIES and lasts_s >= 3 * self._target_s:
                 break
@@ -206,8 +211,10 @@ class LivePlaylist:
 
     def playlist(self) -> str:
         """Return the playlist text; requires at least one segment."""
-        slots, self._target_frozen = self._playlist_entries(), True
-        gaps, init_name = slots[0].gaps, ""
+        slots = self._playlist_entries()
+        self._target_frozen = True
+        gaps = slots[0].gaps
+        init_name = ""
         lines = [
             "#EXTM3U",
             "#EXT-X-VERSION:6",
@@ -221,12 +228,14 @@ class LivePlaylist:
             if one.init_name not in ("", init_name):
                 lines.append(f'#EXT-X-MAP:URI="{one.init_name}"')
             lines += f"#EXTINF:{one.segment.header.duration_s:.6f},", one.name
-            gaps, init_name = one.gaps, one.init_name
+            gaps = one.gaps
+            init_name = one.init_name
         return "\n".join([*lines, "#EXT-X-ENDLIST\n" if self.has_ended else ""])
 
     def file(self, name: str) -> bytes | None:
         for one in self.slots:
             if name in (one.name, one.init_name):
-                data, at = b"".join(one.segment.chunks), one.segment.header.init_bytes
+                data = b"".join(one.segment.chunks)
+                at = one.segment.header.init_bytes
                 return data[at:] if name == one.name else data[:at]
         return None

@@ -31,14 +31,17 @@ class Mesh:
     """A viewer's chunk scheduler in the mesh-pull strategy."""
 
     def __init__(self, relay: Relay) -> None:
-        self.relay, self.ctx, self.peers = relay, relay.ctx, relay.peers
+        self.relay = relay
+        self.ctx = relay.ctx
+        self.peers = relay.peers
         self.requests: dict[Pull, tuple[Peer, float]] = {}  # peer and time of request
         # A full queue, and a round trip
         self.reply_timeout_s = 2.5 * relay.config.round_s
 
     def wishes(self, peer: Peer) -> list[Pull]:
         """Return the chunks to request from a peer: urgent first, then rarest."""
-        playback, ranked = self.relay.playback, []
+        playback = self.relay.playback
+        ranked = []
         for segment in self.relay.buffer.since(playback.playhead):
             number = segment.number
             if useful := peer.map.mask(number) & ~segment.mask:

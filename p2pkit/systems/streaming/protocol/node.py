@@ -67,8 +67,11 @@ class Peer:
     """A neighbor in the stream, with its latest buffer map."""
 
     def __init__(self, ctx: Context, address: Address, theirs: m.BufferMap) -> None:
-        self.ctx, self.address, self.map = ctx, address, theirs
-        self.added_s, self._backoff_end_s = ctx.now(), -inf
+        self.ctx = ctx
+        self.address = address
+        self.map = theirs
+        self.added_s = ctx.now()
+        self._backoff_end_s = -inf
         self.sent_s = self.received_s = -inf  # last chunk sent to it; received from it
         self.credit = 0  # outstanding requests allowed beyond the initial depth
         self.pushed = Recent[int, int](m.WINDOW)  # masks, by segment
@@ -106,10 +109,12 @@ class Uplink:
     """A rate-limited chunk send queue, so that chunks do not delay buffer maps."""
 
     def __init__(self, relay: Relay) -> None:
-        self.relay, self.ctx = relay, relay.ctx
+        self.relay = relay
+        self.ctx = relay.ctx
         self.rate = relay.config.upload or DEFAULT_UPLOAD
         self.queue: deque[tuple[Peer, m.Chunk]] = deque(maxlen=4 * m.WINDOW * m.CHUNKS)
-        self.sent_bytes, self._idle_at_s = 0, 0.0
+        self.sent_bytes = 0
+        self._idle_at_s = 0.0
 
     @property
     def is_idle(self) -> bool:
@@ -134,7 +139,8 @@ class Uplink:
             is_up = peer.address in self.relay.peers
             if is_up and peer.map.lacking(chunk.number) >> chunk.index & 1:
                 self.charge(len(chunk.data))
-                self.sent_bytes, peer.sent_s = self.sent_bytes + len(chunk.data), now_s
+                self.sent_bytes = self.sent_bytes + len(chunk.data)
+                peer.sent_s = now_s
                 self.relay.send(peer.address, chunk)
         if self.queue:
             self.ctx.after(self._idle_at_s - now_s, self._drain)
@@ -144,13 +150,17 @@ class Relay:
     """One node's streaming state: peers, buffer, uplink and playback."""
 
     def __init__(self, node: Stream) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.key = self.secret = b""
         self.peers: dict[Address, Peer] = {}  # the neighbors that are not silent
-        self.buffer, self.uplink = Buffer(), Uplink(self)
+        self.buffer = Buffer()
+        self.uplink = Uplink(self)
         self.playback = Playback(self.ctx, self.config, self.buffer)
         self.strategy: Mesh | Trees = Mesh(self)
-        self.banned, self._past_keys = Recent[Address, None](64), deque[bytes](maxlen=8)
+        self.banned = Recent[Address, None](64)
+        self._past_keys = deque[bytes](maxlen=8)
         self._last_seen_s: dict[Address, float] = {}  # of all neighbors
         self._silent: dict[Address, m.BufferMap] = {}  # their last buffer maps
         # Last map sent, and when
@@ -175,7 +185,8 @@ class Relay:
         if not self.secret:  # add the time: a restarted node draws the same numbers
             drawn = f"{self.ctx.rng.getrandbits(256)}/{self.ctx.now()}"
             self.go_live(sha256(drawn.encode()).digest())
-        chunks, number = split_chunks(data), self.buffer.newest + 1
+        chunks = split_chunks(data)
+        number = self.buffer.newest + 1
         stripes = self.strategy.stripes if isinstance(self.strategy, Trees) else 0
         header = m.Header(
             self.key,
@@ -189,7 +200,8 @@ class Relay:
             target_s,
         )
         segment = self._add_segment(signed(header, self.secret), None)
-        segment.chunks, segment.mask = chunks, m.FULL_MASK
+        segment.chunks = chunks
+        segment.mask = m.FULL_MASK
         self.ctx.emit(Published(number, len(data), self.uplink.sent_bytes))
         self.playback.playhead = number + 1
         self.playback.on_segment(segment)
@@ -201,7 +213,8 @@ class Relay:
             raise LocalProtocolError("a source's secret is 32 bytes: draw so many")
         if secret == self.secret:
             return  # renumbered segments would look forged
-        self.secret, is_mesh = secret, self.config.way == "mesh"
+        self.secret = secret
+        is_mesh = self.config.way == "mesh"
         way = MeshSource(self) if is_mesh else TreeSource(self, self.config.stripes)
         self._start_stream(public_key(secret), 0, way)
 
@@ -278,7 +291,8 @@ class Relay:
         return self.peers[address]
 
     def _on_announce(self, sender: Address, news: m.Announce) -> None:
-        header, buffer = news.header, self.buffer
+        header = news.header
+        buffer = self.buffer
         if header.key != self.key:
             if not self._may_follow(header.key):
                 raise core.RemoteProtocolError("header of another stream")
@@ -304,10 +318,12 @@ class Relay:
 
     def _start_stream(self, key: bytes, number: int, way: Mesh | Trees) -> None:
         self._past_keys.append(self.key)
-        self.key, self.strategy = key, way
+        self.key = key
+        self.strategy = way
         self.buffer.clear()
         self.buffer.newest = -1
-        self.playback.playhead, self.playback.underrun_s = number, None
+        self.playback.playhead = number
+        self.playback.underrun_s = None
         for peer in self.peers.values():
             peer.pushed.clear()
             peer.pulled.clear()
@@ -362,7 +378,8 @@ class Relay:
 
     def _send_maps(self) -> None:
         """Send each neighbor our buffer map if it changed, or as a keepalive."""
-        own, now_s = self._buffer_map(), self.ctx.now()
+        own = self._buffer_map()
+        now_s = self.ctx.now()
         for peer in self._last_seen_s:
             shown = self.strategy.map_for(peer, own)
             state = shown.branches or shown
@@ -420,7 +437,8 @@ class Stream(HyParView):
 
     def inspect(self) -> dict[str, Any]:
         """Return the overlay's peer views, the bytes sent and the playback state."""
-        relay, playback = self.spreading, self.spreading.playback
+        relay = self.spreading
+        playback = self.spreading.playback
         role = "stalled" if playback.is_stalled else "viewer"
         bars = {"buffer": playback.buffer_s, "delay": playback.delay_s}
         return super().inspect() | {

@@ -41,13 +41,16 @@ class Playback:
     """The playhead of one node; `on_segment` is called with each segment to play."""
 
     def __init__(self, ctx: Context, config: StreamConfig, buffer: Buffer) -> None:
-        self.ctx, self.config, self.buffer = ctx, config, buffer
+        self.ctx = ctx
+        self.config = config
+        self.buffer = buffer
         self.on_segment: Callable[[Segment], None] = lambda _: None
         self.playhead = 0  # the first segment not yet given to the player
         # Buffer underrun time; None unless playing
         self.underrun_s: float | None = None
         self.delay_s = 0.0  # how far it is behind the source
-        self.stalls, self.is_stalled = 0, False
+        self.stalls = 0
+        self.is_stalled = False
 
     @property
     def buffer_s(self) -> float:
@@ -59,7 +62,8 @@ class Playback:
     def advance(self) -> None:
         """Play complete segments, skip overdue ones, and detect stalls."""
         if self.underrun_s is not None and not self.buffer_s and not self.is_stalled:
-            self.stalls, self.is_stalled = self.stalls + 1, True
+            self.stalls = self.stalls + 1
+            self.is_stalled = True
             self.ctx.emit(Stalled(self.playhead))
         self._skip_to(self.buffer.window.start)
         for segment in self.buffer.since(self.playhead):
@@ -85,13 +89,15 @@ class Playback:
             self.playhead = number
 
     def _play(self, segment: Segment) -> None:
-        now_s, duration_s = self.ctx.now(), segment.header.duration_s
+        now_s = self.ctx.now()
+        duration_s = segment.header.duration_s
         # Bounded, since a slow clock would let the delay grow indefinitely.
         wait_s = min(self.buffer_s, self.config.buffer_s + WINDOW * duration_s)
         if self.underrun_s is None:
             wait_s = self.config.buffer_s
         self.playhead = segment.number + 1
-        self.is_stalled, self.underrun_s = False, None
+        self.is_stalled = False
+        self.underrun_s = None
         if segment.header.size:
             self.underrun_s = now_s + wait_s + duration_s
             self.delay_s = now_s + wait_s - segment.created_s

@@ -30,11 +30,15 @@ class MeshSource(Mesh):
 
     def on_round(self) -> None:
         """Offer chunks that no neighbor has, and re-offer those that are stuck."""
-        relay, now_s, peers = self.relay, self.ctx.now(), list(self.peers.values())
+        relay = self.relay
+        now_s = self.ctx.now()
+        peers = list(self.peers.values())
         patience_s = relay.config.patience_s
         first = min((one.map.needed for one in peers), default=0)
         for segment in relay.buffer.since(first):
-            number, taken, offered = segment.number, 0, 0
+            number = segment.number
+            taken = 0
+            offered = 0
             self.offers.put(number, self.offers.get(number, {}))
             for one in peers:
                 taken |= one.map.mask(number)
@@ -53,7 +57,8 @@ class MeshSource(Mesh):
 
     def _offer(self, number: int, index: int, peers: list[Peer]) -> None:
         """Offer a chunk to the peer with the fewest offers from its segment."""
-        offers, bit = self.offers[number], 1 << index
+        offers = self.offers[number]
+        bit = 1 << index
         lacking = [one.address for one in peers if one.map.lacking(number) & bit]
         if fit := [one for one in lacking if not offers.get(one, 0) & bit]:
             self.ctx.rng.shuffle(fit)

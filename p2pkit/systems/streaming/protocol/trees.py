@@ -24,8 +24,9 @@ if TYPE_CHECKING:
 OVERLOAD_HOPS = 8
 """Cost, in hops, of each child beyond a parent's upload capacity."""
 
-IDLE_HOPS, BACKOFF_FACTOR = 1000, 10
-"""Cost of an idle parent (a last resort); its backoff, in units of `patience_s`."""
+# Cost of an idle parent (a last resort); its backoff, in units of `patience_s`.
+IDLE_HOPS = 1000
+BACKOFF_FACTOR = 10
 
 SWITCH_PROBABILITY = 0.3
 """Probability of switching parents per round; all at once would overload the best."""
@@ -35,7 +36,9 @@ class Trees:
     """A viewer's parents and children. Chunk i belongs to stripe i modulo `stripes`."""
 
     def __init__(self, relay: Relay, stripes: int) -> None:
-        self.relay, self.peers, self.stripes = relay, relay.peers, stripes
+        self.relay = relay
+        self.peers = relay.peers
+        self.stripes = stripes
         self.name = relay.ctx.me.id & 0xFFFFFFFF
         self.parents: list[Peer | None] = [None] * stripes
         self.routes: tuple[messages.Route, ...] = ((),) * stripes
@@ -45,7 +48,8 @@ class Trees:
         """Return a candidate parent's cost, from its depth and its load."""
         if peer is None or self.peers.get(peer.address) is not peer:
             return inf
-        route, theirs = peer.route(stripe), peer.branches
+        route = peer.route(stripe)
+        theirs = peer.branches
         if not 0 < len(route) < messages.MAX_DEPTH or self.name in route:
             return inf  # it is disconnected, or our own descendant
         if len(route) == 1:
@@ -70,7 +74,8 @@ class Trees:
                 costs = {one: self.cost(one, stripe) for one in self.peers.values()}
                 best = min(costs, key=costs.__getitem__, default=None)
                 if best is not None and costs[best] < now:
-                    self.parents[stripe], may_move = best, False
+                    self.parents[stripe] = best
+                    may_move = False
                     best.received_s = self.relay.ctx.now()
                 elif now == inf:
                     self.parents[stripe] = None

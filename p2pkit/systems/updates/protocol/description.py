@@ -26,9 +26,12 @@ SECRET = bytes(32)
 
 PACKAGE_BYTES = 200_000
 
-PUBLISHER, CURRENT = "publisher", "has the signed release"
-FETCHING, OUTDATED = "downloading it", "on an older version"
-BLOCK, FIRST = "verified block", "sent its first block"
+PUBLISHER = "publisher"
+CURRENT = "has the signed release"
+FETCHING = "downloading it"
+OUTDATED = "on an older version"
+BLOCK = "verified block"
+FIRST = "sent its first block"
 MAX_CELLS = 16
 
 
@@ -40,7 +43,8 @@ def share(node: Actor, name: str = "hello.whl") -> Script:
 
 def release(node: Actor, name: str = "tool.whl") -> Script:
     """Have the publisher, n00, sign a new version; wait until every node has it."""
-    stage, node = node.stage, node.stage[0]
+    stage = node.stage
+    node = node.stage[0]
     is_ours = stage.config.key == public_key(SECRET).hex()
     expect(is_ours, "only the publisher can sign here: call release(secret) in Python")
     yield from share(node, name)
@@ -61,10 +65,12 @@ def refresh(node: Actor) -> Script:
 
 def _look(node: Updates) -> Look:
     """Draw the version, and the blocks held of its last package."""
-    depot, trust = node.spreading, node.spreading.trust
+    depot = node.spreading
+    trust = node.spreading.trust
     cells = []
     for entry in list(trust.files.values())[-1:]:
-        held, shown = depot.held(entry.id), range(min(len(entry.blocks), MAX_CELLS))
+        held = depot.held(entry.id)
+        shown = range(min(len(entry.blocks), MAX_CELLS))
         cells = [BLOCK if index in held else "" for index in shown]
     if trust.files and set(trust.files.values()) <= set(depot.directory.shared):
         badge = f"signed v{trust.version}"

@@ -38,7 +38,9 @@ class Download:
     """The download of one file, with one outstanding block request per peer."""
 
     def __init__(self, depot: Repository, entry: Entry) -> None:
-        self.repo, self.ctx, self.entry = depot, depot.ctx, entry
+        self.repo = depot
+        self.ctx = depot.ctx
+        self.entry = entry
         self.operation = Operation[int]("fetch", began_s=self.ctx.now())
         self.stored = depot.stored[entry.id][1]
         self.offers: dict[Address, dict[int, None]] = {}  # of the blocks that we lack

@@ -66,9 +66,11 @@ def projects_page(entries: Iterable[Entry], form: str) -> str:
 
 def project_page(name: str, entries: Sequence[Entry], form: str) -> str:
     """Render a project's file list; an entry's `about` is its Requires-Python."""
-    files, links = [], []
+    files = []
+    links = []
     for one in entries:
-        url, hashed = f"../../files/{quote(one.name)}", one.sha256.hex()
+        url = f"../../files/{quote(one.name)}"
+        hashed = one.sha256.hex()
         file = {"filename": one.name, "url": url, "hashes": {"sha256": hashed}}
         files.append(file | {"requires-python": one.about} if one.about else file)
         needs = f' data-requires-python="{escape(one.about)}"' if one.about else ""

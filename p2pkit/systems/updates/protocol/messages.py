@@ -58,7 +58,9 @@ class Entry(Struct, frozen=True, array_like=True, dict=True):
 
     @classmethod
     def of(cls, name: str, blocks: Iterable[bytes], about: str = "") -> Entry:
-        whole, size, hashes = sha256(), 0, []
+        whole = sha256()
+        size = 0
+        hashes = []
         for block in blocks:
             whole.update(block)
             size += len(block)

@@ -56,7 +56,9 @@ class Directory:
     """The known sharers and their catalogs."""
 
     def __init__(self, depot: Repository) -> None:
-        self.repo, self.ctx, self.config = depot, depot.ctx, depot.config
+        self.repo = depot
+        self.ctx = depot.ctx
+        self.config = depot.config
         self.shared: tuple[Entry, ...] = ()
         self.seen_s: dict[Address, float] = {}
         self.catalogs = Recent[Address, m.Catalog](2 * m.MAX_SHARERS)
@@ -66,15 +68,18 @@ class Directory:
 
     def send_sharers(self, peers: Iterable[Address]) -> None:
         """Expire old sharers, and send the remaining ones to `peers`."""
-        now_s, ttl_s = self.ctx.now(), EXPIRY_SHUFFLES * self.config.shuffle_s
+        now_s = self.ctx.now()
+        ttl_s = EXPIRY_SHUFFLES * self.config.shuffle_s
         self.seen_s = {x: t for x, t in self.seen_s.items() if now_s - t < ttl_s}
         self.absent &= self.seen_s.keys()
         ages = tuple((one, now_s - at_s) for one, at_s in self.seen_s.items())
-        for peer in peers if ages or self.shared else ():
-            self.repo.send(peer, m.Sharers(ages, bool(self.shared)))
+        if ages or self.shared:
+            for peer in peers:
+                self.repo.send(peer, m.Sharers(ages, bool(self.shared)))
 
     def on_sharers(self, peer: Address, message: m.Sharers) -> None:
-        known, ttl_s = len(self.seen_s), EXPIRY_SHUFFLES * self.config.shuffle_s
+        known = len(self.seen_s)
+        ttl_s = EXPIRY_SHUFFLES * self.config.shuffle_s
         for one, age_s in (*message.ages, *[(peer, 0.0)] * message.me_too):
             # Ignore stale entries for unknown sharers, or they would circulate again.
             may_enter = len(self.seen_s) < m.MAX_SHARERS and age_s < ttl_s / 2
@@ -136,7 +141,8 @@ class Directory:
         operation, self._refresh = self._refresh, None
         self.absent |= self._awaited
         self._awaited.clear()
-        me, trust = self.ctx.me.address, self.repo.trust
+        me = self.ctx.me.address
+        trust = self.repo.trust
         listed = {peer: one.entries or () for peer, one in self.catalogs.items()}
         trust.count_votes(listed | {me: self.shared}, {me, *self.seen_s} - self.absent)
         if operation is not None:
@@ -147,10 +153,13 @@ class Repository:
     """The files that one node stores, downloads and serves."""
 
     def __init__(self, node: Updates) -> None:
-        self.node, self.ctx, self.config = node, node.ctx, node.config
+        self.node = node
+        self.ctx = node.ctx
+        self.config = node.config
         self.send: Callable[[Address, Any], None] = node.links.send
         self.trust = Trust(self.ctx, bytes.fromhex(self.config.key))
-        self.directory, self.store = Directory(self), BlockStore()
+        self.directory = Directory(self)
+        self.store = BlockStore()
         self.stored: dict[bytes, tuple[Entry, set[int]]] = {}  # blocks, by file
         self.downloads: dict[bytes, Download] = {}
         self.on_version: Callable[[], None] = lambda: None
@@ -306,9 +315,11 @@ class Updates(HyParView):
         if not data or not re.match(m.NAME_PATTERN, name):
             reason = f"{brief(name)} needs content, and a name like tool-1.0.tar.gz"
             raise LocalProtocolError(reason)
-        depot, size = self.spreading, m.block_bytes(len(data))
+        depot = self.spreading
+        size = m.block_bytes(len(data))
         blocks = [data[at : at + size] for at in range(0, len(data), size)]
-        entry, before = Entry.of(name, blocks), depot.directory.shared
+        entry = Entry.of(name, blocks)
+        before = depot.directory.shared
         depot.offer((*(one for one in before if one.name != name), entry))
         for replaced in (one for one in before if one.name == name):
             depot.store.remove(replaced)
@@ -335,7 +346,8 @@ class Updates(HyParView):
 
     def read(self, name: str) -> bytes | None:
         """Return a file's content; None unless it is complete."""
-        depot, entry = self.spreading, self.spreading.trust.files.get(name)
+        depot = self.spreading
+        entry = self.spreading.trust.files.get(name)
         if entry is None or not depot.has(entry):
             return None
         return b"".join(depot.store.read(entry, i) for i in range(len(entry.blocks)))
@@ -372,7 +384,9 @@ class Updates(HyParView):
 
     def inspect(self) -> dict[str, Any]:
         """Return the peer views, the release version and a map of the blocks held."""
-        depot, pieces, count = self.spreading, 0, 0
+        depot = self.spreading
+        pieces = 0
+        count = 0
         for entry in depot.trust.files.values():
             pieces |= sum(1 << index for index in depot.held(entry.id)) << count
             count += len(entry.blocks)
@@ -394,7 +408,9 @@ class Updates(HyParView):
         try:
             number, peers, release = decode(saved, type=kind)
         except (msgspec.MsgspecError, UnicodeDecodeError):
-            number, peers, release = 0, b"", None
+            number = 0
+            peers = b""
+            release = None
         trust = self.spreading.trust
         if number != FORMAT_VERSION or (release and not trust.is_signed(release)):
             reason = "the saved release is damaged or of another key: start without it"

@@ -45,7 +45,8 @@ class Trust:
     """The file entries that one node trusts, by name; `key` may be empty."""
 
     def __init__(self, ctx: Context, key: bytes) -> None:
-        self.ctx, self.key = ctx, key
+        self.ctx = ctx
+        self.key = key
         self.release: Release | None = None
         self.files: dict[str, Entry] = {}
         self.disputed: dict[str, list[Address]] = {}  # names whose vote is a tie
@@ -64,7 +65,8 @@ class Trust:
         if not self.is_newer(release):
             self.ctx.emit(RollbackRefused(peer, release.version))
             return False
-        self.release, self.files = release, {one.name: one for one in release.entries}
+        self.release = release
+        self.files = {one.name: one for one in release.entries}
         return True
 
     def is_signed(self, release: Release) -> bool:
@@ -84,7 +86,8 @@ class Trust:
             for entry in {one.name: one for one in entries}.values():
                 votes[entry.name].setdefault(entry, []).append(peer)
         if not self.key:
-            self.files, self.disputed = {}, {}
+            self.files = {}
+            self.disputed = {}
             for name, sides in votes.items():
                 self._elect(name, sides, alive)
         for name, sides in votes.items():

@@ -18,7 +18,9 @@ from p2pkit.systems.ipfs.protocol.libp2p.identity import (
 from p2pkit.systems.ipfs.protocol.libp2p.noise import Handshake
 from p2pkit.systems.ipfs.protocol.libp2p.yamux import Stream, Yamux
 
-YAMUX, IDENTIFY, PING = "/yamux/1.0.0", "/ipfs/id/1.0.0", "/ipfs/ping/1.0.0"
+YAMUX = "/yamux/1.0.0"
+IDENTIFY = "/ipfs/id/1.0.0"
+PING = "/ipfs/ping/1.0.0"
 MAX_MESSAGE_BYTES = 4 << 20  # bitswap's limit
 MAX_BUFFER_BYTES = 64 << 20  # in all streams of a connection, unread or unsent
 
@@ -30,7 +32,9 @@ class Connection:
         self, ctx: Context, remote: Address, identity: Identity,
         protocols: Sequence[str], *, is_dialer: bool,
     ) -> None:  # fmt: skip
-        self.ctx, self.remote, self.protocols = ctx, remote, protocols
+        self.ctx = ctx
+        self.remote = remote
+        self.protocols = protocols
         self.is_dialer = is_dialer
         self.listens_at = remote  # if the peer dialed us, identify corrects this
         self.peer_id = ""  # known when all layers are up

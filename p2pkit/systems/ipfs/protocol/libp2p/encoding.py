@@ -13,7 +13,10 @@ from string import ascii_lowercase, digits
 
 from p2pkit.core import RemoteProtocolError
 
-VARINT, FIXED_64, BYTES, FIXED_32 = 0, 1, 2, 5
+VARINT = 0
+FIXED_64 = 1
+BYTES = 2
+FIXED_32 = 5
 MAX_VARINT_BYTES = 10
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 
@@ -112,7 +115,8 @@ class Fields:
     def numbers(self, field: int) -> list[int]:
         """Return the values of a repeated varint field, packed or not."""
         found = list(self._numbers.get(field, ()))
-        packed, at = b"".join(self.blobs(field)), 0
+        packed = b"".join(self.blobs(field))
+        at = 0
         while at < len(packed):
             number, at = read_varint(packed, at)
             found.append(number)
@@ -120,7 +124,8 @@ class Fields:
 
 
 def to_base58(data: bytes) -> str:
-    number, text = int.from_bytes(data), ""
+    number = int.from_bytes(data)
+    text = ""
     while number:
         number, digit = divmod(number, 58)
         text = BASE58[digit] + text

@@ -28,7 +28,8 @@ class Host:
         on_up: Callable[[str], None],
         on_down: Callable[[str], None],
     ) -> None:
-        self.ctx, self.protocols = ctx, protocols
+        self.ctx = ctx
+        self.protocols = protocols
         self.on_up, self.on_down = on_up, on_down
         self.identity = Identity(ctx.rng.randbytes(32))
         self.peers: dict[str, Connection] = {}  # the newest connection to each
@@ -86,7 +87,8 @@ class Host:
         return connection.peer_id, messages
 
     def _on_upgraded(self, connection: Connection) -> None:
-        peer, remote = connection.peer_id, connection.remote
+        peer = connection.peer_id
+        remote = connection.remote
         expected = [to.peer_id or peer for to, _ in self._dials.get(remote, ())]
         if expected and peer not in expected:
             self._end_dials(remote, peer)

@@ -21,10 +21,14 @@ from p2pkit.core import Address, LocalProtocolError, RemoteProtocolError, parse_
 from p2pkit.core.errors import brief
 from p2pkit.systems.ipfs.protocol.libp2p import encoding
 
-ED25519, SECP256K1 = 1, 2  # the other two key types, RSA and ECDSA, are in DER
+# the other two key types, RSA and ECDSA, are in DER
+ED25519 = 1
+SECP256K1 = 2
 MAX_INLINE_BYTES = 42  # keys up to this length are inlined in the peer id
 KEY_CID = b"\x01\x72"  # version 1, codec libp2p-key
-IP4, IP6, TCP = b"\x04", b"\x29", b"\x06"
+IP4 = b"\x04"
+IP6 = b"\x29"
+TCP = b"\x06"
 
 _MULTIADDRESS = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)(?:/(?:p2p|ipfs)/(\w+))?/?")
 
@@ -51,7 +55,9 @@ def read_peer_id(text: str) -> str:
     """Convert a peer id, in base 58 or as the CID of a libp2p key, to base 58."""
     if not text or text.startswith(("Qm", "1")):
         return text
-    base, rest, data = text[0].lower(), text[1:], b""
+    base = text[0].lower()
+    rest = text[1:]
+    data = b""
     with suppress(ValueError):  # rejected below
         if base in ("b", "k", "z"):
             data = encoding.BASES[base](rest if base == "b" else rest[:200])
@@ -80,7 +86,8 @@ def verify(public: bytes, signature: bytes, data: bytes) -> None:
 
 
 def _load_public_key(key: encoding.Fields) -> object:
-    kind, data = key.number(1), key.blob(2)
+    kind = key.number(1)
+    data = key.blob(2)
     if kind == ED25519:
         return ed25519.Ed25519PublicKey.from_public_bytes(data)
     if kind == SECP256K1:

@@ -13,7 +13,9 @@ from typing import Self
 from p2pkit.core import Framing, Message, RemoteProtocolError
 from p2pkit.systems.ipfs.protocol.libp2p.encoding import prefix_length, take_prefixed
 
-MULTISTREAM, NOISE, NOT_AVAILABLE = "/multistream/1.0.0", "/noise", "na"
+MULTISTREAM = "/multistream/1.0.0"
+NOISE = "/noise"
+NOT_AVAILABLE = "na"
 MAX_LINE_BYTES = 1024
 
 
@@ -39,7 +41,9 @@ class Negotiation:
     def __init__(
         self, protocols: Sequence[str], say: Callable[[str], None], *, proposes: bool
     ) -> None:
-        self.protocols, self.send_line, self.proposes = list(protocols), say, proposes
+        self.protocols = list(protocols)
+        self.send_line = say
+        self.proposes = proposes
         self.agreed = ""
         self._got_header = False
         say(MULTISTREAM)

@@ -25,7 +25,8 @@ from p2pkit.systems.ipfs.protocol.libp2p.identity import Identity, peer_id, veri
 PROTOCOL_NAME = b"Noise_XX_25519_ChaChaPoly_SHA256"
 PATTERN = (("e",), ("e", "ee", "s", "es"), ("s", "se"))
 SIGNATURE_PREFIX = b"noise-libp2p-static-key:"
-KEY_BYTES, TAG_BYTES = 32, 16
+KEY_BYTES = 32
+TAG_BYTES = 16
 MAX_PLAIN_BYTES = 0xFFFF - TAG_BYTES
 
 
@@ -33,7 +34,8 @@ class Cipher:
     """A key and a nonce counter, so dropped or replayed messages are detected."""
 
     def __init__(self, key: bytes) -> None:
-        self._aead, self._count = ChaCha20Poly1305(key), -1
+        self._aead = ChaCha20Poly1305(key)
+        self._count = -1
 
     def encrypt(self, plain: bytes, context: bytes = b"") -> bytes:
         return self._aead.encrypt(self._nonce(), plain, context)
@@ -53,7 +55,8 @@ class Handshake:
     """One side of the handshake; the dialer starts, and turns follow `steps`."""
 
     def __init__(self, identity: Identity, rng: Rng, *, is_dialer: bool) -> None:
-        self.identity, self.is_dialer = identity, is_dialer
+        self.identity = identity
+        self.is_dialer = is_dialer
         self.steps = list(PATTERN)
         self.peer_id = ""  # the remote peer's, once authenticated
         new_key = x25519.X25519PrivateKey.from_private_bytes
@@ -82,7 +85,8 @@ class Handshake:
                 self._mix_key(token)
                 continue
             end = KEY_BYTES + (TAG_BYTES if self._cipher else 0)
-            self._remote[token], message = self._open(message[:end]), message[end:]
+            self._remote[token] = self._open(message[:end])
+            message = message[end:]
         proof = Fields(self._open(message))
         if "s" in self._remote:
             verify(proof.blob(1), proof.blob(2), SIGNATURE_PREFIX + self._remote["s"])

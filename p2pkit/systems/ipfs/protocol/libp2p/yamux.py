@@ -16,12 +16,17 @@ from p2pkit.systems.ipfs.protocol.libp2p.noise import MAX_PLAIN_BYTES
 
 HEADER = struct.Struct("!BBHII")  # version, type, flags, stream, length
 DATA, WINDOW_UPDATE, PING, GO_AWAY = range(4)
-SYN, ACK, FIN, RST = 1, 2, 4, 8
+SYN = 1
+ACK = 2
+FIN = 4
+RST = 8
 
 INITIAL_WINDOW_BYTES = 256 << 10  # fixed by the specification
 WINDOW_BYTES = 4 << 20  # the window granted to an active stream
 FRAME_BYTES = MAX_PLAIN_BYTES - HEADER.size
-PING_EVERY_BYTES, MAX_PINGS = 1 << 20, 3  # below the drivers' write queue of 4 MiB
+# below the drivers' write queue of 4 MiB
+PING_EVERY_BYTES = 1 << 20
+MAX_PINGS = 3
 MAX_STREAMS = 256
 
 
@@ -101,10 +106,8 @@ class Yamux:
             raise RemoteProtocolError("window exceeded")
         stream.inbox += data
         if data and stream.receive_window < WINDOW_BYTES // 2:
-            more, stream.receive_window = (
-                WINDOW_BYTES - stream.receive_window,
-                WINDOW_BYTES,
-            )
+            more = WINDOW_BYTES - stream.receive_window
+            stream.receive_window = WINDOW_BYTES
             self._send(WINDOW_UPDATE, 0, stream.number, more)
 
     def _can_send(self) -> bool:
