@@ -32,7 +32,7 @@ from .scenarios.findings import (
 from .scenarios.message_journal import Entry, Journal, shown
 from .scenarios.mock_neighbors import OneNode, Said, listed
 from .scenarios.plain_values import plain
-from .scenarios.playing import (
+from .scenarios.runner import (
     Run,
     empty_run,
     play,

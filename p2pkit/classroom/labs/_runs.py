@@ -10,7 +10,7 @@ from msgspec import structs
 from p2pkit import harness
 from p2pkit.classroom.labs.check import Case, Judge
 from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Subject, Verdict
-from p2pkit.harness.scenarios.playing import StopCondition
+from p2pkit.harness.scenarios.runner import StopCondition
 
 T = TypeVar("T")
 

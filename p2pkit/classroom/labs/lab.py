@@ -28,7 +28,7 @@ from p2pkit.core import LabError, Rng, Settings
 from p2pkit.core.driver import seeded
 from p2pkit.harness import LocalSubject, Run, Subject, Verdict, empty_run, seed_of
 from p2pkit.harness.scenarios.playback import Playback
-from p2pkit.harness.scenarios.playing import collect_runs
+from p2pkit.harness.scenarios.runner import collect_runs
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, watched
 from p2pkit.protocols.registry import protocol_packages
 

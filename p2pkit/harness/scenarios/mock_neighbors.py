@@ -13,7 +13,7 @@ from p2pkit.core import Address, Contact, Event, RemoteProtocolError
 from p2pkit.core.driver import NodeTimer, seeded
 from p2pkit.harness.scenarios.message_journal import shown
 from p2pkit.harness.scenarios.playback import MAX_MESSAGES, Playback, mark_of
-from p2pkit.harness.scenarios.playing import COLLECTORS
+from p2pkit.harness.scenarios.runner import COLLECTORS
 from p2pkit.observe.frames import Mark, NodeFrame
 
 OWN_ADDRESS: Address = ("127.1.0.0", 7000)

@@ -19,7 +19,7 @@ from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.harness import Chart, Curve, Finding, Overlay, Run, Subject, Verdict, ask
 from p2pkit.harness.scenarios import student_calls, student_code
-from p2pkit.harness.scenarios.playing import empty_run
+from p2pkit.harness.scenarios.runner import empty_run
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

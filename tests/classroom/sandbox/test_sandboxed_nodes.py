@@ -17,7 +17,7 @@ from p2pkit.harness import (
     play,
     play_whole,
 )
-from p2pkit.harness.scenarios.playing import same_again
+from p2pkit.harness.scenarios.runner import same_again
 from p2pkit.harness.scenarios.scenario import Act
 from tests.support.sandbox import SPEC, needs_sandbox, protocol, sandbox_of
 
