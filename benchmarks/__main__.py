@@ -26,6 +26,7 @@ NAMES = (
     "contract",
     "textbook",
     "scale",
+    "converged_start",
     "lookups",
     "lookups_under_churn",
     "cluster_start",

@@ -1,9 +1,9 @@
 """Cost of simulating Kademlia in virtual time, from 100 to 100,000 nodes.
 
-Run as ``python -m benchmarks.scale``; ``--nodes 100 1000 10000 100000`` takes a quarter
-of an hour. Each size runs in a separate process; times are CPU time. Gets run
-sequentially, and each includes the maintenance that all nodes do in the meantime, which
-`messages_a_get` also counts.
+Run as ``python -m benchmarks.scale``; for ``--nodes 100000``, add ``--converged``.
+Each size runs in a separate process; times are CPU time. Gets run sequentially, and
+each includes the maintenance that all nodes do in the meantime, which `messages_a_get`
+also counts.
 """
 
 from __future__ import annotations
@@ -75,9 +75,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[100, 1000, 10_000])
     parser.add_argument("--look-around-s", type=float, default=argparse.SUPPRESS)
-    parser.add_argument(
-        "--quick-join", action=argparse.BooleanOptionalAction, default=argparse.SUPPRESS
-    )
+    parser.add_argument("--converged", action="store_true", help="do not join")
     settings = vars(parser.parse_args())
     found = {}
     for nodes in settings.pop("nodes"):

@@ -21,11 +21,11 @@ from typing import TYPE_CHECKING, Any, Self, cast, overload
 import msgspec
 from msgspec.structs import replace
 
-from p2pkit.cluster import cells, installed_rules, nemesis
+from p2pkit.cluster import cells, converged_start, installed_rules, nemesis
 from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.installed_rules import InstalledRules
-from p2pkit.cluster.joining import join, settle, topology_mismatch
+from p2pkit.cluster.joining import join, settle, start_converged, topology_mismatch
 from p2pkit.cluster.keywords import resolves_keywords
 from p2pkit.cluster.launch import make_run, require_server_options, shut_down
 from p2pkit.cluster.live import in_flight, journal
@@ -167,6 +167,10 @@ class Cluster:
     peer_sampling : bool or CyclonConfig
         Run Cyclon beneath a gossip protocol, in place of a topology. Each node's
         `contacts` are then its changing partial view, so new nodes can join.
+    converged : bool, optional
+        In virtual time, compute the first nodes' routing tables instead of simulating
+        their joins. The DHTs can, and any class with ``start_converged``; see
+        `core.Protocol`. Default: nodes join, and a large cluster suggests this option.
     run_folder : path, optional
         Folder for the settings, seed, versions, trace and host log. A run that is
         already there is replaced once this cluster has started.
@@ -212,6 +216,7 @@ class Cluster:
         bootstrap: Sequence[str | Address] = (),
         topology: Topology | None = None,
         peer_sampling: bool | CyclonConfig = False,
+        converged: bool | None = None,
         run_folder: str | os.PathLike[str] | None = None,
         progress: ProgressMode = "auto",
         timeout_s: float | None = None,
@@ -250,6 +255,8 @@ class Cluster:
         )
         task = make_task(protocol_class, seed, config, settings, faults, link, options)
         task = task._replace(network_model=network_model, peer_sampling=sampling)
+        if converged_start.is_requested(given, options.nodes):
+            options = replace(options, converged=True)
         hidden = [one for one in vars(Node) if is_public_method(protocol_class, one)]
         if hidden:
             reason = (
@@ -300,7 +307,11 @@ class Cluster:
                 from p2pkit.cluster.routers.routers import Routers
 
                 run.routers = Routers(run, self._layout, folder)
-            self._join(run.open(self._options.nodes))
+            nodes = run.open(self._options.nodes)
+            if self._options.converged:
+                start_converged(run, nodes)
+            else:
+                self._join(nodes)
             if getattr(self.protocol_class, "topology", None) is None:
                 self._check_topology()  # its links are final after joining
             if run.results is not None:

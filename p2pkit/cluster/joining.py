@@ -68,6 +68,13 @@ def join(
     return [f"{name}: {reason}" for name, reason in failed.items()]
 
 
+def start_converged(run: ClusterRun, nodes: Sequence[NodeRecord]) -> None:
+    """Make the first nodes of a virtual cluster members, without any message."""
+    run.hosts.request(nodes[0].host, "converge")
+    for one in nodes:
+        run.set_joined(one, True)
+
+
 def _join_at_once(
     run: ClusterRun, known: Mapping[NodeRecord, Sequence[Address]], deadline_s: float
 ) -> dict[str, str]:

@@ -17,7 +17,7 @@ from p2pkit.core import ClusterError
 
 F = TypeVar("F", bound=Callable[..., None])
 
-YIELDING = ("peer_sampling", "trace_limit")
+YIELDING = ("converged", "peer_sampling", "trace_limit")
 """Options that came after 0.3.0; they leave their bare name to a protocol's setting."""
 
 refuses: ContextVar[Callable[[str], bool] | None] = ContextVar("refuses", default=None)

@@ -58,6 +58,7 @@ def _make_run(
     if options.folder is not None:
         names = ("nodes", "processes", "carrier", "network")
         facts = {name: getattr(options, name) for name in names}
+        facts |= {"converged": True} if options.converged else {}
         results = RunFolder(options.folder, task, facts | (options.routers or {}))
     virtual = options.carrier == "virtual"
     isolated = virtual or options.network == "private"

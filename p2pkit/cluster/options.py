@@ -91,6 +91,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     launcher: Launcher | DaskLauncher | None
     network: Network
     trace_limit: int
+    converged: bool = False
     routers: dict[str, Any] | None = None  # as recorded in a run folder
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.carrier import HONEST_KIND, NodeCrashed, NodeKind
+from p2pkit.cluster.converged_start import fill_tables
 from p2pkit.cluster.live.causes import CauseLog, LogEntry
 from p2pkit.cluster.live.telemetry import (
     HostUpdate,
@@ -123,6 +124,10 @@ class Population:
         """Bootstrap nodes; return (name, error) for each that failed."""
         calls = ((name, partial(self._bootstrap, name, via)) for name, via in orders)
         return Batch(self, calls).all_done
+
+    def do_converge(self) -> None:
+        """Fill the routing tables of all nodes, in place of their bootstrap."""
+        fill_tables(self.kinds[HONEST_KIND].protocol_class, list(self.nodes.values()))
 
     def do_maintain(self, names: list[str]) -> Operation[Failures]:
         """Run one round of maintenance; return (name, error) for each failure."""

@@ -44,7 +44,7 @@ IDLE_POLL_S = 1.0
 
 MUTATING_COMMANDS = frozenset(
     {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "clock_rate"}
-    | {"clock_step", "plan", "place", "forge"}
+    | {"clock_step", "plan", "place", "forge", "converge"}
 )
 """Commands that modify the run; all others are read-only."""
 

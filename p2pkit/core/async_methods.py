@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 DRIVER_HOOKS = (
     "choose_id", "on_closed", "on_connected", "on_ending", "on_lifecycle",
-    "on_unreachable", "receive", "receive_stream", "restore", "stop",
+    "on_unreachable", "receive", "receive_stream", "restore", "start_converged", "stop",
 )  # fmt: skip
 """Hooks that only drivers call; users stop and restart nodes through the cluster."""
 

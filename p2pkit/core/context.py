@@ -161,6 +161,10 @@ class Protocol(AsyncMethods):
     crashes, or when the run is over. A dead node can no longer send. On sockets a
     `Cluster` ends its host processes by signal, without this call.
 
+    For ``Cluster(..., converged=True)``, a class defines the static method
+    ``start_converged(nodes)``. It is called once, in place of every `bootstrap`, with
+    the instances of all nodes in order of id, and fills their routing tables.
+
     A class that simulates an operating system may also define ``on_ending()``, which
     can still send as the node dies and must not raise, and ``on_unreachable(to,
     data)``, which virtual time calls when a datagram finds no node at its address.

@@ -420,6 +420,7 @@ class _Observer(NamedTuple):
     neighbors: Callable[[Any], Iterable[Edge]]
     inspect: Callable[[Any], dict[str, Any]]
     id_bits: int = 0  # of a ring with fingers
+    start_converged: Callable[[Any], None] | None = None  # in place of the class's
 
 
 @dataclass(frozen=True)

@@ -336,7 +336,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
         return self
 
     def scaled(self, nodes: int) -> Self:
-        """Return the defaults for a cluster with this many initial nodes."""
+        """Return these settings; kept for older classes, which may override it."""
         return self
 
 

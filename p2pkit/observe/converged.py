@@ -12,15 +12,15 @@ connected component.
 Pure Python, and about a second for 10,000 nodes with 90 contacts each.
 """
 
-from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 
 from p2pkit.core import Address
 from p2pkit.core.complete_graph import as_others
 from p2pkit.core.topologies import parts
 from p2pkit.observe.ring import SUCCESSOR, ring_gaps
 from p2pkit.observe.snapshot import NodeSnapshot, Snapshot
+from p2pkit.protocols.sorted_ids import branches
 
 BUCKET = "bucket"
 """Kind of the edges that come from a table of XOR buckets."""
@@ -58,31 +58,6 @@ def edge_kinds(nodes: Sequence[NodeSnapshot]) -> set[str]:
     """Return the kinds of the nodes' edges; shared edges are all of one kind."""
     samples = (x.edges[:1] if as_others(x.edges) else x.edges for x in nodes)
     return {edge.kind for edges in samples for edge in edges}
-
-
-def branches(ids: Sequence[int], own: int) -> Iterator[tuple[int, int, int]]:
-    """Yield the branches of the id tree beside the path to `own`, widest first.
-
-    `ids`: distinct ids in ascending order, `own` among them. `own`: the id whose path
-    is walked. Yields distance_bits, low, high : int: all of ``ids[low:high]`` are at
-    XOR distances of exactly this bit length from `own`. Branches without a node are
-    left out.
-
-    Examples
-    --------
-    >>> list(branches([0b000, 0b001, 0b011, 0b100, 0b110], own=0b001))
-    [(3, 3, 5), (2, 2, 3), (1, 0, 1)]
-    """
-    low, high = 0, len(ids)
-    while high - low > 1:
-        bits = (ids[low] ^ ids[high - 1]).bit_length()
-        middle = bisect_left(ids, ids[high - 1] >> (bits - 1) << (bits - 1), low, high)
-        if own < ids[middle]:
-            yield bits, middle, high
-            high = middle
-        else:
-            yield bits, low, middle
-            low = middle
 
 
 def _bucket_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str]:

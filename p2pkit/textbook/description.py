@@ -42,6 +42,7 @@ from p2pkit.protocols.spread_drawing import (
     latest_spread,
 )
 from p2pkit.textbook.chord import Chord
+from p2pkit.textbook.converged import fill_buckets, fill_ring
 from p2pkit.textbook.flooding import Flooding
 from p2pkit.textbook.guides import chord, kademlia, rumor
 from p2pkit.textbook.guides import search as search_guides
@@ -175,7 +176,7 @@ KADEMLIA = Description(
     guide=kademlia.GUIDE,
     colors=("FindValue", "Store", "FindNode", "Answer"),
     contracts=(scripts.DHT_CONTRACT,),
-    _observer=_Observer(_bucket_edges, _kademlia_state),
+    _observer=_Observer(_bucket_edges, _kademlia_state, start_converged=fill_buckets),
 )
 
 # Chord.
@@ -265,7 +266,7 @@ CHORD = Description(
     guide=chord.GUIDE,
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
-    _observer=_Observer(_ring_edges, _chord_state, ID_BITS),
+    _observer=_Observer(_ring_edges, _chord_state, ID_BITS, fill_ring),
 )
 
 # Rumor mongering.

@@ -2,8 +2,6 @@
 
 from random import Random
 
-import pytest
-
 from p2pkit import Cluster
 from p2pkit.cluster.processes.addresses import MAX_VIRTUAL_NODES, Addresses
 from p2pkit.core import format_address, parse_address
@@ -20,17 +18,10 @@ def test_addresses_are_unique_in_the_largest_cluster() -> None:
     assert len(found) == len(places)
 
 
-def test_large_clusters_refresh_less_often_by_default() -> None:
-    sizes = 1999, 10_000, 100_000
-    usual = [Cluster(Kademlia, size, carrier="virtual") for size in sizes]
-    told = [
-        Cluster(Kademlia, 10_000, look_around_s=15),
-        Cluster(Kademlia, 10_000, config=Kademlia.Config()),
-    ]
+def test_settings_do_not_depend_on_the_size() -> None:
+    large = Cluster(Kademlia, 100_000, carrier="virtual", converged=True)
 
-    assert [one.config.look_around_s for one in usual] == [15, 150, 900]
-    assert [one.config.look_around_s for one in told] == [15, 15]
-    assert [one.config.quick_join for one in usual] == [False, False, True]
+    assert large.config == Kademlia.Config() == Kademlia.Config().scaled(100_000)
 
 
 def test_members_are_the_live_joined_nodes_under_any_fault() -> None:
@@ -49,14 +40,6 @@ def test_members_are_the_live_joined_nodes_under_any_fault() -> None:
     assert len(sizes) > 2
 
 
-@pytest.mark.slow
-def test_quick_join_option_sends_fewer_messages_and_gets_still_succeed() -> None:
-    rng, replies = Random(1), {}
-    for quick in False, True:
-        with Cluster(Kademlia, 100, carrier="virtual", seed=1, quick_join=quick) as dht:
-            replies[quick] = dht.counters.sent["Reply"].messages
-            for value in range(20):
-                key = dht[rng.randrange(100)].put(value)
-                assert dht[rng.randrange(100)].get(key) == value
-
-    assert replies[True] < 0.75 * replies[False]
+def test_quick_join_is_still_accepted() -> None:
+    with Cluster(Kademlia, 4, carrier="virtual", seed=1, quick_join=True) as dht:
+        assert dht[3].get(dht[0].put(b"hello")) == b"hello"

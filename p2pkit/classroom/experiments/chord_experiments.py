@@ -17,7 +17,7 @@ from p2pkit.core import Contact, Finished, Operation, P2PError, Record
 from p2pkit.core.driver import seeded
 from p2pkit.observe.ring import hops
 from p2pkit.protocols import Chord, ChordConfig
-from p2pkit.protocols.chord.member import fill_all_tables
+from p2pkit.protocols.chord.converged import fill_all_tables
 from p2pkit.sim import SimNode
 
 LOOKUP_TIMEOUT_S = 300.0

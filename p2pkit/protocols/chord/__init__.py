@@ -27,7 +27,8 @@ virtual nodes                     ``member: Chord``
 methods. Not in the paper: ``ring: ContactCodec`` (checks an id against its address),
 ``merging`` (merges rings after a partition), ``joining: Membership.check_id_clash``
 (detects id collisions). ``messages`` and ``peers`` are shared with the naive version;
-``description`` declares the actions, scene and tables.
+``description`` declares the actions, scene and tables; ``converged`` computes the
+tables of a simulated ring.
 """
 
 from p2pkit.protocols.chord.member import Chord

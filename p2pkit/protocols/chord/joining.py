@@ -173,8 +173,7 @@ class Membership:
 
         def fixed() -> None:
             known = len(list(self.chord.neighbors()))
-            self.chord.timers.start(self.chord.config)
-            self._schedule_relink()
+            self.start_maintenance()
             self.chord.ctx.emit(Joined(known))
             operation.finish(known)
 
@@ -183,6 +182,11 @@ class Membership:
 
         then = partial(run_tasks, (fix_all, confirm), self.positions, fixed)
         run_for_each(self.positions[1:], enter, then)
+
+    def start_maintenance(self) -> None:
+        """Start the periodic tasks of a node that is on a ring."""
+        self.chord.timers.start(self.chord.config)
+        self._schedule_relink()
 
     def _schedule_relink(self) -> None:
         config = self.chord.config

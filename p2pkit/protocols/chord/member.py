@@ -11,7 +11,6 @@ Simplified: values do not expire, and those under a chosen key are not authentic
 Read first: ``node.py``. Read next: ``joining.py``, ``values.py``.
 """
 
-from bisect import bisect_left
 from collections.abc import Sequence
 from functools import partial
 from itertools import cycle
@@ -31,6 +30,7 @@ from p2pkit.core import (
     RemoteProtocolError,
     format_address,
 )
+from p2pkit.protocols.chord import converged
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.joining import (
     Membership,
@@ -53,6 +53,7 @@ class Chord(RingNode):
     """A Chord node: a distributed hash table on a ring, with finger tables."""
 
     positions: list[Position]
+    start_converged = staticmethod(converged.start_converged)
 
     def __init__(self, ctx: Context, config: ChordConfig | None = None) -> None:
         super().__init__(ctx, config)
@@ -270,28 +271,3 @@ class SavedState(msgspec.Struct, array_like=True):
 
     known: list[tuple[str, int]]
     items: list[list[tuple[bytes, int, bytes]]]
-
-
-# Building a stable ring directly, for experiments.
-#
-# Joining 16,384 nodes one by one would be slow, and the experiments measure only
-# lookups. So the tables are computed here; lookups still run the normal code.
-
-
-def fill_all_tables(nodes: Sequence[Chord]) -> None:
-    """Fill the tables of all positions as in a stable ring; starts no timers."""
-    places = [place for node in nodes for place in node.positions]
-    places.sort(key=lambda place: place.me.id)
-    ids = [one.me.id for one in places]
-    contacts = [one.me for one in places]
-    count = len(places)
-    for index, place in enumerate(places):
-        most = min(place.config.successors, count - 1)
-        place.joined = True
-        place.set_successors([contacts[(index + 1 + i) % count] for i in range(most)])
-        if count > 1:
-            place.predecessor = contacts[index - 1]
-        finger = 0
-        while finger < place.ring.id_bits and count > 1:
-            at = bisect_left(ids, place.fingers.start(finger)) % count
-            finger = place.set_finger(finger, contacts[at])

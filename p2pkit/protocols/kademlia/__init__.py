@@ -8,6 +8,7 @@ The core is four modules: ``distance`` (the XOR metric), ``bucket`` (k-buckets),
 - ``values``: storing and retrieving. ``responder``: answering queries.
 - ``messages``, ``krpc``: the wire format.
 - ``hardened``, ``amplification``: defenses against eclipse and amplification attacks.
+- ``converged``: computing the tables of a simulated network.
 """
 
 from p2pkit.protocols.kademlia.messages import KademliaConfig

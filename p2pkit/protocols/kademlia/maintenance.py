@@ -72,10 +72,7 @@ class Maintenance:
                 self.find(self.node.ctx.me.id, looked_up)
 
         def looked_up(_: Walk) -> None:
-            if self.config.quick_join:
-                self._fill_empty(len(self.node.peers.table.buckets) - 1, settled)
-            else:
-                self.refresh(settled, near=False)
+            self.refresh(settled, near=False)
 
         def failed(address: Address) -> None:
             nonlocal left
@@ -101,6 +98,13 @@ class Maintenance:
         for address in addresses:
             on_failure = partial(failed, address)
             self.node.peers.ask_address(address, query, answered, on_failure)
+
+    def start_settled(self) -> None:
+        """Begin like a node that joined long ago: anywhere in its longest interval."""
+        self.has_joined = True
+        self.size = len(self.node.peers.table)
+        self.interval_s = self.config.refresh_s
+        self._schedule(self.node.ctx.rng.uniform(0, self.interval_s))
 
     def _retry(self, address: Address) -> None:
         """Ask a lost peer for our neighbors; if it responds, ping them and refresh."""
@@ -197,24 +201,6 @@ class Maintenance:
         query = partial(self.find_node, target)
         alpha = self.config.refresh_alpha
         Walk(self.node, target, query, ended, has_enough, alpha).start()
-
-    def _fill_empty(self, below: int, on_end: Callable[[], None]) -> None:
-        """Find one contact for each empty bucket before the index `below`."""
-        table = self.node.peers.table
-        empty = [index for index in range(below) if not table.buckets[index].entries]
-        if not empty:
-            on_end()
-            return
-        index = empty[-1]
-        target = random_id(table.range(index), self.node.ctx.rng)
-        Walk(
-            self.node,
-            target,
-            partial(self.find_node, target),
-            on_end=lambda _: self._fill_empty(index, on_end),
-            take=lambda _: bool(table.buckets[index].entries),
-            alpha=self.config.refresh_alpha,
-        ).start()
 
     def _schedule(self, delay_s: float | None = None) -> None:
         """Schedule the next bucket refresh, up to 10 % early to desynchronize nodes."""

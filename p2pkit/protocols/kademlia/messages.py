@@ -8,7 +8,7 @@ Read next: ``krpc.py``.
 """
 
 from hashlib import sha1
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta
@@ -69,7 +69,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     look_around_s : float
         Time until the first refresh after a node has joined, or after its routing table
         has grown by half; each further one takes four times as long, up to `refresh_s`.
-        Not in the paper. Longer in large clusters: `scaled`.
+        Not in the paper.
     token_s : float
         Age at which a write token's secret is replaced; the previous one stays valid
         (BEP 5: 5 minutes, so tokens live up to 10).
@@ -109,9 +109,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
         Maximum ratio of response to query size for an unverified address; 0 means no
         limit, as in BEP 5.
     quick_join : bool
-        Join with one contact in each bucket, and fill them later. That takes far fewer
-        messages; until then lookups are longer, and tolerate fewer failures. On in very
-        large clusters: `scaled`.
+        Has no effect; ``Cluster(..., converged=True)`` replaces it.
     """
 
     k: Annotated[int, Meta(ge=1, le=100)] = 8
@@ -145,18 +143,6 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     max_peers_per_net: Annotated[int, Meta(ge=0)] = 0
     min_timeout_s: Seconds = 0.75
     rejoin: bool = True
-
-    def scaled(self, nodes: int) -> Self:
-        """Slow down bucket refreshes in proportion to the cluster's size.
-
-        The nodes of a cluster share their processors and have all just joined: ten
-        thousand that refresh every 15 s leave no time for anything else. From 20,000
-        nodes `quick_join` is on, which saves minutes.
-        """
-        if nodes < 2000:
-            return self
-        rarely_s = min(self.look_around_s * (nodes // 1000), self.refresh_s)
-        return self.of(self, look_around_s=rarely_s, quick_join=nodes >= 20_000)
 
 
 SEQ_ONLY = 2**63 - 1

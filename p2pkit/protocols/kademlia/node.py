@@ -33,7 +33,7 @@ from p2pkit.core import (
     validate,
 )
 from p2pkit.core.libraries import bdecode, bencode
-from p2pkit.protocols.kademlia import hardened, values
+from p2pkit.protocols.kademlia import converged, hardened, values
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.krpc import KrpcCodec, pack_address, unpack_address
@@ -53,6 +53,7 @@ class Kademlia(Protocol):
     topology = None  # it discovers peers itself
     id_bits: ClassVar[int] = ID_BITS
     Config: ClassVar[type[KademliaConfig]] = KademliaConfig
+    start_converged = staticmethod(converged.start_converged)
 
     def __init__(self, ctx: Context, config: KademliaConfig | None = None) -> None:
         self.ctx = ctx

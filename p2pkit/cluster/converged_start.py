@@ -1,0 +1,88 @@
+"""The converged start: routing tables are computed from the ids, and no node joins."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from itertools import pairwise
+from typing import Any
+
+from p2pkit.core import ClusterError, Crashed, Node, validate
+from p2pkit.core.context import observer_of
+
+MIN_NODES_FOR_ADVICE = 500
+"""Number of nodes from which joining a DHT takes several seconds."""
+
+_CONFLICTS = {
+    "topology": "topology= also sets the first links",
+    "bootstrap": "bootstrap= joins an overlay outside",
+    "peer_sampling": "peer_sampling= also sets the peers of each node",
+    "routers": "nodes behind routers= are reachable only after they have sent messages",
+}
+
+
+def hook_of(protocol_class: type[Any]) -> Callable[[Sequence[Any]], None] | None:
+    """Return a class's `start_converged`; a listing's is in its description."""
+    own = getattr(protocol_class, "start_converged", None)
+    return own or getattr(observer_of(protocol_class), "start_converged", None)
+
+
+def is_requested(given: dict[str, Any], nodes: int) -> bool:
+    """Validate ``converged`` among a cluster's arguments, or suggest it."""
+    value = given["converged"]
+    is_valid = value in (None, True, False)
+    validate(is_valid, "converged is True or False", value, ClusterError)
+    if value is None and nodes >= MIN_NODES_FOR_ADVICE and not _obstacle(given):
+        logging.getLogger("p2pkit").warning(
+            "simulating the joins of %d nodes is slow: pass converged=True to compute "
+            "their routing tables instead, or converged=False to hide this advice",
+            nodes,
+        )
+    if value and (obstacle := _obstacle(given)):
+        reason = f"cannot start converged: {obstacle}; or leave out converged="
+        raise ClusterError(reason)
+    return bool(value)
+
+
+def _obstacle(given: dict[str, Any]) -> str:
+    """Return why a cluster cannot start converged, and a remedy; empty if it can."""
+    kind = given["protocol_class"]
+    if hook_of(kind) is None:
+        return (
+            f"{kind.__name__} cannot compute its tables. Give it a static method "
+            "start_converged(nodes) that fills them"
+        )
+    if given["carrier"] != "virtual":
+        return 'this needs all nodes in one process. Pass carrier="virtual"'
+    for option, conflict in _CONFLICTS.items():
+        value = given[option]
+        is_unset = value is None or (isinstance(value, bool | Sequence) and not value)
+        if not is_unset:
+            return f"{conflict}. Leave that out"
+    return ""
+
+
+def fill_tables(protocol_class: type[Any], nodes: Sequence[Node]) -> None:
+    """Call a class's hook with its nodes in order of id."""
+    ordered = sorted(nodes, key=lambda node: node.me.id)
+    for one, other in pairwise(ordered):
+        if one.me.id == other.me.id:
+            reason = (
+                f"cannot start converged: {one.name} and {other.name} have the same id "
+                f"{one.me.id:#x}. Use longer ids, fewer nodes or another seed"
+            )
+            raise ClusterError(reason)
+    hook = hook_of(protocol_class)
+    assert hook is not None  # `is_requested` has checked
+    try:
+        result: object = hook([node.protocol for node in ordered])  # type: ignore[func-returns-value]
+    except Exception as error:
+        failed = Crashed.of(error)
+        reason = (
+            f"the converged start of {protocol_class.__name__} failed: {failed.error} "
+            f"{failed.where}. It needs a static method start_converged(nodes) that "
+            "fits its attributes"
+        )
+        raise ClusterError(reason) from error
+    wanted = "start_converged is a plain function that returns None"
+    validate(result is None, wanted, result, ClusterError)
