@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import platform
 import shutil
 import socket
 import sys
@@ -59,7 +60,9 @@ def receive_buffer() -> ProbeResult:
         granted //= 2  # Linux reports twice what it grants, for its own bookkeeping
     if granted >= WANTED_BUFFER_BYTES:
         return "ok", f"{granted:,} bytes", ""
-    advice = "Bursts may be lost. As root: sysctl -w net.core.rmem_max=4194304"
+    advice = "Bursts may be lost."
+    if platform.system() == "Linux":
+        advice += " As root: sysctl -w net.core.rmem_max=4194304"
     return "limited", f"{granted:,} of {WANTED_BUFFER_BYTES:,} bytes", advice
 
 
@@ -85,6 +88,8 @@ def private_network() -> ProbeResult:
     """
     from p2pkit.cluster.processes.private import why_no_private_network
 
+    if platform.system() != "Linux":
+        return "limited", "only Linux has them", "Clusters use the host's loopback."
     refused = why_no_private_network()
     if refused is None:
         return "ok", "set up and used: packet and raw sockets, MTU, offload", ""
@@ -173,6 +178,8 @@ def run_doctor(*, as_json: bool) -> None:
             findings.append(Finding(name, *check()))
         except OSError as error:
             advice = "Check ulimit -a, and that TMPDIR names a writable folder."
+            if platform.system() == "Windows":
+                advice = "Check that TEMP names a writable folder."
             findings.append(Finding(name, "missing", f"cannot test: {error}", advice))
     if as_json:
         say(json.dumps([one._asdict() for one in findings]))

@@ -9,6 +9,7 @@ The package installs the configuration file that enables this extension.
 import os
 import re
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -88,9 +89,20 @@ def fill_kernel_metadata(metadata: dict[str, Any]) -> None:
 
 
 def _kernel_pids(server: Any) -> set[str]:
+    """Return the ids of the processes that Jupyter started, and of their descendants.
+
+    A kernel may be the child of a launcher, as in every virtual environment on Windows.
+    """
+    import psutil
+
     kernels = server.kernel_manager
-    running = [kernels.get_kernel(one) for one in kernels.list_kernel_ids()]
-    return {str(getattr(one.provisioner, "pid", "")) for one in running}
+    found = set()
+    for name in kernels.list_kernel_ids():
+        if pid := getattr(kernels.get_kernel(name).provisioner, "pid", None):
+            found.add(pid)
+            with suppress(psutil.Error):  # it has just exited
+                found |= {x.pid for x in psutil.Process(pid).children(recursive=True)}
+    return {str(one) for one in found}
 
 
 def update_stills(notebook: Any, folder: Path, running: set[str]) -> None:

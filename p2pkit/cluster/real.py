@@ -66,9 +66,8 @@ class RealCarrier:
         self.lock = threading.RLock()
         self._task = task
         self._on_exit = on_gone
-        # Other processes share the wall time; locally, use a monotonic clock.
-        self._began_s = time.monotonic()
-        self.epoch_s = self._began_s + wall_offset_s()
+        self._began_s = time.perf_counter()
+        self.epoch_s = self._began_s + wall_offset_s(time.perf_counter)
         self._up: set[int] = set()
         self._paused: set[int] = set()
         self._exiting: set[int] = set()  # exited, but `on_gone` has not returned yet
@@ -112,7 +111,7 @@ class RealCarrier:
         return not concurrent.futures.wait(futures, timeout_s).not_done
 
     def now(self) -> float:
-        return time.monotonic() - self._began_s
+        return time.perf_counter() - self._began_s
 
     def advance(self, seconds: float) -> None:
         """Sleep for `seconds`; Ctrl-C interrupts it."""
@@ -226,7 +225,7 @@ class RealCarrier:
     def _host_settings(self, host: int) -> dict[str, Any]:
         """Return the run's start time on a host's clock, and its loopback policy."""
         if self._fleet is None:
-            return {"epoch_s": self.epoch_s, "outside": False}
+            return {"began_s": self._began_s, "outside": False}
         machine = self._fleet.machine_of(host)
         return {
             "epoch_s": self.epoch_s + machine.clock.ahead_s,

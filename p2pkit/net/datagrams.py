@@ -193,7 +193,8 @@ class DatagramNode(NetNode):
         """Count an error that a read returned instead of a datagram."""
         if WSAEMSGSIZE in (error.errno, getattr(error, "winerror", None)):
             self._counters.reject("message too long")
-        else:
+        # Windows reports a reset when an earlier datagram went to a closed port.
+        elif not isinstance(error, ConnectionResetError):
             self._counters.drop("receive error")
 
     def send_with_faults(self, to: Address, data: bytes) -> None:

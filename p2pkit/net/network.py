@@ -64,15 +64,15 @@ class StallFreeClock:
     """
 
     def __init__(self) -> None:
-        self._last_poll = time.monotonic(), time.monotonic(), time.process_time()
+        self._last_poll = time.perf_counter(), time.perf_counter(), time.process_time()
 
     def __call__(self) -> float:
         at_s, real_s, cpu_s = self._last_poll
         limit_s = time.process_time() - cpu_s + _MAX_WAIT_S
-        return at_s + min(time.monotonic() - real_s, limit_s)
+        return at_s + min(time.perf_counter() - real_s, limit_s)
 
     def poll(self) -> None:
-        self._last_poll = self(), time.monotonic(), time.process_time()
+        self._last_poll = self(), time.perf_counter(), time.process_time()
 
 
 class Network:
@@ -115,6 +115,7 @@ class Network:
         on_record: OnRecord | None = None,
         epoch_s: float | None = None,
         outside: bool = False,
+        _began_s: float | None = None,  # by `time.perf_counter`, on the same machine
     ) -> None:
         self.seed = seed
         self.on_record = on_record
@@ -123,9 +124,9 @@ class Network:
         self.nodes: dict[str, NetNode] = {}
         self.tap: Tap | None = None
         self.gate = TrafficFilter(outside=outside)
-        self._began_s = time.monotonic()
+        self._began_s = time.perf_counter() if _began_s is None else _began_s
         if epoch_s is not None:
-            self._began_s = epoch_s - wall_offset_s()
+            self._began_s = epoch_s - wall_offset_s(time.perf_counter)
         self.loop = asyncio.get_running_loop()
         selector = getattr(self.loop, "_selector", None)  # uvloop has none
         self._uses_select = isinstance(selector, selectors.SelectSelector)

@@ -166,7 +166,7 @@ class TimerWheel:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self.clock: Callable[[], float] = time.monotonic  # the network's as well
+        self.clock: Callable[[], float] = time.perf_counter  # the network's as well
         self._buckets: dict[int, list[tuple[Callable[..., None], tuple[Any, ...]]]] = {}
         self._ticks: list[int] = []  # the keys of `_buckets` as a heap
         self._last_tick = -1  # the last tick processed
@@ -239,6 +239,9 @@ class TimerWheel:
 
 # Sockets: binding, with a helpful error message on failure.
 
+SEND_BUFFER_BYTES = 1 << 18
+"""The send buffer that a UDP socket requests: about Linux's default."""
+
 BACKLOG = 128
 """Maximum connections waiting to be accepted."""
 
@@ -266,7 +269,16 @@ def datagram_socket(listen: Address) -> socket.socket:
     """
     sock = _bound_socket(listen, socket.SOCK_DGRAM)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+    allow_long_datagrams(sock)
     return sock
+
+
+def allow_long_datagrams(sock: socket.socket) -> None:
+    """Let a socket send datagrams of any length.
+
+    macOS refuses one that exceeds the send buffer, which by default has 9,216 bytes.
+    """
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
 
 
 def stream_socket(listen: Address) -> socket.socket:

@@ -390,7 +390,7 @@ class NetStream(asyncio.Protocol):
         self._written = self._read = 0  # bytes written to and read from the transport
         self._is_broken = False
         self.local: Address = ("", 0)
-        self._requested_ns = time.time_ns()
+        self._requested_ns = time.perf_counter_ns()
         self._in = DelayQueue(node.network.wheel, self._on_payload)
         self._out = DelayQueue(node.network.wheel, self._write)
         self._from_peer = self._retransmitter(self._in, self.peer, node.me.address)

@@ -1,5 +1,6 @@
 """The options and help of ``lab`` and ``bench``, and a probe for ``doctor``."""
 
+import platform
 from pathlib import Path
 from typing import Annotated
 
@@ -95,6 +96,8 @@ def probe_grading() -> tuple[str, str, str]:
     from p2pkit.cli.doctor import package
 
     if why := why_no_sandbox():
+        if platform.system() != "Linux":
+            return "missing", why, "Only teachers need it: grade in a Linux container."
         return "missing", why, "Grade on Linux, with seccomp allowed; check ulimit -a."
     if (found := package("nbformat", "student", "grading"))[0] != "ok":
         return found

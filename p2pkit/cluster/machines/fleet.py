@@ -113,7 +113,7 @@ class Fleet:
         self._incarnations = itertools.count()
         self._deaths: list[HostExit] = []
         self._pinged_s = 0.0
-        self._epoch_s = wall_offset_s()
+        self._epoch_s = wall_offset_s(time.perf_counter)
 
     def bind(
         self, router: zmq.Socket[bytes], post: Callable[[Callable[[], None]], None]
@@ -241,7 +241,7 @@ class Fleet:
 
     def _now(self) -> float:
         """Return the Unix time, from a monotonic clock."""
-        return self._epoch_s + time.monotonic()
+        return self._epoch_s + time.perf_counter()
 
     def _machine_index(self, host: int) -> int:
         return self.cores[host % len(self.cores)]

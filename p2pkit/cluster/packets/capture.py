@@ -31,6 +31,7 @@ from p2pkit.core import (
     validate,
 )
 from p2pkit.core.errors import close_on_error, os_errors_as
+from p2pkit.net._clocks import wall_offset_s
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.balance import Balance, compute_balance
@@ -53,6 +54,9 @@ if TYPE_CHECKING:
 
 DEFAULT_LIMIT_BYTES = 1 << 30
 """Default size limit of a capture: about three million small packets."""
+
+MAX_CLOCK_STEP_S = 1.0
+"""A step of the wall clock that is too large for a routine correction."""
 
 
 class Capture:
@@ -95,6 +99,7 @@ class Capture:
         with reserved(self.packets, overwrite=self._overwrite):
             self.packets.protocol = self._run.wire_class
             self._run.captured = weakref.ref(self.packets)
+            self._spec.set_clock()
             self._first_nodes = self._spec.nodes
             self._first_departed = self._accounting.departed()
             with os_errors_as(CaptureError, f"{self.packets.path} cannot be written"):
@@ -120,11 +125,22 @@ class Capture:
             logging.getLogger("p2pkit").warning(gap)
             trouble = "; ".join(filter(None, (balance.trouble, gap)))
             balance = replace(balance, trouble=trouble)
+        self._warn_of_clock_step()
         save_and_report(self.packets, self._metadata(balance))
         is_complete = balance.closes and not balance.lost and not gap
         if self._strict and error is None and not is_complete:
             reason = f"packets were lost, or are not accounted for: {balance}"
             raise CaptureError(reason)
+
+    def _warn_of_clock_step(self) -> None:
+        step_s = wall_offset_s(self._run.carrier.now) - self._spec.epoch_s
+        if abs(step_s) > MAX_CLOCK_STEP_S and not isinstance(self._source, TapSource):
+            logging.getLogger("p2pkit").warning(
+                "the system's clock stepped by %+.0f s during the capture, as it does "
+                "after sleep, and the times of later packets are off by that much: "
+                'capture again, or use source="tap"',
+                step_s,
+            )
 
     def _describe_filter_gap(self) -> str:
         """Return a message if nodes arrived on ports that the kernel's filter lacks."""
@@ -160,7 +176,7 @@ class Capture:
             filter=source.filter,
             mtu=source.link.mtu,
             offload=source.link.offload,
-            epoch_s=run.carrier.epoch_s,
+            epoch_s=self._spec.epoch_s,
             began_s=accounting.began_s,
             ended_s=accounting.ended_s,
             before={name: one.counters for name, one in accounting.before.items()},
@@ -269,7 +285,8 @@ class CaptureSpec:
 
     `run` is the cluster's run. `network`, ``host`` or ``private``, says which loopback
     the nodes use. `path` is the output file, which need not exist, and `limit_bytes`
-    its maximum size during the capture.
+    its maximum size during the capture. `epoch_s` is the timestamp that a packet would
+    have at the start of the run.
     """
 
     def __init__(
@@ -279,6 +296,12 @@ class CaptureSpec:
         self.network = network
         self.path = path
         self.limit_bytes = limit_bytes
+        self.epoch_s = run.carrier.epoch_s
+
+    def set_clock(self) -> None:
+        """Follow the wall clock, which the kernel reads and which may have stepped."""
+        if self.run.fleet is None:
+            self.epoch_s = wall_offset_s(self.run.carrier.now)
 
     @property
     def nodes(self) -> dict[Address, str]:
@@ -431,7 +454,9 @@ class TapSource(Source):
         limit_bytes = self._spec.limit_bytes // run.carrier.hosts
         inside = run.addresses.network.rsplit(".", 2)[0] + "."
         inside *= run.addresses.kind == "own"
-        return run.carrier.begin(host, "tap", self._folder.name, limit_bytes, inside)
+        folder = self._folder.name
+        epoch_s = self._spec.epoch_s
+        return run.carrier.begin(host, "tap", folder, limit_bytes, inside, epoch_s)
 
 
 class RemoteTapSource(TapSource):

@@ -8,6 +8,7 @@ only answers commands.
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -20,6 +21,7 @@ from p2pkit.cluster.population import Population
 from p2pkit.core import Address, ClusterError, Counters
 from p2pkit.core.errors import os_errors_as
 from p2pkit.net import Network
+from p2pkit.net._clocks import wall_offset_s
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture.tap import HostTap, TapFile, TapReport
 
@@ -121,10 +123,13 @@ class SocketPopulation(Population):
         }
         return HostCounts(nodes, self.driver.ends)
 
-    def do_tap(self, folder: str, limit_bytes: int, inside: str) -> None:
+    def do_tap(
+        self, folder: str, limit_bytes: int, inside: str, epoch_s: float
+    ) -> None:
         """Start recording the nodes' traffic into a file of this process.
 
-        Raises `ClusterError` if they are already tapped, or the file cannot be created.
+        The timestamps are `epoch_s` plus the time of the run. Raises `ClusterError` if
+        the nodes are already tapped, or the file cannot be created.
         """
         if self.tap_file is not None:
             reason = "these nodes are tapped already: end that capture first"
@@ -133,12 +138,17 @@ class SocketPopulation(Population):
         with os_errors_as(ClusterError, f"the tap cannot write to {path}"):
             homes = tuple(self.driver.namespaces)  # hosts behind NATs
             ours = (inside, *homes) if homes else inside
-            self.tap_file = TapFile(path, limit_bytes, ours)
+            ahead_ns = round((self.driver._began_s - epoch_s) * 1e9)
+            self.tap_file = TapFile(path, limit_bytes, ours, ahead_ns)
         self.driver.tap_wire(self.tap_file)
         self._keep_flushing(self.tap_file)
 
     def do_tap_remotely(self, limit_bytes: int, ahead_ns: int) -> None:
-        """Start recording on a remote machine, streaming records to the controller."""
+        """Start recording on a remote machine, streaming records to the controller.
+
+        `ahead_ns` is how far this machine's wall clock is ahead of the capture's clock.
+        """
+        ahead_ns -= round(wall_offset_s(time.perf_counter) * 1e9)
         self.send_notes(b"")  # makes the controller open our file
         self.tap_file = HostTap(self.send_notes, limit_bytes, "", ahead_ns)
         self.driver.tap_wire(self.tap_file)

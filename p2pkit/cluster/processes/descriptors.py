@@ -1,8 +1,9 @@
-"""Check for free file descriptors first: ZeroMQ aborts the process if it gets none."""
+"""File descriptors: checking that enough are free, and moving standard input."""
 
 import errno
 import gc
 import os
+import sys
 
 from p2pkit.core import SpawnFailed
 
@@ -11,7 +12,10 @@ BASE_DESCRIPTORS = 24
 
 
 def require_descriptors(hosts: int) -> None:
-    """Raise `SpawnFailed` unless this process can open enough files for a cluster."""
+    """Raise `SpawnFailed` unless this process can open enough files for a cluster.
+
+    ZeroMQ aborts the process if it gets no descriptor.
+    """
     needed = BASE_DESCRIPTORS + hosts
     if _count_free(needed) == needed:
         return
@@ -20,10 +24,23 @@ def require_descriptors(hosts: int) -> None:
         reason = (
             f"cannot start a cluster with processes={hosts}: it needs {needed} file "
             f"descriptors and only {free} are free (too many open files); close() "
-            "clusters that you no longer need, use fewer processes, or raise the limit "
-            "with `ulimit -n 4096` before starting Python"
+            "clusters that you no longer need, or use fewer processes"
         )
+        if sys.platform != "win32":
+            reason += ", or run `ulimit -n 4096` before starting Python"
         raise SpawnFailed(reason)
+
+
+def detach_stdin() -> int:
+    """Move standard input to a new descriptor, which a thread may block on.
+
+    Windows serializes the calls on a pipe, so while one thread reads standard input,
+    importing numpy or starting a program hangs (numpy issue 24290).
+    """
+    moved = os.dup(0)
+    with open(os.devnull, "rb") as empty:
+        os.dup2(empty.fileno(), 0)
+    return moved
 
 
 def _count_free(limit: int) -> int:

@@ -22,6 +22,7 @@ from p2pkit.cluster.live.telemetry import TelemetryBudget, next_tick_s
 from p2pkit.cluster.packets.suspension import MAX_SUSPEND_S, SocketPopulation
 from p2pkit.cluster.population import Population, import_error
 from p2pkit.cluster.processes import wire
+from p2pkit.cluster.processes.descriptors import detach_stdin
 from p2pkit.cluster.processes.pickling import unpack
 from p2pkit.cluster.processes.sockets import connect_dealer
 from p2pkit.core import ClusterError, Counters, Crashed, Dropped, Operation, Record
@@ -68,7 +69,7 @@ def main() -> None:
     order = json.loads(sys.stdin.buffer.readline())
     handover = msgspec.convert(order["handover"], wire.HostStartup)
     sys.path[:] = handover.sys_path
-    serve(handover, order["identity"].encode(), sys.stdin.fileno())
+    serve(handover, order["identity"].encode(), detach_stdin())
 
 
 class Host:
@@ -110,8 +111,9 @@ class Host:
             seed=setup["seed"],
             faults=plan,
             on_record=self._on_record,
-            epoch_s=setup["epoch_s"],
+            epoch_s=setup.get("epoch_s"),  # on another machine than the controller
             outside=setup["outside"],
+            _began_s=setup.get("began_s"),
         )
         async with network:
             kind = SocketPopulation

@@ -10,6 +10,7 @@ enter a home namespace only to create a socket, which stays there.
 
 import errno
 import os
+import platform
 import shutil
 import socket
 import subprocess
@@ -85,6 +86,9 @@ def rules(home: Home) -> str:
 
 def find_program(name: str) -> str:
     """Return the path of a program; an ordinary user's PATH often lacks sbin."""
+    if platform.system() != "Linux":
+        reason = 'real NATs need Linux: use carrier="virtual", or a Linux container'
+        raise ClusterError(reason)
     found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
     if found is None:
         reason = f"the program {name} is missing: install the package {PACKAGES[name]}"

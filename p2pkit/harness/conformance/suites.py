@@ -22,7 +22,7 @@ from p2pkit.harness.conformance.rules import (
 )
 from p2pkit.harness.conformance.swim import SWIM, SwimPeer
 from p2pkit.harness.conformance.udp_client import TIMEOUT_S, Line
-from p2pkit.net.node import is_allowed_ip
+from p2pkit.net.node import allow_long_datagrams, is_allowed_ip
 
 
 def conform(protocol: str, address: Address) -> Iterator[Found]:
@@ -43,6 +43,7 @@ def conform(protocol: str, address: Address) -> Iterator[Found]:
     make_peer, rules = SUITES[protocol]
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as asker:
+        allow_long_datagrams(asker)
         asker.connect(address)
         asker.settimeout(TIMEOUT_S)
         peer = make_peer(Line(address, asker))

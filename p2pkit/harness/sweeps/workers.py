@@ -21,6 +21,7 @@ from threading import Thread
 from typing import Any
 
 from p2pkit.cluster.keywords import refuses
+from p2pkit.cluster.processes.descriptors import detach_stdin
 from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.worker_processes import map_parallel
@@ -149,7 +150,7 @@ def _spawned_main() -> None:
     with open(os.dup(1), "wb") as results:
         os.dup2(2, 1)  # what the function prints is not a result
         work, packed = pickle.load(sys.stdin.buffer)
-        _exit_after(partial(os.read, 0, 1))
+        _exit_after(partial(os.read, detach_stdin(), 1))
         results.write(_run(work, packed))
     if sys.stdout is not None:
         sys.stdout.flush()

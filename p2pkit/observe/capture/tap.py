@@ -55,8 +55,8 @@ class HostTap:
 
     `keep`: stores each batch of entries. `limit_bytes`: the maximum total size of the
     batches. `inside`: the address prefix of senders that log their own datagrams, such
-    as ``127.5.``; empty if there is none. `ahead_ns`: how far this machine's clock is
-    ahead of the capture's.
+    as ``127.5.``; empty if there is none. `ahead_ns`: how far `time.perf_counter_ns`
+    is ahead of the capture's clock.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class HostTap:
         """Wrap `sendto` so that it logs each datagram that the kernel accepts."""
         flows: dict[Address, int] = {}
         notes = self._notes
-        clock = time.time_ns
+        clock = time.perf_counter_ns
         flush = self.flush
         flow = self._flow
 
@@ -170,7 +170,7 @@ class HostTap:
         self, kind: int, source: Address, target: Address, data: bytes, at_ns: int = 0
     ) -> None:
         number = self._flow(source, target)
-        self._notes.append((at_ns or time.time_ns(), number, kind, data))
+        self._notes.append((at_ns or time.perf_counter_ns(), number, kind, data))
         if len(self._notes) >= FLUSH_RECORDS or len(data) >= FLUSH_BYTES:
             self.flush()
 
@@ -202,9 +202,12 @@ class TapFile(HostTap):
         path: str | os.PathLike[str],
         limit_bytes: int,
         inside: str | tuple[str, ...],
+        ahead_ns: int = 0,
     ) -> None:
-        self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        super().__init__(self._append, limit_bytes, inside)
+        binary = getattr(os, "O_BINARY", 0)  # or Windows translates line ends
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | binary
+        self._file = os.open(path, flags, 0o600)
+        super().__init__(self._append, limit_bytes, inside, ahead_ns)
 
     def close(self) -> TapReport:
         report = super().close()

@@ -20,6 +20,7 @@ from scapy.supersocket import SimpleSocket, StreamSocket
 from p2pkit.core import Address, LocalProtocolError, PeerUnreachable
 from p2pkit.core.addresses import Targets
 from p2pkit.core.errors import close_on_error
+from p2pkit.net.node import allow_long_datagrams
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.layers.binding import bind_for_owner, layers_of
 from p2pkit.observe.capture.layers.ring_socket import RingSocket, Sniffer
@@ -152,6 +153,8 @@ class Workbench:
         """Return a socket bound to an address that nodes may reply to."""
         sock = self._open_socket(socket.AF_INET, kind, 0)
         with close_on_error(sock):
+            if kind == socket.SOCK_DGRAM:
+                allow_long_datagrams(sock)
             sock.bind((LOCAL_HOST, 0))
             self._admit(sock)
         return sock
