@@ -47,7 +47,8 @@ NBVAL := --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240 
 	-p tests.support.kernel_transport
 
 .PHONY: help env lab nbgrader test test-all course thorough quick smoke lint style types \
-	conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test clean
+	conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test \
+	windows-test clean
 
 help:
 	@echo "make lab          JupyterLab with the lectures and labs (ARGS=--no-browser is passed on)"
@@ -62,6 +63,7 @@ help:
 	@echo "make docs         the site, in site/"
 	@echo "make image        the Docker image; make docker-test tests it"
 	@echo "make wheel-test   install the wheel into an empty environment and try it"
+	@echo "make windows-test install on a Windows Python under Wine and try it"
 	@echo "make nbgrader, make browser, make bench, make clean"
 
 # --- environment ------------------------------------------------------------------
@@ -117,6 +119,7 @@ thorough: nbgrader
 	$(BIN)/pytest -m "thorough and not installs and (sockets or $(SERIAL))"
 	$(BIN)/pytest -m thorough -n 3 --dist worksteal $(LECTURE_TESTS)
 	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(SOLVED_LABS)
+	$(MAKE) --no-print-directory windows-test
 
 nbgrader: $(VENV)/.nbgrader
 
@@ -129,7 +132,11 @@ docker-test: env image
 
 # Installs the wheel into an empty environment, so it needs the package index.
 wheel-test: env
-	$(BIN)/pytest -m installs tests/package
+	$(BIN)/pytest -m "installs and not thorough" tests/package
+
+# Needs the package index too, and the programs that tests/package/wine.py names.
+windows-test: env
+	$(BIN)/pytest -m installs -rP tests/package/test_windows.py
 
 smoke: env
 	$(BIN)/pytest -q -m "$(FAST)" -n 2 $(SMOKE_TESTS)

@@ -39,6 +39,36 @@ jobs:
         with:
           path: site
 
+  # Installs as docs/install.md tells a student to, and runs what `make windows-test` runs.
+  laptop:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [windows-latest, macos-latest]
+        python: ["3.11", "3.13"]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 40
+    defaults:
+      run:
+        shell: bash
+    env:
+      PYTHON: ${{ startsWith(matrix.system, 'windows') && '.venv/Scripts/python' || '.venv/bin/python' }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - name: Install
+        run: |
+          python -m venv .venv
+          "$PYTHON" -m pip install -c constraints.txt -e ".[student]"
+          "$PYTHON" -m pip install -c constraints.txt pytest-timeout
+      - name: Run the short list
+        run: |
+          "$PYTHON" -m pytest @tests/package/short_list.txt
+
   publish:
     if: github.event_name == 'push'
     needs: test

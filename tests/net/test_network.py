@@ -21,16 +21,6 @@ pytestmark = pytest.mark.sockets
 LINUX = pytest.mark.skipif(sys.platform != "linux", reason="Linux alone counts these")
 
 
-class LoopWithoutReaders(asyncio.SelectorEventLoop):
-    """Like Windows' proactor: no `add_reader`, but `sock_recvfrom`."""
-
-    def add_reader(self, fd, callback, *args):
-        raise NotImplementedError
-
-    def remove_reader(self, fd):
-        raise NotImplementedError
-
-
 async def with_timeout(work):
     """Await `work` with a timeout; pytest's own timeout never fires under uvloop."""
     async with asyncio.timeout(10.0):
@@ -41,7 +31,8 @@ def uv_loop():
     return pytest.importorskip("uvloop").new_event_loop()
 
 
-@pytest.fixture(params=[None, uv_loop, LoopWithoutReaders], ids=["own", "uv", "bare"])
+# The default loop of Windows has no `add_reader`; `make windows-test` runs this file.
+@pytest.fixture(params=[None, uv_loop], ids=["default", "uv"])
 def runner(request):
     with asyncio.Runner(loop_factory=request.param) as runner:
         yield runner

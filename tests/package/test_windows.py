@@ -1,0 +1,21 @@
+"""The kit installs and works on a Windows Python, under Wine: `make windows-test`."""
+
+import pytest
+
+from tests.package.wine import Wine
+
+
+@pytest.mark.installs
+@pytest.mark.thorough
+@pytest.mark.timeout(3600)
+def test_the_short_list_passes_after_a_students_install(repository, uv, tmp_path):
+    wine = Wine(tmp_path)
+    wine.install_windows()
+    wine.download_wheels(uv)
+    wine.install_p2pkit(repository)
+    wine.pip_install("pytest-timeout")
+
+    tests = ["@tests/package/short_list.txt", "tests/net/test_network.py"]
+    report = wine.run(wine.python, "-m", "pytest", *tests, cwd=wine.clone)
+
+    print(report)  # noqa: T201
