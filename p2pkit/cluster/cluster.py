@@ -22,6 +22,7 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pkit.cluster import cells, converged_start, installed_rules, nemesis
+from p2pkit.cluster.blocking_calls import warn_of_sleep
 from p2pkit.cluster.calls import Call, CallBatch
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.installed_rules import InstalledRules
@@ -265,6 +266,7 @@ class Cluster:
                 "rename the method"
             )
             warnings.warn(reason, stacklevel=3)
+        warn_of_sleep(protocol_class, is_virtual=carrier == "virtual")
         self._task = task
         self._options = options
         if routers is not None and not getattr(protocol_class, "supports_nat", True):

@@ -1,5 +1,7 @@
 """The foundation: ids, contacts, messages, events, errors, settings and `Context`."""
 
+from typing import TYPE_CHECKING
+
 from p2pkit.core.addresses import (
     Address,
     Contact,
@@ -67,17 +69,82 @@ from p2pkit.core.message import (
 from p2pkit.core.operations import Operation
 from p2pkit.core.recent import Recent
 from p2pkit.core.requests import Requests
+from p2pkit.core.tasks import cancelled_error
+from p2pkit.core.waiting import Lock
+
+if TYPE_CHECKING:
+    from asyncio import CancelledError as CancelledError
 
 __all__ = [
-    "Address", "BothContext", "CaptureError", "ClusterError", "Codec", "Contact",
-    "Context", "ControlLost", "Counters", "CrashWarning", "Crashed", "Delivered",
-    "Dropped", "Edge", "Event", "Finished", "ForbiddenTarget", "FrameTooLarge",
-    "Framing", "Heard", "Hello", "Id", "InvariantViolated", "Joined", "LabError",
-    "LengthPrefix", "Links", "LocalProtocolError", "Message", "MsgpackCodec",
-    "NoSocketLeft", "Node", "NodeState", "Operation", "P2PError", "PeerUnreachable",
-    "Protocol", "ProtocolError", "Recent", "Record", "RemoteProtocolError", "Reply",
-    "Request", "RequestTimeout", "Requests", "Rng", "Settings", "Sighting",
-    "SpawnFailed", "Step", "StreamContext", "Tally", "Tap", "Targets", "Timer",
-    "TransportError", "brief", "format_address", "message_id", "parse_address",
-    "require_payload", "short",
+    "Address",
+    "BothContext",
+    "CaptureError",
+    "ClusterError",
+    "Codec",
+    "Contact",
+    "Context",
+    "ControlLost",
+    "Counters",
+    "CrashWarning",
+    "Crashed",
+    "Delivered",
+    "Dropped",
+    "Edge",
+    "Event",
+    "Finished",
+    "ForbiddenTarget",
+    "FrameTooLarge",
+    "Framing",
+    "Heard",
+    "Hello",
+    "Id",
+    "InvariantViolated",
+    "Joined",
+    "LabError",
+    "LengthPrefix",
+    "Links",
+    "LocalProtocolError",
+    "Lock",
+    "Message",
+    "MsgpackCodec",
+    "NoSocketLeft",
+    "Node",
+    "NodeState",
+    "Operation",
+    "P2PError",
+    "PeerUnreachable",
+    "Protocol",
+    "ProtocolError",
+    "Recent",
+    "Record",
+    "RemoteProtocolError",
+    "Reply",
+    "Request",
+    "RequestTimeout",
+    "Requests",
+    "Rng",
+    "Settings",
+    "Sighting",
+    "SpawnFailed",
+    "Step",
+    "StreamContext",
+    "Tally",
+    "Tap",
+    "Targets",
+    "Timer",
+    "TransportError",
+    "brief",
+    "format_address",
+    "message_id",
+    "parse_address",
+    "require_payload",
+    "short",
 ]  # fmt: skip
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+
+    def __getattr__(name: str) -> type[BaseException]:
+        if name == "CancelledError":  # on first use, since asyncio is slow to import
+            return cancelled_error()
+        reason = f"module {__name__!r} has no attribute {name!r}"
+        raise AttributeError(reason)

@@ -1,18 +1,26 @@
 """What a class needs for ``async def`` methods; `Protocol` derives from it.
 
-``tasks.py`` runs the methods, and ``rpc.py`` matches their requests with replies.
+``tasks.py`` runs the methods, ``rpc.py`` matches their requests with replies, and
+``waiting.py`` has what else they wait for.
 """
 
+import sys
 from collections.abc import Awaitable, Iterable
-from functools import cached_property
+from functools import cached_property, partial
+from inspect import CO_COROUTINE, iscoroutinefunction
+from numbers import Integral, Real
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
-from p2pkit.core import tasks
+from p2pkit.core import waiting
 from p2pkit.core.addresses import Address, Contact
+from p2pkit.core.call_sites import DISCARDED, site_of
 from p2pkit.core.errors import validate
 from p2pkit.core.message import Request
 from p2pkit.core.operations import Operation
 from p2pkit.core.rpc import Rpc
+from p2pkit.core.task_methods import as_task
+from p2pkit.core.tasks import AsyncCall, Tasks
 
 if TYPE_CHECKING:
     from p2pkit.core.context import Context
@@ -29,7 +37,7 @@ DRIVER_HOOKS = (
 SYNCHRONOUS_HOOKS = (*DRIVER_HOOKS, "inspect", "neighbors", "save")
 """Hooks that a driver does not wait for, so they cannot be ``async``."""
 
-_HELPERS = ("ask", "first", "gather", "sleep", "spawn")
+_HELPERS = ("ask", "first", "gather", "quorum", "sleep", "spawn", "timeout", "wait_for")
 
 
 class AsyncMethods:
@@ -51,8 +59,9 @@ class AsyncMethods:
         if cls._uses_asyncio:
             return
         for name, method in list(vars(cls).items()):
-            if tasks.is_coroutine_function(method) and name not in SYNCHRONOUS_HOOKS:
-                setattr(cls, name, tasks.as_task(method))
+            is_async = isinstance(method, FunctionType) and iscoroutinefunction(method)
+            if is_async and name not in SYNCHRONOUS_HOOKS:
+                setattr(cls, name, as_task(method))
 
     def _take_replies(self: Any) -> None:
         """If the codec has a `Request`, pass all messages through `Rpc` first."""
@@ -62,7 +71,7 @@ class AsyncMethods:
 
     def ask(
         self, peer: Address | Contact, request: Request, timeout_s: float = 2.0
-    ) -> Operation[Any]:
+    ) -> AsyncCall[Any]:
         """Send a request once; the result is the `Reply`, or `RequestTimeout`.
 
         The node may ask itself, which takes no message.
@@ -74,42 +83,121 @@ class AsyncMethods:
                 "MsgpackCodec"
             )
             raise TypeError(reason)
-        return self._async_tasks.start(self.__rpc.ask(peer, request, timeout_s))
+        call: AsyncCall[Any] = self.__new_call("ask")
+        self.__rpc.ask(call, peer, request, timeout_s)
+        return call
 
-    def sleep(self, delay_s: float) -> Operation[None]:
+    def sleep(self, delay_s: float) -> AsyncCall[None]:
         """Wait for a number of seconds, while the node goes on with other work."""
         if self._async_tasks.current is None:
+            if sys._getframe(1).f_code.co_flags & CO_COROUTINE:
+                self._async_tasks.refuse_asyncio()
             reason = (
                 "only an async def method can await self.sleep(...); elsewhere, write "
                 "self.ctx.after(seconds, function)"
             )
             raise TypeError(reason)
-        return self._async_tasks.start(tasks.sleep(self, delay_s))
+        call: AsyncCall[None] = self.__new_call("sleep")
+        timer = self.ctx.after(delay_s, partial(call.finish, None))
+        call.on_cancel = lambda _: timer.cancel()
+        return call
 
-    def first(self, calls: Iterable[Awaitable[Any]]) -> Operation[Operation[Any]]:
+    def first(self, calls: Iterable[Awaitable[Any]]) -> AsyncCall[Operation[Any]]:
         """Wait until one of these calls has ended; the result is that call.
 
         Await it for its result or error. The others go on, and may be awaited later.
         """
-        operations = self._async_tasks.operations_of(calls, "first")
+        race: AsyncCall[Operation[Any]] = self.__new_call("first")
+        operations = self.__operations_of(calls, "first")
         validate(operations, "first needs at least one call", operations, ValueError)
-        return self._async_tasks.start(tasks.first(operations))
+        waiting.first(race, operations)
+        return race
 
-    def gather(self, calls: Iterable[Awaitable[T]]) -> Operation[list[T]]:
+    def gather(
+        self,
+        calls: Iterable[Awaitable[Any]] | Awaitable[Any] = (),
+        *more: Awaitable[Any],
+        return_exceptions: bool = False,
+    ) -> AsyncCall[list[Any]]:
         """Wait until all these calls have ended; the result is a list of theirs.
 
-        If any has failed, this fails with the error of the first in the list.
+        It takes a list of calls, or each as an argument. If any has failed, it fails
+        with the error of the first in the list; an exception that is not a `P2PError`
+        ends it at once. With `return_exceptions`, errors take the place of results.
         """
-        operations = self._async_tasks.operations_of(calls, "gather")
-        return self._async_tasks.start(tasks.gather(operations))
+        whole: AsyncCall[list[Any]] = self.__new_call("gather")
+        given: Any = (calls, *more) if more or hasattr(calls, "__await__") else calls
+        operations = self.__operations_of(given, "gather")
+        whole.parent = self._async_tasks.current
+        waiting.Gathering(whole, operations, return_exceptions)
+        return whole
 
-    def spawn(self, call: Awaitable[T]) -> Operation[T]:
-        """Let a call go on in the background; an exception in it crashes the node."""
-        return self._async_tasks.spawn(call)
+    def quorum(self, calls: Iterable[Awaitable[T]], size: int) -> AsyncCall[list[T]]:
+        """Wait until `size` of these calls have succeeded; the result lists theirs.
+
+        The results are in the order of their arrival, and the other calls go on. Once
+        too many have failed with a `P2PError`, it fails with the last of those errors.
+        Any other exception ends it at once.
+        """
+        whole: AsyncCall[list[T]] = self.__new_call("quorum")
+        operations = self.__operations_of(calls, "quorum")
+        is_possible = isinstance(size, Integral) and 0 <= size <= len(operations)
+        wanted = (
+            f"a quorum of {len(operations)} calls needs a size from 0 to that number"
+        )
+        validate(is_possible, wanted, size)
+        whole.parent = self._async_tasks.current
+        waiting.Quorum(whole, operations, size)
+        return whole
+
+    def timeout(self, delay: float | None) -> waiting.Timeout:
+        """Limit the block of an ``async with`` to `delay` seconds; None is no limit.
+
+        When the time is up, the call that the block awaits is canceled, and the block
+        raises `RequestTimeout`, which is a `TimeoutError`.
+        """
+        is_valid = isinstance(delay, Real | None)
+        validate(is_valid, "a timeout is a number of seconds", delay, TypeError)
+        return waiting.Timeout(self._async_tasks, delay)
+
+    def wait_for(self, call: Awaitable[T], timeout: float | None) -> AsyncCall[T]:
+        """Wait for a call; after `timeout` seconds, cancel it and time out."""
+        tasks = self._async_tasks
+        site = tasks.check_site(sys._getframe(1), "wait_for")
+        limit = AsyncMethods.timeout(self, timeout)
+        return tasks.start(
+            waiting.wait_for(limit, tasks.operation_of(call)), None, site
+        )
+
+    def spawn(self, call: Awaitable[T]) -> AsyncCall[T]:
+        """Let a call go on in the background; return it, to cancel or await it later.
+
+        An exception that ends a method crashes the node if nothing can await it. The
+        timeout of a bare `ask` does not.
+        """
+        tasks = self._async_tasks
+        in_task = tasks.current is not None
+        is_kept = in_task and site_of(sys._getframe(1)).use != DISCARDED
+        return tasks.spawn(call, is_kept=is_kept)  # type: ignore[return-value]
+
+    def __new_call(self, verb: str) -> AsyncCall[Any]:
+        """Return the operation of the helper that calls this."""
+        tasks = self._async_tasks
+        call: AsyncCall[Any] = AsyncCall(tasks, verb)
+        call.site = tasks.check_site(sys._getframe(2), verb)
+        return call
+
+    def __operations_of(
+        self, calls: Iterable[Awaitable[T]], verb: str
+    ) -> list[Operation[T]]:
+        if hasattr(calls, "__await__"):
+            reason = f"{verb} takes a list: write self.{verb}([one, another])"
+            raise TypeError(reason)
+        return list(map(self._async_tasks.operation_of, calls))
 
     @cached_property
-    def _async_tasks(self) -> tasks.Tasks:
-        return tasks.Tasks(self)
+    def _async_tasks(self) -> Tasks:
+        return Tasks(self)
 
     def _close_async_tasks(self) -> None:
         """End the node's tasks; drivers call this when it dies or the run is over."""

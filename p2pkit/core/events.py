@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import sysconfig
-import traceback
 from collections import Counter, OrderedDict, defaultdict, deque
 from copy import copy
 from typing import Any, Self
@@ -13,6 +10,7 @@ import msgspec
 
 from p2pkit._aliases import getattr_for
 from p2pkit.core.addresses import Address
+from p2pkit.core.error_reports import format_traceback, message_of, user_line
 
 __getattr__ = getattr_for(__name__)
 
@@ -164,65 +162,12 @@ class Crashed(Event, frozen=True):
     @classmethod
     def of(cls, error: BaseException) -> Self:
         """Return the event for an exception raised by a protocol."""
-        summary = f"{type(error).__name__}: {_error_message(error)}"
-        return cls(summary, _format_traceback(error), _user_line(error))
+        summary = f"{type(error).__name__}: {message_of(error)}"
+        return cls(summary, format_traceback(error), user_line(error))
 
     def sentence(self, node: str) -> str:
         """Return a message that names the node, the exception and the failing line."""
         return f"{node} crashed: {self.error}{self.where and f', {self.where}'}"
-
-
-BASE_ATTRIBUTES = ("ctx", "config", "contacts")
-"""The attributes that the `__init__` of `core.Protocol` sets."""
-
-
-def _error_message(error: BaseException) -> str:
-    """Return an error's message, with a hint if ``super().__init__`` was not called."""
-    if isinstance(error, AttributeError) and error.name in BASE_ATTRIBUTES:
-        name = type(error.obj).__name__
-        if hasattr(error.obj, "receive"):
-            begin = "begin its __init__ with super().__init__(ctx, config)"
-            return f"{name} has no {error.name} yet: {begin}"
-    return str(error)
-
-
-_PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
-_PYTHON_DIRS = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
-LIBRARY_DIRS = tuple(os.path.join(str(x), "") for x in (_PACKAGE_DIR, *_PYTHON_DIRS))
-"""Folders without user code: p2pkit, the standard library and site-packages."""
-
-
-_MAX_FRAMES = 20
-_TASK_FILES = [
-    os.path.join(_PACKAGE_DIR, "core", one) for one in ("rpc.py", "tasks.py")
-]
-
-
-def _format_traceback(error: BaseException) -> str:
-    """Return the last frames, without those that only run ``async`` methods."""
-    report = traceback.TracebackException.from_exception(error, limit=-5 * _MAX_FRAMES)
-    frames = [one for one in report.stack if one.filename not in _TASK_FILES]
-    report.stack[:] = frames[-_MAX_FRAMES:]
-    return "".join(report.format())
-
-
-def _user_line(error: BaseException) -> str:
-    """Return a traceback's last user line, and the last library line below it."""
-    frames = traceback.extract_tb(error.__traceback__)
-    own = [one for one in frames if not one.filename.startswith(LIBRARY_DIRS)]
-    lines = [_format_frame(one, os.path.basename(one.filename)) for one in own[-1:]]
-    # An installed package may be the code under test.
-    for one in reversed(frames[frames.index(own[-1]) :] if own else frames):
-        folder = next((x for x in LIBRARY_DIRS[2:] if one.filename.startswith(x)), "")
-        if folder and not one.filename.startswith(LIBRARY_DIRS[0]):
-            lines.append(_format_frame(one, one.filename.removeprefix(folder)))
-            break
-    return "; raised ".join(lines)
-
-
-def _format_frame(frame: traceback.FrameSummary, file: str) -> str:
-    place = "" if "ipykernel" in frame.filename else f" of {file}"
-    return f"in {frame.name} at line {frame.lineno}{place}: {frame.line}"
 
 
 class Record(msgspec.Struct, frozen=True):

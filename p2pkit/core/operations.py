@@ -80,7 +80,7 @@ class Operation(Generic[T]):
 
     def __await__(self) -> Generator[Self, None, T]:
         if not self.done:
-            yield self  # to `tasks.Task`, which continues once this has ended
+            yield self  # to `tasks.AsyncTask`, which continues once this has ended
         return self.result
 
     def event(self) -> Finished:

@@ -1,12 +1,13 @@
 """Remote procedure calls: `Protocol.ask` sends a `Request`, and awaits its `Reply`.
 
 A request is sent once, so a handler never runs twice for one call. A protocol that
-wants retransmission asks again, or uses `Requests`.
+wants retransmission asks again, or uses `Requests`. There are no error replies: if
+a handler fails with a `P2PError`, its node goes on and the caller times out.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -17,6 +18,8 @@ from p2pkit.core.addresses import Address, Contact, format_address
 from p2pkit.core.driver import LazyRng
 from p2pkit.core.errors import (
     LocalProtocolError,
+    P2PError,
+    PeerUnreachable,
     RemoteProtocolError,
     RequestTimeout,
     brief,
@@ -26,10 +29,18 @@ from p2pkit.core.events import Step
 from p2pkit.core.message import Reply, Request
 from p2pkit.core.operations import Operation
 from p2pkit.core.requests import Requests
-from p2pkit.core.tasks import MAX_STEPS
+from p2pkit.core.tasks import AsyncCall, Canceled
 
 if TYPE_CHECKING:
     from p2pkit.core.context import Protocol
+
+MAX_STEPS = 1000
+"""Maximum requests that the `Finished` event of one call lists."""
+
+MAX_KNOWN_IDS = 256
+"""Maximum peers whose ids a node remembers for the steps that it records."""
+
+_ANY_TID = bytes(4)
 
 
 class Rpc:
@@ -44,19 +55,62 @@ class Rpc:
         self._protocol = protocol
         self._handler = handler
         self._requests = Requests(protocol.ctx, resend_s=inf, timeout_s=inf)
+        self._known_ids: dict[Address, int] = {}
 
-    def receive(self, sender: Address, message: Any) -> None:
-        """Complete the call that a reply belongs to, or run the handler."""
+    def receive(self, sender: Address, message: Any) -> Any:
+        """Complete the call that a reply belongs to, or return the handler's answer."""
         if isinstance(message, Reply):
             self._on_reply(sender, message)
-            return
-        answer = self._answer(sender, message)
-        _when_known(answer, partial(self._send_reply, sender, message))
+            return None
+        # Nothing waits for a request that was sent with `ctx.send`, or not at all.
+        is_call = isinstance(message, Request) and message.tid
+        if not is_call or sender == self._protocol.ctx.me.address:
+            answer = self._answer(sender, message)
+            if isinstance(answer, Operation):
+                answer.then(partial(self._on_answered, None, message))
+            return answer
+        try:
+            answer = self._answer(sender, message)
+        except P2PError as error:
+            self._abandon(message, error)
+            return None
+        if isinstance(answer, Operation):
+            answer.then(partial(self._on_answered, sender, message))
+        else:
+            self._send_reply(sender, message, answer)
+        return answer
 
     def _answer(self, sender: Address, message: Any) -> Any:
         answer = self._handler(sender, message)
         is_later = hasattr(answer, "__await__")
         return self._protocol._async_tasks.operation_of(answer) if is_later else answer
+
+    def _on_answered(
+        self, caller: Address | None, request: Any, answer: Operation[Any]
+    ) -> None:
+        if isinstance(answer.error, P2PError):
+            self._abandon(request, answer.error)
+        elif caller is not None:
+            self._send_reply(caller, request, answer.result)
+
+    def _send_reply(self, to: Address, request: Request, reply: Any) -> None:
+        if reply is None:
+            return
+        _require_reply(request, reply)
+        try:
+            self._protocol.ctx.send(to, replace(reply, tid=request.tid))
+        except LocalProtocolError as error:
+            if type(reply) not in getattr(self._protocol.codec, "types", ()):
+                raise  # a bug in the class, unlike a reply that is too long
+            self._abandon(request, error)
+
+    def _abandon(self, request: Any, error: P2PError) -> None:
+        """Leave a request unanswered; report why, unless it is an ordinary failure."""
+        if isinstance(error, RemoteProtocolError):
+            raise error  # the driver counts it
+        if not isinstance(error, RequestTimeout | PeerUnreachable | Canceled):
+            what = f"its answer to {type(request).__name__}"
+            self._protocol._async_tasks.note_failure(what, error)
 
     def _on_reply(self, sender: Address, reply: Reply) -> None:
         if not reply.tid:
@@ -65,119 +119,133 @@ class Rpc:
         if pending := self._requests.settle(sender, reply.tid):  # or it came too late
             pending.on_reply(reply)
 
-    def _send_reply(self, to: Address, request: Any, reply: Any) -> None:
-        # A request that was sent with `ctx.send` has no caller who waits.
-        if reply is not None and isinstance(request, Request) and request.tid:
-            _require_reply(request, reply)
-            self._protocol.ctx.send(to, replace(reply, tid=request.tid))
-
-    async def ask(
-        self, peer: Address | Contact, request: Request, timeout_s: float
-    ) -> Any:
-        """Return the peer's reply, or raise `RequestTimeout`."""
+    def ask(
+        self,
+        call: AsyncCall[Any],
+        peer: Address | Contact,
+        request: Request,
+        timeout_s: float,
+    ) -> None:
+        """End `call` with the peer's reply, or with `RequestTimeout`."""
         wanted = "ask takes a message whose class derives from Request"
         validate(isinstance(request, Request), wanted, request, TypeError)
         validate(timeout_s > 0, "timeout_s must be above 0", timeout_s, ValueError)
         address = peer.address if isinstance(peer, Contact) else peer
         validate(_is_address(address), "ask takes a peer first", peer, TypeError)
+        time_out = partial(_time_out, call, address, type(request), timeout_s)
         if address == self._protocol.ctx.me.address:
-            reply = await self._ask_self(request, timeout_s)
-        else:
-            reply = await self._ask_peer(peer, address, request, timeout_s)
-        if reply is None:
-            reason = (
-                f"{format_address(address)} did not reply to {type(request).__name__} "
-                f"within {timeout_s:g} s: it is down, a message was lost, or its "
-                "receive did not return a Reply"
-            )
-            raise RequestTimeout(reason)
-        return reply
-
-    async def _ask_self(self, request: Request, timeout_s: float) -> Reply | None:
-        """Run the handler without a message, as a quorum includes its own node."""
-        ctx = self._protocol.ctx
-        outcome: Operation[Any] = Operation("ask")
-        answer = self._protocol._async_tasks.outside(
-            self._answer, ctx.me.address, request
-        )
-
-        def on_answer(reply: Reply | None) -> None:
-            if reply is not None:
-                outcome.finish(reply)
-
-        _when_known(answer, on_answer)
-        if not outcome.done:
-            ctx.after(timeout_s, partial(outcome.finish, None))
-        reply: Reply | None = await outcome
-        if reply is not None:
-            _require_reply(request, reply)
-        return reply
-
-    async def _ask_peer(
-        self,
-        peer: Address | Contact,
-        address: Address,
-        request: Request,
-        timeout_s: float,
-    ) -> Reply | None:
+            self._ask_self(call, request)
+            if not call.done:
+                timer = self._protocol.ctx.after(timeout_s, time_out)
+                Operation.then(call, lambda _: timer.cancel())
+            return
         if self._requests.full:
             reason = (
                 f"{self._requests.limit:,} requests are waiting for their replies: "
                 "await some before you send more"
             )
             raise LocalProtocolError(reason)
-        outcome: Operation[Reply | None] = Operation("ask")
-        self._record_step(peer, outcome)
+        task = call.tasks.current
+        if task is not None and task.path is not None:
+            self._record_step(task.path, peer, call)
+        call.on_cancel = self._withdraw
         self._requests.ask(
             address,
             lambda tid: replace(request, tid=tid),
-            on_reply=outcome.finish,
-            on_failure=partial(outcome.finish, None),
+            call.finish,
+            time_out,
             timeout_s=timeout_s,
         )
-        return await outcome
+
+    def _withdraw(self, call: AsyncCall[Any]) -> None:
+        for pending in list(self._requests):
+            if pending.on_reply == call.finish:
+                self._requests.settle(pending.to, pending.message.tid)
+
+    def _ask_self(self, call: AsyncCall[Any], request: Request) -> None:
+        """Run the handler without a message, as a quorum includes its own node."""
+        protocol = self._protocol
+        protocol.codec.encode(replace(request, tid=_ANY_TID))  # the limits of any other
+        call.parent = call.tasks.current
+
+        def on_answer(reply: Any) -> None:
+            if reply is not None:
+                _require_reply(request, reply)
+                call.finish(reply)
+
+        def on_late_answer(ended: Operation[Any]) -> None:
+            if ended.error is None:
+                on_answer(ended.result)
+            else:
+                call.fail(ended.error)
+
+        try:
+            answer = call.tasks.outside(self._answer, protocol.ctx.me.address, request)
+        except P2PError as error:
+            call.fail(error)
+            return
+        if isinstance(answer, Operation):
+            call.tasks.outside(answer.then, on_late_answer)
+        else:
+            on_answer(answer)
 
     def _record_step(
-        self, peer: Address | Contact, outcome: Operation[Reply | None]
+        self, steps: list[Step], peer: Address | Contact, call: AsyncCall[Any]
     ) -> None:
-        """Add the request to the path of the public call that makes it, if any."""
-        task = self._protocol._async_tasks.current
-        steps = task.steps if task else None
-        if steps is None or len(steps) >= MAX_STEPS:
+        """Add the request to the path of the public call that makes it."""
+        index = len(steps)
+        if index >= MAX_STEPS:
             return
         now = self._protocol.ctx.now
-        peer_id = self._id_of(peer)
-        index = len(steps)
-        referrals = (one.hop + 1 for one in steps if peer_id in one.returned)
-        earlier = (one.hop for one in steps if one.peer == peer_id)
-        hop = next(earlier, None) or next(referrals, 1)
-        steps.append(Step(peer_id, hop, now(), now(), "unanswered"))
+        peer_id = int(peer.id) if isinstance(peer, Contact) else self._id_of(peer)
+        hop = _hop_of(peer_id, steps)
+        asked_s = now()
+        steps.append(Step(peer_id, hop, asked_s, asked_s, "unanswered"))
 
         def on_end(_: object) -> None:
-            reply = outcome.result
-            peers = _addresses_in(astuple(reply)) if reply else ()
-            steps[index] = replace(
-                steps[index],
-                ended_s=now(),
-                outcome="answered" if reply else "failed",
-                returned=tuple(dict.fromkeys(map(self._id_of, peers))),
+            if call.error is None:
+                peers = _addresses_in(astuple(call._result))
+                returned = tuple(dict.fromkeys(map(self._id_of, peers)))
+                steps[index] = Step(peer_id, hop, asked_s, now(), "answered", returned)
+            elif not call.cancelled():
+                steps[index] = Step(peer_id, hop, asked_s, now(), "failed")
+
+        Operation.then(call, on_end)
+
+    def _id_of(self, peer: Address) -> int:
+        known = self._known_ids
+        if peer not in known:
+            if len(known) >= MAX_KNOWN_IDS:
+                known.clear()
+            rng: Any = LazyRng(
+                peer
+            )  # not the node's: recording must not change the run
+            known[peer] = int(
+                self._protocol.choose_id(rng, peer, self._protocol.config)
             )
-
-        outcome.then(on_end)
-
-    def _id_of(self, peer: Address | Contact) -> int:
-        if isinstance(peer, Contact):
-            return int(peer.id)
-        rng: Any = LazyRng(peer)  # not the node's: recording must not change the run
-        return int(self._protocol.choose_id(rng, peer, self._protocol.config))
+        return known[peer]
 
 
-def _when_known(answer: Any, use: Callable[[Any], None]) -> None:
-    """Pass a handler's answer to `use`: now, or when its operation has ended."""
-    if isinstance(answer, Operation):
-        answer.then(lambda ended: use(ended.result))
-    else:
-        use(answer)
+def _time_out(
+    call: AsyncCall[Any], address: Address, request: type, timeout_s: float
+) -> None:
+    reason = (
+        f"{format_address(address)} did not reply to {request.__name__} within "
+        f"{timeout_s:g} s: it is down, a message was lost, or its receive did not "
+        "return a Reply"
+    )
+    call.fail(RequestTimeout(reason))
+
+
+def _hop_of(peer_id: int, steps: list[Step]) -> int:
+    """Return the hop of an earlier request to a peer, or its referrer's plus one."""
+    for one in steps:
+        if one.peer == peer_id:
+            return one.hop
+    for one in steps:
+        if peer_id in one.returned:
+            return one.hop + 1
+    return 1
 
 
 def _require_reply(request: Request, reply: Any) -> None:
@@ -190,13 +258,16 @@ def _require_reply(request: Request, reply: Any) -> None:
 
 
 def _is_address(value: Any) -> bool:
-    return isinstance(value, tuple) and tuple(map(type, value)) == (str, int)
+    is_pair = isinstance(value, tuple) and len(value) == 2
+    return is_pair and type(value[0]) is str and type(value[1]) is int
 
 
-def _addresses_in(values: tuple[Any, ...] | list[Any]) -> Iterator[Address]:
-    """Yield the peers that the fields of a reply name."""
+def _addresses_in(values: tuple[Any, ...] | list[Any]) -> list[Address]:
+    """Return the peers that the fields of a reply name."""
+    found = []
     for value in values:
         if _is_address(value):
-            yield value
-        elif isinstance(value, tuple | list):
-            yield from _addresses_in(value)
+            found.append(value)
+        elif isinstance(value, (tuple, list)):
+            found += _addresses_in(value)
+    return found

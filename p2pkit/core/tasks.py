@@ -1,325 +1,314 @@
 """Tasks: a protocol's ``async def`` methods, run without an event loop.
 
-Calling such a method starts a `Task` and returns an `Operation`. The task runs until it
-awaits an operation that has not ended, and continues when a reply or a timer ends that
-one. All its code therefore runs inside the driver's ordinary calls, which keeps it
-deterministic, and makes it wait while its node is paused.
+Calling such a method starts an `AsyncTask`, which is an `Operation`. The task runs
+until it awaits an operation that has not ended, and continues when a reply or a timer
+ends that one. All its code therefore runs inside the driver's ordinary calls, which
+keeps it deterministic, and makes it wait while its node is paused.
 
-An exception goes to the task that is suspended on the failed one. A `P2PError` may also
-wait for a later ``await``, or go to a caller outside the node. Any other is raised to
-the driver, which crashes the node.
+A call keeps its exception until it is awaited. A caller may leave a `P2PError` unread,
+as when it has its answer from another peer. Any other exception that stays unread is a
+bug, and is raised to the driver, which crashes the node. So is every exception of a
+background task that nothing can wait for.
 """
 
 from __future__ import annotations
 
-import inspect
-import linecache
 import sys
-import traceback
-import weakref
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from functools import partial, wraps
-from itertools import count
-from types import CoroutineType, FunctionType
-from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from functools import partial
+from types import CoroutineType, FrameType
+from typing import Any, NoReturn, Self, TypeVar
 
 from p2pkit.core.addresses import Id
+from p2pkit.core.call_sites import AWAITED, DISCARDED, KEPT, STORED, CallSite, site_of
 from p2pkit.core.driver import monotonic_of
+from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
 from p2pkit.core.errors import P2PError, brief
-from p2pkit.core.events import Step
+from p2pkit.core.events import Dropped, Step
 from p2pkit.core.operations import Operation
-
-if TYPE_CHECKING:
-    from p2pkit.core.async_methods import AsyncMethods
 
 T = TypeVar("T")
 
-MAX_STEPS = 1000
-"""Maximum requests that the `Finished` event of one call lists."""
-
-_USE_AWAIT = "put await before the call, in an async def method"
-_NOT_ASYNCIO = (
-    "a protocol does not run on asyncio: await self.sleep(seconds), self.ask(...), "
-    "self.first(...), self.gather(...) or an Operation, and start a task with "
-    "self.spawn(...)"
-)
-_NO_CANCEL = (
-    "a task cannot be canceled: let it return when an attribute has changed, or use a "
-    "timer, self.ctx.after(seconds, function), which has cancel()"
-)
+MAX_UNREAD_S = 10.0
+"""Time after which an unread exception counts as a bug although its caller still runs;
+five times the default timeout of a request."""
 
 
-class CallSite(NamedTuple):
-    """The line of a protocol that called an ``async`` method."""
+class Canceled(P2PError):
+    """The error of a canceled call, for those who do not ``await`` it."""
 
-    file: str
-    line: int
-    method: str
+    definite = False
 
-    def __str__(self) -> str:
-        source = linecache.getline(self.file, self.line).strip()
-        return f"{self.method} in line {self.line}" + (f": {source}" if source else "")
+
+def cancelled_error() -> type[BaseException]:
+    """Return asyncio's ``CancelledError``; asyncio is slow to import."""
+    from asyncio import CancelledError
+
+    return CancelledError
 
 
 class AsyncCall(Operation[T]):
-    """The operation that a call of an ``async`` method returns.
+    """An operation that can be canceled: a request, a wait, or an `AsyncTask`."""
 
-    Its task holds it weakly until something waits for it. So a call that the caller
-    drops, by forgetting an ``await``, is noticed at once.
-    """
+    site: CallSite | None = None
+    parent: AsyncTask[Any] | None = None  # the task that made the call
+    on_cancel: Callable[[AsyncCall[Any]], object] | None = None
+    is_claimed = False  # whether anything has asked for its result
+    is_awaited = False  # whether a task has; only those can take any exception
 
-    def __init__(self, task: Task, verb: str) -> None:
-        super().__init__(verb)
-        self.task = task
+    def __init__(self, tasks: Tasks, verb: str) -> None:
+        Operation.__init__(self, verb)
+        self.tasks = tasks
 
     @property
     def result(self) -> T:
         """The result; raises the call's error if it failed."""
         if not self.done:
             raise TypeError(self._misuse("has not ended yet"))
-        self.task.claim(self)
-        return super().result
+        self.is_claimed = True
+        if self.error is not None:
+            self.tasks.unread.pop(self, None)
+            raise self.error
+        return self._result  # type: ignore[return-value]
 
     def then(self, call: Callable[[Operation[T]], object]) -> None:
         """Call `call` with this operation once it is done; immediately if it is."""
-        self.task.claim(self)
-        super().then(call)
+        self.is_claimed = True
+        if self.tasks.current is not None:
+            self.is_awaited = True
+        Operation.then(self, call)
 
-    if not TYPE_CHECKING:  # or type checkers would accept any attribute
-
-        def __getattr__(self, name: str) -> Any:
-            if name == "cancel":
-                raise AttributeError(_NO_CANCEL)
-            raise AttributeError(self._misuse(f"has no {name!r}"))
-
-    def __bool__(self) -> bool:
-        # A handler's `if self.is_leader():` would always hold. A task's is reported
-        # with the other calls that it drops.
-        if self.task.parent is None and not self.task.is_claimed:
-            raise TypeError(self._misuse("is neither true nor false"))
+    def cancel(self) -> bool:
+        """Stop waiting, as in asyncio; return False if the call has ended already."""
+        if self.done:
+            return False
+        if self.on_cancel is not None:
+            self.on_cancel(self)
+        self._end_canceled()
         return True
+
+    def cancelled(self) -> bool:
+        """Return whether the call was canceled; the spelling is asyncio's."""
+        return isinstance(self.error, Canceled)
+
+    def throw(self, error: Exception) -> None:
+        """Fail with any exception; one that is not a `P2PError` must be read."""
+        if not self.done and not isinstance(error, P2PError):
+            self.tasks.require_read(self)
+        self.fail(error)  # type: ignore[arg-type]
+
+    def advice(self) -> str:
+        """Return what to write, if this call is mistaken for its result."""
+        if self.is_claimed:
+            return ""
+        place = f" in {self.site}" if self.site else ""
+        return f"it is the call of {self.verb}{place}; {USE_AWAIT}"
+
+    def _end_canceled(self) -> None:
+        self.fail(Canceled(f"{self.verb} was canceled"))
+
+    def _misuse(self, problem: str) -> str:
+        place = f" ({self.site})" if self.site else ""
+        return f"the call of {self.verb} {problem}: {USE_AWAIT}{place}"
+
+    def __await__(self) -> Generator[Self, None, T]:
+        self.is_claimed = self.is_awaited = True
+        if not self.done:
+            if self.tasks.current is None:
+                self.tasks.refuse_asyncio()
+            yield self  # to `AsyncTask`, which continues once this has ended
+        if self.error is None:
+            return self._result  # type: ignore[return-value]
+        if isinstance(self.error, Canceled):
+            raise cancelled_error()
+        return self.result
+
+    def __getitem__(self, _: object) -> NoReturn:  # also for loops and unpacking
+        raise TypeError(self._misuse("is not its result"))
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(self._misuse("is not its result"))
 
-    def _misuse(self, problem: str) -> str:
-        return f"the call of {self.verb} {problem}: {_USE_AWAIT}"
 
-    def __del__(self) -> None:
-        self.task.on_call_dropped()
-
-
-class Task:
+class AsyncTask(AsyncCall[T]):
     """One coroutine, which runs from each ``await`` to the next.
 
-    Its `parent` is the task that called it, which must await it. A background task has
-    none.
+    A task without a `parent` runs in the background, unless it is a public call.
     """
 
-    def __init__(
-        self, tasks: Tasks, coroutine: Coroutine[Any, Any, Any], site: CallSite
-    ) -> None:
+    is_public = False  # whether it ends with a `Finished` event
+    is_spawned = False
+    cancel_requests = 0
+    path: list[Step] | None = None  # the requests of the public call that it is part of
+    _awaited: Operation[Any] | None = None
+    _must_cancel = False
+
+    def __init__(self, tasks: Tasks, coroutine: Coroutine[Any, Any, T]) -> None:
+        Operation.__init__(self, coroutine.__name__)  # type: ignore[attr-defined]
         self.tasks = tasks
         self.coroutine = coroutine
-        self.site = site
-        self.name = site.method
-        self.parent = tasks.current
-        self.is_background = self.parent is None
-        self.is_awaited = False  # whether another task is suspended on it right now
-        self.is_claimed = False  # whether anything has asked for its result
-        self.has_ended = False
-        # The requests of the public call that it is a part of
-        self.steps: list[Step] | None = self.parent.steps if self.parent else None
-        self._report: Operation[Any] | None = None
-        self._call: Callable[[], AsyncCall[Any] | None] = lambda: None
-        self._call_sites: set[CallSite] = set()
-        self._awaited_sites: set[CallSite] = set()
-        self._dropped: dict[CallSite, None] = {}
+        self.parent = parent = tasks.current
+        if parent is not None:
+            self.path = parent.path
 
-    def start(self) -> AsyncCall[Any]:
-        """Run until the first suspension, and return the operation for the caller."""
-        call: AsyncCall[Any] = AsyncCall(self, self.name)
-        self._call = weakref.ref(call)
-        self.tasks.running[self] = None
-        if self.parent is not None:
-            self.parent._call_sites.add(self.site)
-        self.step(is_first=True)
-        return call
-
-    def report_as(self, operation: Operation[Any]) -> None:
-        """Make this a public call, which ends with the `Finished` of `operation`."""
-        self._report = operation
-        self.steps = []
-        self.is_background = False
-
-    def claim(self, call: AsyncCall[Any]) -> None:
-        """Note that something waits for the result."""
-        self.is_claimed = True
-        if not self.has_ended:
-            self._call = lambda: call
-        if self.parent is not None:
-            self.parent._awaited_sites.add(self.site)
-            if call.error is not None:
-                self.parent._excuse_calls()
-
-    def _excuse_calls(self) -> None:
-        """Count all calls so far as awaited, since an exception may skip an await."""
-        self._awaited_sites |= self._call_sites
-
-    def detach(self, call: AsyncCall[Any]) -> None:
-        """Go on in the background; raise the error if the task has failed already."""
-        self.claim(call)
-        self.parent = None
-        self.steps = None
-        self.is_background = True
-        if call.error is not None:
-            raise call.error
-
-    def on_call_dropped(self) -> None:
-        """Note that the caller has let go of this task's operation."""
-        parent = self.parent
-        if parent is not None and self.site not in parent._awaited_sites:
-            parent._dropped[self.site] = None
-
-    def require_awaited(self) -> None:
-        """Raise `TypeError` if this task has forgotten an ``await``.
-
-        A line counts as awaited if any of its calls was, so a loop over a list of
-        requests may stop at the first good reply.
-        """
-        for site in self._dropped:
-            if site not in self._awaited_sites:
-                raise _never_awaited(self.name, site)
-        self._dropped.clear()
+    def cancel(self) -> bool:
+        """Raise ``CancelledError`` where the task waits, as asyncio does."""
+        if self.done:
+            return False
+        self.cancel_requests += 1
+        awaited = self._awaited
+        if isinstance(awaited, AsyncCall) and awaited.cancel():
+            return True  # its end will wake this task
+        self._must_cancel = True
+        if awaited is not None and not awaited.done:
+            forget(awaited, self._wake)  # other tasks may wait for it too
+            self._wake(awaited)
+        return True
 
     def step(self, *, is_first: bool = False) -> None:
         """Run the coroutine until it waits or ends."""
-        if self.tasks.is_closed:
-            self.coroutine.close()
-            return
         try:
-            has_returned, value = self._advance()
+            awaited = self._advance()
+        except StopIteration as stop:
+            result = stop.value
         except Exception as error:  # noqa: BLE001  # `_fail` delivers or raises it
             self._fail(error, is_first=is_first)
             return
-        if self not in self.tasks.running:  # the node was killed during this step
-            self.coroutine.close()
+        except BaseException as error:
+            if "asyncio" not in sys.modules or not isinstance(error, cancelled_error()):
+                raise
+            self._end_canceled()
             return
-        self.require_awaited()
-        if not has_returned:
-            self._suspend(value)
-        elif isinstance(value, AsyncCall) and value.task.parent is self:
-            raise _never_awaited(self.name, value.task.site)
         else:
-            self._finish(value)
+            self._suspend(awaited)
+            return
+        if self.is_public and isinstance(result, Id):  # `put` learns its key on the way
+            self.target = self.target or int(result)
+        if isinstance(result, AsyncCall) and not result.is_claimed:
+            mistake = _never_awaited(self.verb, result.verb, result.site)
+            self._fail(mistake, is_first=is_first)
+        elif self._end(None):
+            self.parent = None
+            self.finish(result)
 
-    def _advance(self) -> tuple[bool, Any]:
-        """Return whether the coroutine returned, and its result or what it awaits."""
-        outer = self.tasks.current
-        self.tasks.current = self
-        # Sockets and Jupyter have a running loop, on which `asyncio.create_task` or
-        # `asyncio.timeout` would act outside the node. Without it, they raise.
-        loop = _swap_running_loop(None)
+    def _advance(self) -> object:
+        """Return what the coroutine awaits next."""
+        tasks = self.tasks
+        outer = tasks.current
+        tasks.current = self
+        loop = _hide_running_loop() if outer is None else None
         try:
-            return False, self.coroutine.send(None)
-        except StopIteration as stop:
-            return True, stop.value
-        except (AttributeError, RuntimeError, TypeError) as error:
-            _add_remedy(error)
-            raise
+            if self._must_cancel:
+                self._must_cancel = False
+                return self.coroutine.throw(cancelled_error()())
+            return self.coroutine.send(None)
         finally:
-            self.tasks.current = outer
-            _swap_running_loop(loop)
+            tasks.current = outer
+            if loop is not None:
+                sys.modules["asyncio"]._set_running_loop(loop)
 
     def _suspend(self, awaited: object) -> None:
-        if not isinstance(awaited, Operation):
-            self.coroutine.throw(TypeError(_NOT_ASYNCIO))  # shows the user's line
-            raise TypeError(_NOT_ASYNCIO)  # even if the coroutine has caught that
-        if isinstance(awaited, AsyncCall):
-            awaited.task.is_awaited = True
-        awaited.then(lambda _: self.tasks.resume(self))
+        if self.tasks.is_closed:  # the node was killed during this step
+            self.coroutine.close()
+        elif not isinstance(awaited, Operation):
+            self.coroutine.throw(TypeError(NOT_ASYNCIO))  # shows the user's line
+            raise TypeError(NOT_ASYNCIO)  # even if the coroutine has caught that
+        elif self._must_cancel:  # it has canceled itself
+            self._wake(awaited)
+        else:
+            self._awaited = awaited
+            awaited.then(self._wake)
 
-    def _finish(self, result: Any) -> None:
-        if self._report is not None:
-            self._report.finish(result)
-            if isinstance(result, Id):  # `put` learns its key on the way
-                self._report.target = self._report.target or int(result)
-        if (call := self._end()) is not None:
-            call.finish(result)
+    def _wake(self, _: object) -> None:
+        self._awaited = None
+        self.tasks.resume(self)
 
     def _fail(self, error: Exception, *, is_first: bool) -> None:
-        if self._report is not None and isinstance(error, P2PError):
-            self._report.fail(error)
-        self._excuse_calls()
-        call = self._end()
-        if not self._has_receiver(error, call, is_first=is_first):
+        is_expected = isinstance(error, P2PError)
+        can_wait = self.parent is not None or self.is_awaited
+        if is_expected and not is_first:  # also a callback, or a caller outside
+            can_wait |= self.is_claimed or (self.is_public and not self.is_spawned)
+        if not self._end(error):
+            return
+        if not can_wait:
             raise error
-        if call is not None:
-            call.fail(error)  # type: ignore[arg-type]  # only a task gets other errors
+        is_stored = self.site is not None and self.site.use == STORED
+        if is_expected and (self.is_spawned or is_stored) and not self.is_claimed:
+            self.tasks.require_read(self)
+        self.throw(error)
 
-    def _has_receiver(
-        self, error: Exception, call: AsyncCall[Any] | None, *, is_first: bool
-    ) -> bool:
-        """Return whether the operation may take an error without it being lost."""
-        if self.is_awaited:
-            return True
-        if not isinstance(error, P2PError):
-            return False
-        if self.parent is not None:  # it awaits the call later, or no longer needs it
-            return not self.parent.has_ended or self.site in self.parent._awaited_sites
-        if call is None or is_first:
-            return False
-        return bool(call._callbacks) or not self.is_background
+    def _end_canceled(self) -> None:
+        error = Canceled(f"{self.verb} was canceled")
+        if self._end(error):
+            self.fail(error)
 
-    def _end(self) -> AsyncCall[Any] | None:
-        """Emit a public call's event; return the operation, unless it was dropped."""
-        call = self._call()
-        self._call = lambda: None
-        self.has_ended = True
-        self.tasks.running.pop(self, None)
-        if self._report is not None and self._report.done:
-            self._report.steps = tuple(self.steps or ())
-            self.tasks.protocol.ctx.emit(self._report.event())
-        return call
+    def _end(self, error: Exception | None) -> bool:
+        """Emit a public call's event; return whether the node still runs."""
+        tasks = self.tasks
+        tasks.running.pop(self, None)
+        if self.is_public and isinstance(error, P2PError | None):
+            self.steps = tuple(self.path or ())
+            self.error = error
+            tasks.protocol.ctx.emit(self.event())
+        return not tasks.is_closed
 
 
 class Tasks:
     """The tasks of one node. `current` is the one whose code is running."""
 
-    def __init__(self, protocol: AsyncMethods) -> None:
+    def __init__(self, protocol: Any) -> None:
         self.protocol = protocol
-        self.current: Task | None = None
-        self.running: dict[Task, None] = {}
+        self.current: AsyncTask[Any] | None = None
+        self.running: dict[AsyncTask[Any], None] = {}
+        self.unread: dict[AsyncCall[Any], None] = {}  # failed calls
         self.is_closed = False
-        self._ready: deque[Task] = deque()
+        self._ready: deque[AsyncTask[Any]] = deque()
         self._is_resuming = False
-        self._numbers = count(1)
+        self._public_calls = 0
+
+    def check_site(self, caller: FrameType, verb: str) -> CallSite:
+        """Return where a call is made; raise `TypeError` if it lacks its ``await``."""
+        site = site_of(caller)
+        if (
+            site.callee != verb and site.use != AWAITED
+        ):  # as in `calls.extend(map(...))`
+            return site._replace(use=KEPT)
+        if site.lacks_await:
+            raise _never_awaited(site.code.co_name, verb, site)
+        return site
 
     def start(
-        self, coroutine: Coroutine[Any, Any, T], target: int | None = None
-    ) -> AsyncCall[T]:
-        """Start a task for the caller of the function that calls this.
+        self,
+        coroutine: Coroutine[Any, Any, T],
+        target: int | None = None,
+        site: CallSite | None = None,
+    ) -> AsyncTask[T]:
+        """Start a task, and run it until it first waits.
 
         `target` is given for a public method: its key, or 0 if it takes none.
         """
-        caller = sys._getframe(2)
-        name: str = coroutine.__name__  # type: ignore[attr-defined]
-        site = CallSite(caller.f_code.co_filename, caller.f_lineno, name)
-        task = Task(self, coroutine, site)
-        if task.parent is not None:
-            try:
-                task.parent.require_awaited()  # or `while True: self.sleep(1)` hangs
-            except TypeError:
-                coroutine.close()
-                raise
-        elif target is not None:
-            now_s = self.protocol.ctx.now()
-            task.report_as(Operation(task.name, target, next(self._numbers), now_s))
+        task = AsyncTask(self, coroutine)
+        task.site = site
+        if site is not None and site.use == DISCARDED:
+            task.parent = None
+        if target is not None and self.current is None:
+            self._public_calls += 1
+            task.is_public = True
+            task.target = target
+            task.number = self._public_calls
+            task.began_s = self.protocol.ctx.now()
+            task.path = []
+        if self.is_closed:
+            coroutine.close()
+            return task
+        self.running[task] = None
         try:
-            return task.start()
+            task.step(is_first=True)
         finally:
-            self._run_ready()
+            if self._ready or self.unread:
+                self._run_ready()
+        return task
 
     def operation_of(self, work: Awaitable[T]) -> Operation[T]:
         """Return an operation as it is, and start a task for a coroutine."""
@@ -333,35 +322,38 @@ class Tasks:
         )
         raise TypeError(reason)
 
-    def operations_of(
-        self, calls: Iterable[Awaitable[T]], method: str
-    ) -> list[Operation[T]]:
-        """Return the operations of the calls that were passed to `method`."""
-        if hasattr(calls, "__await__"):
-            reason = f"{method} takes a list: write self.{method}([one, another])"
-            raise TypeError(reason)
-        return [self.operation_of(call) for call in calls]
+    def spawn(self, work: Awaitable[T], *, is_kept: bool = False) -> Operation[T]:
+        """Return an operation that goes on in the background.
 
-    def spawn(self, work: Awaitable[T]) -> Operation[T]:
-        """Return an operation that goes on in the background."""
+        If the current task keeps it, that may still await its error.
+        """
         operation = self.operation_of(work)
-        if isinstance(operation, AsyncCall):
-            operation.task.detach(operation)
-        else:
+        if not isinstance(operation, AsyncCall):
             operation.then(lambda ended: ended.result)  # raises its error
+        elif isinstance(operation, AsyncTask):
+            operation.is_spawned = True
+            operation.path = None
+            if not is_kept:
+                operation.parent = None
+                if operation.error is not None:
+                    operation.result  # noqa: B018  # raises it
         return operation
 
     def outside(self, handler: Callable[..., T], *args: Any) -> T:
         """Call a handler as the driver would, so that it is not a part of any task."""
-        task, self.current = self.current, None
-        was_resuming, self._is_resuming = self._is_resuming, True
+        task = self.current
+        was_resuming = self._is_resuming
+        self.current = None
+        self._is_resuming = True
         try:
             return handler(*args)
         finally:
             self.current = task
             self._is_resuming = was_resuming
+            if self._ready:
+                self._run_ready()
 
-    def resume(self, task: Task) -> None:
+    def resume(self, task: AsyncTask[Any]) -> None:
         """Continue a task, but never in the middle of another task's code."""
         self._ready.append(task)
         self._run_ready()
@@ -370,19 +362,51 @@ class Tasks:
         if self.current is not None or self._is_resuming:
             return
         self._is_resuming = True
+        ready = self._ready
         try:
-            while self._ready and not self.is_closed:
-                self._ready.popleft().step()
+            while ready and not self.is_closed:
+                ready.popleft().step()
         finally:
             self._is_resuming = False
-            if self._ready:  # a `RemoteProtocolError` ends a step, but not the node
+            if ready:  # a `RemoteProtocolError` ends a step, but not the node
                 self.protocol.ctx.after(0.0, self._run_ready)
+        if self.unread:
+            for call in [x for x in self.unread if x.parent not in self.running]:
+                self._report_unread(call)
+
+    def require_read(self, call: AsyncCall[Any]) -> None:
+        """Report a call's error unless it is read soon, and before its caller ends."""
+        self.unread[call] = None
+        self.protocol.ctx.after(MAX_UNREAD_S, partial(self._report_unread, call))
+
+    def _report_unread(self, call: AsyncCall[Any]) -> None:
+        if call not in self.unread or call.error is None:
+            return
+        del self.unread[call]
+        if not isinstance(call.error, P2PError):
+            raise call.error
+        self.note_failure(f"a background call of {call.verb}", call.error)
+
+    def note_failure(self, what: str, error: P2PError) -> None:
+        """Report, without a crash, an error that has no one to receive it."""
+        failure = f"{what}, which failed with {type(error).__name__}"
+        remedy = "catch that error if it is expected"
+        if place := user_line(error):
+            remedy = f"{remedy}; it was raised {place}"
+        self.protocol.ctx.emit(Dropped(failure, remedy))
+
+    def refuse_asyncio(self) -> NoReturn:
+        """Crash the node, as a task of asyncio awaits one of its operations."""
+        error = TypeError(NOT_ASYNCIO)
+        self.protocol.ctx.after(0.0, partial(_raise, error))  # asyncio would hide it
+        raise error
 
     def close(self) -> None:
         """End all tasks; their ``finally`` blocks run, but reach nothing outside."""
         self.is_closed = True
-        self.protocol.ctx = _EndedContext(self.protocol.ctx)  # type: ignore[assignment]
+        self.protocol.ctx = _EndedContext(self.protocol.ctx)
         self._ready.clear()
+        self.unread.clear()
         for task in list(self.running):
             if not getattr(task.coroutine, "cr_running", False):
                 try:
@@ -401,108 +425,42 @@ class _EndedContext:
         self.now = ctx.now
         self.monotonic = monotonic_of(ctx)
 
+    def after(self, *_: object) -> Self:
+        """Return a timer that never fires."""
+        return self
+
     def __getattr__(self, name: str) -> Callable[..., None]:
         return lambda *_args, **_kwargs: None
 
 
-def as_task(method: Callable[..., Any]) -> Callable[..., Operation[Any]]:
-    """Return a method that starts the ``async`` one, and returns its operation."""
-    is_public = not method.__name__.startswith("_")
-    parameters = list(_signature(method).parameters.values())[1:]
-    keys = [one.name for one in parameters if one.annotation in (Id, "Id")]
-    names = [one.name for one in parameters]
-
-    @wraps(method)
-    def start(self: AsyncMethods, /, *args: Any, **kwargs: Any) -> Operation[Any]:
-        coroutine = method(self, *args, **kwargs)
-        if not is_public:
-            return self._async_tasks.start(coroutine)
-        given = dict(zip(names, args, strict=False)) | kwargs
-        key = given.get(keys[0]) if keys else None
-        return self._async_tasks.start(
-            coroutine, int(key) if isinstance(key, int) else 0
-        )
-
-    start.is_task = True  # type: ignore[attr-defined]
-    return start
+def forget(operation: Operation[Any], call: Callable[..., object]) -> None:
+    """Remove a callback that was passed to an operation's `then`."""
+    operation._callbacks = tuple([one for one in operation._callbacks if one != call])
 
 
-def _signature(method: Callable[..., Any]) -> inspect.Signature:
-    """Return a signature, even if an annotation names a class that is defined later."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
+def _hide_running_loop() -> object:
+    """Unset this thread's running asyncio loop, and return it.
 
-        return inspect.signature(method, annotation_format=Format.FORWARDREF)
-    return inspect.signature(method)
-
-
-def is_coroutine_function(method: object) -> bool:
-    """Return whether a class attribute is a function defined with ``async def``."""
-    return isinstance(method, FunctionType) and inspect.iscoroutinefunction(method)
-
-
-async def first(operations: list[Operation[T]]) -> Operation[T]:
-    """Return the first of these operations that ends."""
-    race: Operation[Operation[T]] = Operation("first")
-    for operation in operations:
-        operation.then(race.finish)
-    winner = await race
-    for operation in operations:
-        # A loop may race against one signal forever. A call keeps the callback, which
-        # shows that its error was expected.
-        if not isinstance(operation, AsyncCall):
-            others = (one for one in operation._callbacks if one != race.finish)
-            operation._callbacks = tuple(others)
-    return winner
-
-
-async def gather(operations: list[Operation[T]]) -> list[T]:
-    """Return the results once all have ended, or raise the first one's error."""
-    for ended in [_ending(operation) for operation in operations]:
-        await ended
-    return [operation.result for operation in operations]
-
-
-def _ending(operation: Operation[Any]) -> Operation[Any]:
-    """Return an operation that succeeds when this one ends in any way."""
-    ended: Operation[Any] = Operation(operation.verb)
-    operation.then(ended.finish)
-    return ended
-
-
-async def sleep(protocol: AsyncMethods, delay_s: float) -> None:
-    """Wait for a timer."""
-    timer: Operation[None] = Operation("sleep")
-    protocol.ctx.after(delay_s, partial(timer.finish, None))
-    await timer
-
-
-def _swap_running_loop(loop: object) -> object:
-    """Set this thread's running asyncio loop, and return the previous one."""
-    # asyncio is slow to import, and no loop runs until it has been.
-    asyncio = sys.modules.get("asyncio")
+    Sockets and Jupyter have one, on which ``asyncio.create_task`` or
+    ``asyncio.timeout`` would act outside the node. Without it, they raise.
+    """
+    asyncio = sys.modules.get("asyncio")  # no loop runs until it has been imported
     if asyncio is None or not hasattr(asyncio, "_set_running_loop"):
         return None
-    previous: object = asyncio._get_running_loop()
-    asyncio._set_running_loop(loop)
-    return previous
+    loop: object = asyncio._get_running_loop()
+    if loop is not None:
+        asyncio._set_running_loop(None)
+    return loop
 
 
-def _never_awaited(caller: str, site: CallSite) -> TypeError:
+def _never_awaited(caller: str, verb: str, site: CallSite | None) -> TypeError:
+    place = f" in {site}" if site else ""
     return TypeError(
-        f"{caller} never awaits its call of {site}. Put await before the call, or pass "
-        "it to self.spawn(...) to run it in the background"
+        f"{caller} never awaits its call of {verb}{place}. Put await before the call, "
+        "in an async def method, or pass it to self.spawn(...) to run it in the "
+        "background"
     )
 
 
-def _add_remedy(error: Exception) -> None:
-    """Say what to write, if an error comes from a missing ``await`` or from asyncio."""
-    *_, (innermost, _) = traceback.walk_tb(error.__traceback__)
-    if innermost.f_globals.get("__name__", "").startswith("asyncio."):
-        remedy = _NOT_ASYNCIO
-    elif AsyncCall.__name__ in str(error):
-        remedy = _USE_AWAIT
-    else:
-        return
-    if remedy not in str(error):  # it may pass through several tasks
-        error.args = (f"{error}; {remedy}",)
+def _raise(error: BaseException) -> NoReturn:
+    raise error

@@ -114,6 +114,7 @@ class NetContext:
     """The part of `Context` that UDP and TCP share."""
 
     __slots__ = ("_encode", "_network", "_node", "_sent", "me", "rng")
+    runs_on_asyncio = True
 
     def __init__(self, node: NetNode, codec: Codec) -> None:
         self.me = node.me

@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import sys
-import warnings
 from contextlib import closing
 
 import pytest
@@ -12,102 +11,25 @@ from p2pkit import Cluster
 from p2pkit.core import (
     ClusterError,
     Crashed,
-    CrashWarning,
-    Event,
     Finished,
     Id,
     LocalProtocolError,
-    Message,
-    MsgpackCodec,
     Operation,
-    Protocol,
     RemoteProtocolError,
-    Reply,
-    Request,
     RequestTimeout,
 )
 from p2pkit.core.context import public_methods
-from p2pkit.faults import Constant, Link
-
-BIG_KEY = Id(2**159 + 5)
-
-
-class Get(Request, frozen=True):
-    key: Id = BIG_KEY
-    via: tuple[str, int] | None = None
-
-
-class Value(Reply, frozen=True):
-    key: Id
-    holder: tuple[str, int]
-
-
-class Note(Message, frozen=True):
-    pass
-
-
-class Ticked(Event, frozen=True):
-    pass
-
-
-class Base(Protocol):
-    codec = MsgpackCodec(Get, Value, Note)
-    handled = 0
-
-    def receive(self, sender, message):
-        self.handled += 1
-        if isinstance(message, Get) and message.via:
-            return self._forward(message)
-        if isinstance(message, Get):
-            return Value(message.key, self.ctx.me.address)
-        return None
-
-    async def _forward(self, request):
-        return await self.ask(request.via, Get(request.key))
-
-    async def get(self, key: Id):
-        reply = await self.ask(self.contacts[0], Get(key))
-        return reply.key
-
-    async def _tick_forever(self):
-        try:
-            while True:
-                await self.sleep(1)
-                self.ctx.emit(Ticked())
-        finally:
-            self.ctx.emit(Ticked())
-            self.ctx.send(self.contacts[0], Note())
-
-    def tick(self):
-        self.spawn(self._tick_forever())
-
-
-def started(protocol=Base, nodes=3, **options):
-    link = Link(latency=Constant(0.1))
-    cluster = Cluster(protocol, nodes, carrier="virtual", seed=1, link=link, **options)
-    return cluster.wait_ready()
-
-
-def with_method(method):
-    return type("Subject", (Base,), {"run": method})
-
-
-def result_of(method, dead=()):
-    with started(with_method(method), 4) as cluster:
-        cluster.kill(dead)
-        began_s = cluster.now()
-        return cluster[0].run(), pytest.approx(cluster.now() - began_s, abs=0.06)
-
-
-def crash_of(method):
-    """Return the event of the crash that calling the method leads to."""
-    with started(with_method(method)) as cluster, warnings.catch_warnings():
-        warnings.simplefilter("ignore", CrashWarning)
-        cluster.kill(2)
-        cluster.call_many([(0, "run", ())], return_errors=True)
-        cluster.advance(10)
-        [record] = cluster.trace.of(Crashed)
-        return record.event
+from tests.core.async_nodes import (
+    BIG_KEY,
+    Base,
+    Get,
+    Note,
+    Ticked,
+    crash_of,
+    result_of,
+    started,
+    with_method,
+)
 
 
 def test_a_call_waits_for_its_reply_and_appears_in_trace_and_history():
@@ -341,10 +263,6 @@ def test_a_bug_crashes_the_node_and_the_traceback_has_each_of_its_lines():
     assert "core/tasks.py" not in crash.traceback
 
 
-def in_the_background(self):
-    self.spawn(self.ask(self.contacts[1], Get()))
-
-
 def kept_but_never_read(self):
     self._kept = self._forward(Get(via=self.contacts[1]))
 
@@ -357,13 +275,17 @@ async def from_a_task(self):
     self.spawn(self._forward(Get(via=self.contacts[1])))
 
 
-async def kept_by_a_task(self):
-    self._kept = self._forward(Get(via=self.contacts[1]))
+async def from_a_helper(self):
+    def begin():
+        self._forward(Get(via=self.contacts[1]))
+
+    begin()
+    await self.sleep(60)
 
 
 @pytest.mark.parametrize(
     "method",
-    [in_the_background, kept_but_never_read, from_a_timer, from_a_task, kept_by_a_task],
+    [kept_but_never_read, from_a_timer, from_a_task, from_a_helper],
 )
 def test_a_timeout_that_nothing_waits_for_crashes_the_node(method):
     assert crash_of(method).error.startswith("RequestTimeout")
@@ -399,6 +321,12 @@ async def returns_a_call(self):
     return self.get(Id(1))
 
 
+async def only_compares_a_call(self):
+    key = self.get(Id(1))
+    if key is None:
+        await self.sleep(1)
+
+
 async def loops_without_waiting(self):
     while True:
         self.sleep(1)
@@ -417,6 +345,7 @@ async def forgets_in_an_endless_loop(self):
         branches_on_a_call,
         drops_an_outer_call,
         returns_a_call,
+        only_compares_a_call,
         loops_without_waiting,
         forgets_in_an_endless_loop,
     ],
@@ -457,8 +386,8 @@ async def asks_with_a_plain_message(self):
     await self.ask(self.contacts[0], Note())
 
 
-async def gathers_one_call(self):
-    await self.gather(self.sleep(1))
+async def races_one_call(self):
+    await self.first(self.sleep(1))
 
 
 async def spawns_a_method(self):
@@ -473,8 +402,14 @@ def reads_the_result_without_async(self):
     return self.get(Id(1)).result
 
 
-def cancels_a_task(self):
-    self.spawn(self._tick_forever()).cancel()
+async def contends_for_an_asyncio_lock(self):
+    lock = asyncio.Lock()
+    await lock.acquire()
+    await lock.acquire()
+
+
+def starts_an_asyncio_task_without_async(self):
+    self.task = asyncio.create_task(self._tick_forever())
 
 
 @pytest.mark.parametrize(
@@ -487,11 +422,12 @@ def cancels_a_task(self):
         (yields_to_asyncio, "await self.sleep(seconds)"),
         (sleeps_without_async, "only an async def method"),
         (asks_with_a_plain_message, "derives from Request"),
-        (gathers_one_call, "takes a list"),
+        (races_one_call, "takes a list"),
         (spawns_a_method, "with parentheses"),
-        (branches_without_async, "put await before the call"),
+        (branches_without_async, "Put await before the call"),
         (reads_the_result_without_async, "put await before the call"),
-        (cancels_a_task, "cannot be canceled"),
+        (contends_for_an_asyncio_lock, "p2pkit.core.Lock"),
+        (starts_an_asyncio_task_without_async, "self.spawn(...)"),
     ],
 )
 def test_a_mistake_says_what_to_write_and_where(method, remedy):

@@ -15,7 +15,8 @@ from functools import lru_cache, wraps
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from p2pkit.cluster.run import ClusterRun
-from p2pkit.core import ClusterError
+from p2pkit.core import ClusterError, P2PError
+from p2pkit.core.error_reports import fold_traceback
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -188,7 +189,13 @@ def record_calls(function: F) -> F:
         __tracebackhide__ = True
         attributes = vars(first)
         if "journal" in attributes:
-            return first.journal.record(first.run, None, wrapper, first, args, kwargs)
+            try:
+                return first.journal.record(
+                    first.run, None, wrapper, first, args, kwargs
+                )
+            except P2PError as error:
+                fold_traceback(error)
+                raise
         if "_origin" not in attributes:
             return function(first, *args, **kwargs)
         journal, run, owner = first._origin

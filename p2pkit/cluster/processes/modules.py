@@ -25,10 +25,11 @@ from functools import cache, lru_cache
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
-from types import CodeType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.core.task_methods import nested_code
 
 
 class Source(NamedTuple):
@@ -120,14 +121,6 @@ def is_stale(name: str) -> bool:
         for _, _, value in _attributes(name)
         if isinstance(value, FunctionType)
     )
-
-
-def nested_code(code: CodeType) -> Iterator[CodeType]:
-    """Yield a code object and those of all functions and classes inside it."""
-    yield code
-    for one in code.co_consts:
-        if isinstance(one, CodeType):
-            yield from nested_code(one)
 
 
 @cache

@@ -29,6 +29,7 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 from p2pkit.cluster.processes import classes, modules
 from p2pkit.cluster.processes.modules import ModulePolicy, Source
 from p2pkit.core._inspect import aliased, get_annotations, substituted
+from p2pkit.core.task_methods import nested_code
 from p2pkit.observe.values import pickled, struct_reducer
 from p2pkit.protocols.registry import package_of
 
@@ -286,7 +287,7 @@ def global_generator(value: Any) -> str:
 
 def names_in(function: FunctionType) -> set[str]:
     """Return the global and attribute names that a function uses, at any depth."""
-    codes = modules.nested_code(function.__code__)
+    codes = nested_code(function.__code__)
     return {name for one in codes for name in one.co_names}
 
 

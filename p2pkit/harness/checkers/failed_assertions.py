@@ -15,7 +15,7 @@ from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Record
-from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.harness.support.node_state import stable_text, truncate
 
 MAX_VALUES = 12

@@ -11,7 +11,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from p2pkit.core import Record
-from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.trace import kept
 from p2pkit.harness.support.node_state import IGNORED_PACKAGES, data_attributes
 from p2pkit.observe.verdict import Verdict

@@ -41,7 +41,10 @@ import msgspec
 from p2pkit.core import Contact, Id, MsgpackCodec
 from p2pkit.observe.values import ATOMIC_TYPES, copied, frozen
 
-IGNORED_ATTRIBUTES = {"p2pkit.harness.faults.disk": ("_syncs",)}
+IGNORED_ATTRIBUTES = {
+    "p2pkit.harness.faults.disk": ("_syncs",),
+    "p2pkit.core.rpc": ("_known_ids",),
+}
 """Attributes that no handler depends on, by the module of their class."""
 
 CONSTANT_TYPES = (

@@ -132,7 +132,7 @@ class Timeline:
     @cached_property
     def hops(self) -> list[Hop]:
         """The messages that were sent or received in the part that is shown."""
-        explained = {x for fault in FAULTS.values() for x in fault.loss_reasons}
+        explained = _explained_losses()
         late_s = self.latency_s + 1e-6
         if self.played.case.usual_s is None:
             late_s = LATE_FACTOR * max(self.latency_s, 1e-3)
@@ -371,6 +371,11 @@ def _items(value: Any) -> dict[Any, str]:
 
 def _is_float(value: Value | None) -> bool:
     return isinstance(value, str) and "." in value and value.replace(".", "").isdigit()
+
+
+def _explained_losses() -> set[str]:
+    """Return the reasons of the losses that a fault in the timeline accounts for."""
+    return {reason for fault in FAULTS.values() for reason in fault.loss_reasons}
 
 
 def _latency_s(flight: MessageTransit) -> float | None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from p2pkit.core import (
     LabError,
 )
+from p2pkit.core.error_reports import message_of
 
 PACKAGE_DIR = Path(__file__).parents[2]
 MAX_FRAMES = 6
@@ -45,7 +46,7 @@ def named(error: BaseException) -> str:
     "KeyError: 'n07'"
     """
     name = type(error).__name__
-    text = cut(str(error))
+    text = cut(message_of(error))
     return f"{name}: {text}" if text else name
 
 

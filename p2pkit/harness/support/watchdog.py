@@ -16,7 +16,7 @@ from types import FrameType
 from typing import Any
 
 from p2pkit.core import LabError, Node, Protocol
-from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.core.error_reports import LIBRARY_DIRS
 
 TICK_S = 0.25
 """Time between two samples."""

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
-from p2pkit.core.events import LIBRARY_DIRS
+from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.harness.support.validation import require
 from p2pkit.harness.sweeps.cells import Cell, Rows
 from p2pkit.harness.sweeps.fingerprint import fingerprint

@@ -21,8 +21,8 @@ import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from p2pkit.core import Context, LocalProtocolError, Operation, P2PError, StreamContext
+from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.errors import close_on_error
-from p2pkit.core.events import LIBRARY_DIRS
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, values
 from p2pkit.systems.boinc.protocol.database import Row, Unit
 

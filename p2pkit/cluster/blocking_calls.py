@@ -1,0 +1,60 @@
+"""Warns of ``time.sleep`` in a protocol, during which no message moves."""
+
+import dis
+import logging
+import warnings
+from collections.abc import Iterator
+from functools import lru_cache
+from inspect import iscoroutinefunction
+from itertools import pairwise
+from time import sleep
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.core.task_methods import nested_code, own_functions
+
+
+def warn_of_sleep(kind: type[Any], *, is_virtual: bool) -> None:
+    """Warn of each ``time.sleep`` in an ``async`` method of the user's class.
+
+    A plain method may sleep on purpose, to imitate slow work. That is only logged, and
+    only in virtual time, where it has no effect.
+    """
+    for function, line in _sleeps_of(kind):
+        reason = (
+            f"{function.__qualname__} calls time.sleep in line {line}, and no message "
+            "or timer arrives meanwhile: write await self.sleep(seconds), in an async "
+            "def method"
+        )
+        if iscoroutinefunction(function):
+            file = function.__code__.co_filename
+            warnings.warn_explicit(reason, UserWarning, file, line)
+        elif is_virtual:
+            _log_once(kind, reason)
+
+
+@lru_cache(maxsize=64)
+def _log_once(kind: type[Any], reason: str) -> None:
+    logging.getLogger("p2pkit").warning(reason)
+
+
+@lru_cache(maxsize=64)  # a trial creates a cluster for every seed
+def _sleeps_of(kind: type[Any]) -> list[tuple[FunctionType, int]]:
+    return [
+        (function, line)
+        for function in own_functions(kind)
+        if not function.__code__.co_filename.startswith(LIBRARY_DIRS)
+        for code in nested_code(function.__code__)
+        for line in _lines_with_sleep(code, function.__globals__)
+    ]
+
+
+def _lines_with_sleep(code: CodeType, scope: dict[str, Any]) -> Iterator[int]:
+    imported = {"time"} & {*code.co_names} & {*code.co_varnames}
+    for step, following in pairwise(dis.get_instructions(code)):
+        value = scope.get(step.argval) if step.opname == "LOAD_GLOBAL" else None
+        is_time = isinstance(value, ModuleType) and value.__name__ == "time"
+        is_time |= step.opname.startswith("LOAD_FAST") and step.argval in imported
+        if value is sleep or (is_time and following.argval == "sleep"):
+            yield (step.positions and step.positions.lineno) or code.co_firstlineno

@@ -1,0 +1,110 @@
+"""What a line of a protocol does with the result of a call, read from its bytecode.
+
+Calling an ``async`` method starts it, so Python cannot warn of a forgotten ``await``.
+A use is recognized only where the bytecode leaves no doubt; any other is `KEPT`.
+"""
+
+import dis
+import linecache
+from inspect import CO_COROUTINE
+from types import CodeType, FrameType
+from typing import NamedTuple
+
+AWAITED = "awaited"
+DISCARDED = "discarded"
+TESTED = "tested"  # only for its truth, or against a constant
+RETURNED = "returned"
+STORED = "stored"  # in an attribute
+KEPT = "kept"
+
+MAX_SITES = 4096
+"""Maximum number of call sites that are remembered."""
+
+_USES = {"GET_AWAITABLE": AWAITED, "POP_TOP": DISCARDED, "RETURN_VALUE": RETURNED}
+_TESTS = ("POP_JUMP", "TO_BOOL", "UNARY_NOT")
+_CONSTANTS = ("LOAD_CONST", "LOAD_SMALL_INT", "LOAD_COMMON_CONSTANT")
+_COMPARISONS = ("IS_OP", "COMPARE_OP")
+_ATTRIBUTES = ("LOAD_METHOD", "LOAD_ATTR", "LOAD_SUPER_ATTR")
+
+
+class CallSite(NamedTuple):
+    """One call in a function; `callee` is the method that it names, if any."""
+
+    code: CodeType
+    line: int
+    callee: str
+    use: str
+    lacks_await: bool  # if the callee is an ``async`` method
+
+    def __str__(self) -> str:
+        source = linecache.getline(self.code.co_filename, self.line).strip()
+        return f"line {self.line}: {source}" if source else f"line {self.line}"
+
+
+_SITES: dict[tuple[int, int], CallSite] = {}  # by code's id, which is quick to hash
+
+
+def site_of(frame: FrameType) -> CallSite:
+    """Return the call that a frame is making."""
+    key = id(frame.f_code), frame.f_lasti
+    site = _SITES.get(key)
+    if site is None:
+        if len(_SITES) >= MAX_SITES:
+            _SITES.clear()
+        site = _SITES[key] = _read_site(frame)
+    return site
+
+
+def _read_site(frame: FrameType) -> CallSite:
+    code = frame.f_code
+    steps = [x for x in dis.get_instructions(code) if x.opname != "EXTENDED_ARG"]
+    after = sum(one.offset <= frame.f_lasti for one in steps)
+    use = _use_of_value(steps, after)
+    # A handler may start a method and go on; an async method says so with `spawn`.
+    is_async = bool(code.co_flags & CO_COROUTINE)
+    lacks_await = use == TESTED or (is_async and use in (DISCARDED, RETURNED))
+    return CallSite(code, frame.f_lineno, _callee(steps[:after]), use, lacks_await)
+
+
+def _callee(steps: list[dis.Instruction]) -> str:
+    """Return the method that the last instruction calls: ``b`` for ``a.b(c.d)``."""
+    *before, call = steps
+    for one in reversed(before):
+        if one.opname in _ATTRIBUTES and _start(one) == _start(call):
+            return str(one.argval)
+    return ""
+
+
+def _start(step: dis.Instruction) -> object:
+    return step.positions and (step.positions.lineno, step.positions.col_offset)
+
+
+def _use_of_value(steps: list[dis.Instruction], at: int) -> str:
+    """Return what the instructions from `at` on do with the value on the stack."""
+    if at == len(steps):
+        return KEPT
+    if _is_test(steps, at):
+        return TESTED
+    if steps[at].opname == "STORE_FAST":
+        return _use_of_variable(steps, steps[at].argval)
+    if [one.opname for one in steps[at + 1 : at + 2]] == ["STORE_ATTR"]:
+        return STORED
+    return _USES.get(steps[at].opname, KEPT)
+
+
+def _use_of_variable(steps: list[dis.Instruction], name: str) -> str:
+    use = DISCARDED
+    for at, one in enumerate(steps):
+        if "FAST" not in one.opname or one.opname == "STORE_FAST":
+            continue
+        if one.argval == name and _is_test(steps, at + 1):
+            use = TESTED
+        elif one.argval == name or (type(one.argval) is tuple and name in one.argval):
+            return KEPT
+    return use
+
+
+def _is_test(steps: list[dis.Instruction], at: int) -> bool:
+    if steps[at].opname in _CONSTANTS:
+        return steps[at + 1].opname in _COMPARISONS
+    return steps[at].opname.startswith(_TESTS)

@@ -1,0 +1,108 @@
+"""How an exception in a protocol is shown: its message, its line and its traceback."""
+
+import os
+import re
+import sysconfig
+import traceback
+from types import TracebackType
+
+_PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
+_PYTHON_DIRS = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
+LIBRARY_DIRS = tuple(os.path.join(str(x), "") for x in (_PACKAGE_DIR, *_PYTHON_DIRS))
+"""Folders without user code: p2pkit, the standard library and site-packages."""
+
+_MACHINERY = (
+    *(os.path.join(_PACKAGE_DIR, x, "") for x in ("cluster", "core", "net", "sim")),
+    os.path.join(_PYTHON_DIRS[0], "concurrent", ""),
+)
+"""Folders of the code that runs a protocol, whose frames a traceback leaves out."""
+
+MAX_FRAMES = 20
+
+BASE_ATTRIBUTES = ("ctx", "config", "contacts")
+"""The attributes that the `__init__` of `core.Protocol` sets."""
+
+USE_AWAIT = "put await before the call, in an async def method"
+NOT_ASYNCIO = (
+    "a protocol does not run on asyncio: await self.sleep(seconds), self.ask(...) or "
+    "self.gather(...), start a task with self.spawn(...), and use "
+    "self.timeout(seconds) and p2pkit.core.Lock"
+)
+_CALL_CLASS = re.compile(r"\bAsync(Call|Task)\b")
+
+
+def message_of(error: BaseException) -> str:
+    """Return an error's message, and what to write instead where that is certain."""
+    advice = _advice_for(error)
+    return f"{error}; {advice}" if advice and advice not in str(error) else str(error)
+
+
+def _advice_for(error: BaseException) -> str:
+    if _comes_from_asyncio(error):
+        return NOT_ASYNCIO
+    if isinstance(error, AttributeError):
+        owner = error.obj
+        if _CALL_CLASS.fullmatch(type(owner).__name__):
+            return owner.advice()  # type: ignore[attr-defined,no-any-return]
+        if error.name in BASE_ATTRIBUTES and hasattr(owner, "receive"):
+            return "begin its __init__ with super().__init__(ctx, config)"
+    if isinstance(error, TypeError) and _CALL_CLASS.search(str(error)):
+        return USE_AWAIT
+    return ""
+
+
+def _comes_from_asyncio(error: BaseException) -> bool:
+    """Return whether asyncio has refused to work inside a protocol."""
+    if not isinstance(error, AttributeError | RuntimeError | TypeError):
+        return False
+    if str(error) == "no running event loop":
+        return True
+    frames = traceback.walk_tb(error.__traceback__)
+    modules = [frame.f_globals.get("__name__", "") for frame, _ in frames]
+    if not modules or not modules[-1].startswith("asyncio."):
+        return False
+    return "p2pkit.core.tasks" in modules or bool(_CALL_CLASS.search(str(error)))
+
+
+def format_traceback(error: BaseException) -> str:
+    """Return the last frames of protocols' code, also for the errors before it."""
+    report = traceback.TracebackException.from_exception(error, limit=-10 * MAX_FRAMES)
+    part: traceback.TracebackException | None = report
+    while part is not None:
+        frames = [one for one in part.stack if not one.filename.startswith(_MACHINERY)]
+        part.stack[:] = (frames or part.stack)[-MAX_FRAMES:]  # else the bug is ours
+        part = part.__cause__ or part.__context__
+    return "".join(report.format())
+
+
+def fold_traceback(error: BaseException) -> None:
+    """Remove the frames of the machinery from an error that was raised on purpose."""
+    kept = []
+    entry = error.__traceback__
+    while entry is not None:
+        if not entry.tb_frame.f_code.co_filename.startswith(_MACHINERY):
+            kept.append(entry)
+        entry = entry.tb_next
+    folded = None
+    for one in reversed(kept):
+        folded = TracebackType(folded, one.tb_frame, one.tb_lasti, one.tb_lineno)
+    error.__traceback__ = folded
+
+
+def user_line(error: BaseException) -> str:
+    """Return a traceback's last user line, and the last library line below it."""
+    frames = traceback.extract_tb(error.__traceback__)
+    own = [one for one in frames if not one.filename.startswith(LIBRARY_DIRS)]
+    lines = [_format_frame(one, os.path.basename(one.filename)) for one in own[-1:]]
+    # An installed package may be the code under test.
+    for one in reversed(frames[frames.index(own[-1]) :] if own else frames):
+        folder = next((x for x in LIBRARY_DIRS[2:] if one.filename.startswith(x)), "")
+        if folder and not one.filename.startswith(LIBRARY_DIRS[0]):
+            lines.append(_format_frame(one, one.filename.removeprefix(folder)))
+            break
+    return "; raised ".join(lines)
+
+
+def _format_frame(frame: traceback.FrameSummary, file: str) -> str:
+    place = "" if "ipykernel" in frame.filename else f" of {file}"
+    return f"in {frame.name} at line {frame.lineno}{place}: {frame.line}"

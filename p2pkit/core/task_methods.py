@@ -1,0 +1,106 @@
+"""Turns an ``async def`` method into one that starts a task."""
+
+import inspect
+import sys
+from collections.abc import Callable, Iterator
+from functools import lru_cache, wraps
+from types import CodeType, FunctionType
+from typing import Any
+
+from p2pkit.core.addresses import Id
+from p2pkit.core.call_sites import AWAITED, DISCARDED, CallSite
+from p2pkit.core.error_reports import LIBRARY_DIRS
+
+_HAND_OVERS = frozenset({"create_task", "ensure_future", "run_coroutine_threadsafe"})
+"""The functions with which a program gives a coroutine to asyncio."""
+
+
+def as_task(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Return a method that starts the ``async`` one, and returns its task."""
+
+    # It reads the method from its own attributes, since IPython's autoreload updates
+    # those of a function, but not its closure.
+    @wraps(method)
+    def start(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+        tasks = self._async_tasks
+        site = tasks.check_site(sys._getframe(1), wrapper.__name__)
+        coroutine = wrapper.__wrapped__(self, *args, **kwargs)
+        if tasks.current is not None:
+            return tasks.start(coroutine, None, site)
+        if getattr(self.ctx, "runs_on_asyncio", False) and _is_for_asyncio(self, site):
+            return coroutine
+        return tasks.start(coroutine, wrapper.target_of(args, kwargs), site)
+
+    wrapper: Any = start
+    wrapper.is_task = True
+    wrapper.target_of = _target_reader(method)
+    return start
+
+
+def _target_reader(method: Callable[..., Any]) -> Callable[[Any, Any], int | None]:
+    """Return a function of the arguments: a public call's key or 0, and else None."""
+    if method.__name__.startswith("_"):
+        return lambda _args, _kwargs: None
+    parameters = list(_signature(method).parameters.values())[1:]
+    keys = [one.name for one in parameters if one.annotation in (Id, "Id")]
+    names = [one.name for one in parameters]
+
+    def target_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> int:
+        given = dict(zip(names, args, strict=False)) | kwargs
+        key = given.get(keys[0]) if keys else None
+        return int(key) if isinstance(key, int) else 0
+
+    return target_of
+
+
+def _signature(method: Callable[..., Any]) -> inspect.Signature:
+    """Return a signature, even if an annotation names a class that is defined later."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(method, annotation_format=Format.FORWARDREF)
+    return inspect.signature(method)
+
+
+def _is_for_asyncio(protocol: object, site: CallSite) -> bool:
+    """Return whether a call outside any task is for asyncio, and must not be started.
+
+    It is if asyncio code awaits it, or if the program starts tasks of asyncio.
+    """
+    if site.use == DISCARDED or site.code.co_filename.startswith(LIBRARY_DIRS[0]):
+        return False
+    if site.use == AWAITED or not _HAND_OVERS.isdisjoint(site.code.co_names):
+        return True
+    kind: type = type(protocol)
+    return _starts_asyncio_tasks(kind)
+
+
+@lru_cache(maxsize=64)
+def _starts_asyncio_tasks(kind: type) -> bool:
+    for function in own_functions(kind):
+        named = (function.__globals__.get(x) for x in function.__code__.co_names)
+        helpers = [one for one in named if isinstance(one, FunctionType)]
+        for one in (function, *helpers):
+            if any(_HAND_OVERS & {*x.co_names} for x in nested_code(one.__code__)):
+                return True
+    return False
+
+
+def own_functions(kind: type) -> Iterator[FunctionType]:
+    """Yield the methods of a class that p2pkit does not define, as they are written."""
+    for base in kind.__mro__:
+        for member in vars(base).values():
+            if isinstance(member, FunctionType):
+                function = inspect.unwrap(member)
+                if not isinstance(function, FunctionType):
+                    continue
+                if not function.__code__.co_filename.startswith(LIBRARY_DIRS[0]):
+                    yield function
+
+
+def nested_code(code: CodeType) -> Iterator[CodeType]:
+    """Yield a code object, and those of the functions inside it."""
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from nested_code(constant)

@@ -1,0 +1,299 @@
+"""An error in an ``async`` method is reported as itself, to the one who asked."""
+
+import asyncio
+import logging
+import time
+import traceback
+from contextlib import suppress
+from time import sleep
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import (
+    ClusterError,
+    Crashed,
+    CrashWarning,
+    Dropped,
+    Id,
+    LocalProtocolError,
+    MsgpackCodec,
+    Operation,
+    P2PError,
+    RequestTimeout,
+)
+from tests.core.async_nodes import (
+    BIG_KEY,
+    Base,
+    Get,
+    Value,
+    crash_of,
+    result_of,
+    started,
+    with_method,
+)
+
+
+def notices_of(cluster):
+    return [f"{x.event.what}; {x.event.remedy}" for x in cluster.trace.of(Dropped)]
+
+
+def test_a_typo_in_an_awaited_method_is_named_without_advice():
+    class Typo(Base):
+        async def _fetch(self):
+            reply = await self.ask(self.contacts[0], Get())
+            return reply.kye
+
+        async def run(self):
+            return await self._fetch()
+
+    with started(Typo) as cluster, pytest.raises(ClusterError) as raised:
+        cluster[0].run()
+
+    assert "no attribute 'kye', in _fetch" in str(raised.value)
+    assert "await" not in str(raised.value)
+    shown = "".join(traceback.format_exception(raised.value))
+    assert "return await self._fetch()" in shown
+    assert shown.count("  File ") <= 5
+
+
+def test_the_traceback_of_a_timeout_has_the_lines_that_waited():
+    with started() as cluster:
+        cluster.kill(1)
+        with pytest.raises(RequestTimeout) as raised:
+            cluster[0].get(1)
+
+    frames = traceback.extract_tb(raised.value.__traceback__)
+    assert frames[-1].line == "reply = await self.ask(self.contacts[0], Get(key))"
+    assert len(frames) <= 3
+
+
+async def asks_a_backup(self):
+    primary = self.ask(self.contacts[0], Get())
+    backup = self.ask(self.contacts[1], Get())
+    try:
+        return (await primary).key
+    except RequestTimeout:
+        return (await backup).key
+
+
+async def calls_a_backup(self):
+    backup = self._forward(Get(via=self.contacts[1])) if self.contacts else None
+    reply = await self.ask(self.ctx.me, Get())
+    if not reply and backup:
+        reply = await backup
+    return reply.key
+
+
+async def returns_before_it_awaits(self):
+    request = self.ask(self.contacts[1], Get())
+    if self.contacts:
+        return BIG_KEY
+    return await request
+
+
+async def spawns_a_request(self):
+    self.spawn(self.ask(self.contacts[1], Get()))
+    return BIG_KEY
+
+
+async def extends_a_list(self):
+    calls = []
+    calls.extend(map(self._forward, [Get(via=one) for one in self.contacts]))
+    return (await calls[0]).key
+
+
+@pytest.mark.parametrize("dead", [[], [2]])
+@pytest.mark.parametrize(
+    "method",
+    [
+        asks_a_backup,
+        calls_a_backup,
+        returns_before_it_awaits,
+        spawns_a_request,
+        extends_a_list,
+    ],
+)
+def test_a_call_may_stay_unused(method, dead):
+    with started(with_method(method)) as cluster:
+        cluster.kill(dead)
+        assert cluster[0].run() == BIG_KEY
+        cluster.advance(30)
+
+        assert cluster.trace.of(Crashed, Dropped) == []
+
+
+async def keeps_a_call(self):
+    self._kept = self._forward(Get(via=self.contacts[1]))
+
+
+async def keeps_a_spawned_call(self):
+    self._kept = self.spawn(self._forward(Get(via=self.contacts[1])))
+
+
+@pytest.mark.parametrize("method", [keeps_a_call, keeps_a_spawned_call])
+def test_the_unread_timeout_of_a_kept_method_is_reported_without_a_crash(method):
+    with started(with_method(method)) as cluster:
+        cluster.kill(2)
+        cluster[0].run()
+        cluster.advance(3)
+
+        [notice] = notices_of(cluster)
+        assert "call of _forward, which failed with RequestTimeout" in notice
+        assert "return await self.ask(request.via" in notice
+        assert cluster[0].state == "alive"
+
+
+async def buggy(self, delay_s=1):
+    await self.sleep(delay_s)
+    return {}["missing"]
+
+
+async def leaves_a_bug_unread(self):
+    await self.first([buggy(self), self.sleep(2)])
+
+
+async def outruns_a_bug(self):
+    await self.first([buggy(self), self.sleep(0.5)])
+
+
+async def has_its_quorum_before_a_bug(self):
+    await self.quorum([buggy(self), self.sleep(0.5)], 1)
+
+
+async def gathers_a_bug_and_a_timeout(self):
+    with suppress(P2PError):
+        await self.gather([self.ask(self.contacts[1], Get(), 0.5), buggy(self)])
+
+
+async def never_ends_after_a_bug(self):
+    await self.first([buggy(self, 0)])
+    await self.sleep(10_000)
+
+
+@pytest.mark.parametrize(
+    "method",
+    [
+        leaves_a_bug_unread,
+        outruns_a_bug,
+        has_its_quorum_before_a_bug,
+        gathers_a_bug_and_a_timeout,
+        never_ends_after_a_bug,
+    ],
+)
+def test_a_bug_is_never_swallowed(method):
+    assert 'return {}["missing"]' in crash_of(method).where
+
+
+def test_a_forwarder_survives_the_timeout_of_its_own_request():
+    async def run(self):
+        await self.ask(self.contacts[0], Get(via=self.contacts[1]))
+
+    with started(with_method(run)) as cluster:
+        cluster.kill(2)
+        with pytest.raises(RequestTimeout):
+            cluster[0].run()
+        cluster.advance(30)
+
+        assert cluster.trace.of(Crashed, Dropped) == []
+
+
+def refuses(self, sender, request):
+    raise LocalProtocolError("not now")
+
+
+def answers_at_length(self, sender, request):
+    return Value(request.key, ("x" * 2000, 1))
+
+
+@pytest.mark.parametrize("receive", [refuses, answers_at_length])
+def test_a_refusal_ends_the_request_and_is_reported(receive):
+    with started(type("Refusing", (Base,), {"receive": receive})) as cluster:
+        with pytest.raises(RequestTimeout):
+            cluster[0].get(1)
+
+        [notice] = notices_of(cluster)
+        assert "its answer to Get, which failed with LocalProtocolError" in notice
+        assert cluster[1].state == "alive"
+
+
+def test_a_reply_that_the_codec_lacks_is_a_bug():
+    with started(type("Partial", (Base,), {"codec": MsgpackCodec(Get)})) as cluster:
+        cluster.begin(0, "get", 1)
+        with pytest.warns(CrashWarning, match="Value is not one of this protocol's"):
+            cluster.advance(1)
+
+
+def test_a_request_to_oneself_has_the_limits_and_errors_of_any_other():
+    async def run(self):
+        await self.ask(self.ctx.me, Get(via=("x" * 2000, 1)))
+
+    with started(with_method(run)) as cluster:
+        with pytest.raises(LocalProtocolError, match="longer than the 1200"):
+            cluster[0].run()
+
+        assert cluster[0].inspect() == {}  # the handler has not run
+
+
+def test_a_direct_call_of_receive_returns_its_answer():
+    async def run(self):
+        own = self.receive(self.ctx.me.address, Get())
+        later = await self.receive(self.ctx.me.address, Get(via=self.contacts[0]))
+        return own.key, later.holder == self.contacts[0]
+
+    assert result_of(run) == ((BIG_KEY, True), 0.2)
+
+
+async def sleeps_by_module(self):
+    return time.sleep
+
+
+async def sleeps_by_name(self):
+    return sleep
+
+
+@pytest.mark.parametrize("method", [sleeps_by_module, sleeps_by_name])
+def test_time_sleep_in_an_async_method_gets_a_warning_with_its_line(method):
+    with pytest.warns(UserWarning, match=r"await self\.sleep") as caught:
+        Cluster(with_method(method), 2, carrier="virtual")
+
+    assert caught[0].lineno == method.__code__.co_firstlineno + 1
+
+
+def test_time_sleep_in_a_plain_method_is_logged(caplog):
+    with caplog.at_level(logging.WARNING, "p2pkit"):
+        Cluster(with_method(lambda self: sleep(1)), 2, carrier="virtual")
+
+    assert "await self.sleep(seconds)" in caplog.text
+
+
+@pytest.mark.sockets
+@pytest.mark.slow
+def test_a_program_may_hand_its_coroutines_to_asyncio_on_sockets():
+    class Threaded(Base):
+        def run(self):
+            operation = Operation("run")
+            self._in_background(self._work(operation))
+            return operation
+
+        def _in_background(self, coroutine):
+            self._task = asyncio.get_running_loop().create_task(coroutine)
+
+        async def _double(self, number):
+            return await asyncio.to_thread(lambda: 2 * number)
+
+        async def _work(self, operation):
+            async with asyncio.timeout(30):
+                both = await asyncio.gather(self._double(1), self._double(2))
+                operation.finish([*both, await self._double(3)])
+
+        def mix(self):
+            self._in_background(self.get(Id(1)))
+            return Operation("mix")
+
+    with Cluster(Threaded, 2, processes=1, progress="none") as cluster:
+        assert cluster.wait_ready()[0].run() == [2, 4, 6]
+        assert cluster[0].get(5) == 5
+
+        with pytest.raises(ClusterError, match="does not run on asyncio"):
+            cluster[0].mix()
