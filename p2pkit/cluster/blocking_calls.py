@@ -15,7 +15,7 @@ from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.task_methods import nested_code, own_functions
 
 
-def warn_of_sleep(kind: type[Any], *, is_virtual: bool) -> None:
+def warn_of_sleep(kind: type, *, is_virtual: bool) -> None:
     """Warn of each ``time.sleep`` in an ``async`` method of the user's class.
 
     A plain method may sleep on purpose, to imitate slow work. That is only logged, and
@@ -35,12 +35,12 @@ def warn_of_sleep(kind: type[Any], *, is_virtual: bool) -> None:
 
 
 @lru_cache(maxsize=64)
-def _log_once(kind: type[Any], reason: str) -> None:
+def _log_once(kind: type, reason: str) -> None:
     logging.getLogger("p2pkit").warning(reason)
 
 
 @lru_cache(maxsize=64)  # a trial creates a cluster for every seed
-def _sleeps_of(kind: type[Any]) -> list[tuple[FunctionType, int]]:
+def _sleeps_of(kind: type) -> list[tuple[FunctionType, int]]:
     return [
         (function, line)
         for function in own_functions(kind)

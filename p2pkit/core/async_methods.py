@@ -8,7 +8,7 @@ import sys
 from collections.abc import Awaitable, Iterable
 from functools import cached_property, partial
 from inspect import CO_COROUTINE, iscoroutinefunction
-from numbers import Integral, Real
+from numbers import Real
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
@@ -141,7 +141,7 @@ class AsyncMethods:
         """
         whole: AsyncCall[list[T]] = self.__new_call("quorum")
         operations = self.__operations_of(calls, "quorum")
-        is_possible = isinstance(size, Integral) and 0 <= size <= len(operations)
+        is_possible = size in range(len(operations) + 1)
         wanted = (
             f"a quorum of {len(operations)} calls needs a size from 0 to that number"
         )

@@ -203,8 +203,9 @@ class Rpc:
         steps.append(Step(peer_id, hop, asked_s, asked_s, "unanswered"))
 
         def on_end(_: object) -> None:
+            reply: Any = call._result  # `result` would count as a read
             if call.error is None:
-                peers = _addresses_in(astuple(call._result))
+                peers = _addresses_in(astuple(reply))
                 returned = tuple(dict.fromkeys(map(self._id_of, peers)))
                 steps[index] = Step(peer_id, hop, asked_s, now(), "answered", returned)
             elif not call.cancelled():

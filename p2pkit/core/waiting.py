@@ -56,7 +56,7 @@ class Gathering:
         self._left -= 1
         if self._returns_exceptions and self._left >= 0:
             _outcome_of(call)
-        elif not isinstance(call.error, P2PError | None):
+        elif _is_unexpected(call.error):
             _pass_on(call, self._whole)
         if self._left:
             return
@@ -83,7 +83,7 @@ class Quorum:
             call.then(self._on_end)
 
     def _on_end(self, call: Operation[Any]) -> None:
-        if not isinstance(call.error, P2PError | None):
+        if _is_unexpected(call.error):
             _pass_on(call, self._whole)
         elif self._whole.done:
             return
@@ -95,6 +95,10 @@ class Quorum:
             self._spare -= 1
             if self._spare < 0:
                 self._whole.fail(call.error)
+
+
+def _is_unexpected(error: object) -> bool:
+    return not isinstance(error, P2PError | None)
 
 
 def _pass_on(failed: Operation[Any], whole: AsyncCall[Any]) -> None:

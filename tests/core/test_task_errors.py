@@ -2,10 +2,8 @@
 
 import asyncio
 import logging
-import time
 import traceback
 from contextlib import suppress
-from time import sleep
 
 import pytest
 
@@ -244,25 +242,28 @@ def test_a_direct_call_of_receive_returns_its_answer():
     assert result_of(run) == ((BIG_KEY, True), 0.2)
 
 
-async def sleeps_by_module(self):
-    return time.sleep
+def cluster_with_cell(source):
+    cell = {}
+    exec(source, cell)
+    return Cluster(with_method(cell["run"]), 2, carrier="virtual")
 
 
-async def sleeps_by_name(self):
-    return sleep
-
-
-@pytest.mark.parametrize("method", [sleeps_by_module, sleeps_by_name])
-def test_time_sleep_in_an_async_method_gets_a_warning_with_its_line(method):
-    with pytest.warns(UserWarning, match=r"await self\.sleep") as caught:
-        Cluster(with_method(method), 2, carrier="virtual")
-
-    assert caught[0].lineno == method.__code__.co_firstlineno + 1
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import time as clock\nasync def run(self):\n    clock.sleep(1)",
+        "from time import sleep\nasync def run(self):\n    sleep(1)",
+        "async def run(self):\n    import time\n    time.sleep(1)",
+    ],
+)
+def test_time_sleep_in_an_async_method_gets_a_warning_with_its_line(source):
+    with pytest.warns(UserWarning, match=r"in line 3.*await self\.sleep"):
+        cluster_with_cell(source)
 
 
 def test_time_sleep_in_a_plain_method_is_logged(caplog):
     with caplog.at_level(logging.WARNING, "p2pkit"):
-        Cluster(with_method(lambda self: sleep(1)), 2, carrier="virtual")
+        cluster_with_cell("import time\ndef run(self):\n    time.sleep(1)")
 
     assert "await self.sleep(seconds)" in caplog.text
 
