@@ -19,6 +19,8 @@ QUEUE_BYTES = 65_536
 DISCARDED = "queued at a dead node"
 """The reason under which a datagram counts as dropped by `ModelState.discard`."""
 
+_EMPTY_CELLS = ("", "None", "nan", "<NA>")  # as text, since pandas' NA does not compare
+
 
 class NetworkModel(msgspec.Struct, frozen=True, kw_only=True):
     """The network without faults: faults apply on top, and healing leaves it alone.
@@ -39,7 +41,7 @@ class NetworkModel(msgspec.Struct, frozen=True, kw_only=True):
     ----------
     latency_s : square matrix or callable, optional
         One-way latency in seconds, from the row's site to the column's; or a function
-        that returns it for the indices of two nodes.
+        that returns it for the indices of two nodes. An empty diagonal means 0.
     coordinates : sequence of points, optional
         Instead of `latency_s`: one-way latency is the Euclidean distance, in seconds.
     upload_bytes_per_s, download_bytes_per_s : float or sequence of float, optional
@@ -132,8 +134,17 @@ def _as_tuple(values: Any) -> tuple[Any, ...]:
         return ()
 
 
+def _fill_diagonal(row: tuple[Any, ...], number: int) -> tuple[Any, ...]:
+    """Return a row of latencies with 0 for its own site, if that cell is empty."""
+    if number < len(row) and str(row[number]) in _EMPTY_CELLS:
+        return (*row[:number], 0.0, *row[number + 1 :])
+    return row
+
+
 def _parse_rows(name: str, value: Any) -> tuple[tuple[float, ...], ...]:
     rows = [_as_tuple(row) for row in _as_tuple(value)] or [()]
+    if name == "latency_s":
+        rows = [_fill_diagonal(row, number) for number, row in enumerate(rows)]
     for number, row in enumerate(rows):
         is_numeric = all(issubclass(kind, Real) for kind in set(map(type, row)))
         is_finite = is_numeric and all(map(math.isfinite, row))

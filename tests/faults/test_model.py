@@ -543,3 +543,11 @@ def test_each_churn_block_has_its_own_departures():
             survivors.add(tuple(one.name for one in net.alive))
             net.restart(range(20))
         assert len(survivors) == 3
+
+
+@pytest.mark.parametrize("empty", [None, math.nan, pd.NA, ""])
+def test_an_empty_diagonal_means_no_latency(empty):
+    rows = [[empty, 0.03], [0.04, empty]]
+
+    for table in rows, pd.DataFrame(rows, index=["a", "b"], columns=["a", "b"]):
+        assert NetworkModel(latency_s=table).latency_s == ((0, 0.03), (0.04, 0))

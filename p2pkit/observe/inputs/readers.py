@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
-from xml.etree.ElementTree import ParseError
+from xml.etree.ElementTree import ParseError, fromstring, tostring
 
 import networkx as nx
 
@@ -262,9 +262,9 @@ def _edges_in_file(
     start = (decoded(data[:4000]) or data[:4000].decode("latin-1")).lstrip().lower()
     if start.lstrip("\xef\xbb\xbf").startswith("<"):  # XML declares its own encoding
         require_size(0, 2 * data.count(b"<"))
-        is_gexf = "<gexf" in start
-        graph = (nx.read_gexf if is_gexf else nx.read_graphml)(io.BytesIO(data))
-        return _edges_in_graph("GEXF" if is_gexf else "GraphML", graph)
+        if "<gexf" in start:
+            return _edges_in_graph("GEXF", _parse_gexf(data))
+        return _edges_in_graph("GraphML", nx.read_graphml(io.BytesIO(data)))
     text = _decode_text(data)
     if (value := _parse_json(text)) is not None:
         found = edges_in_json(value, form, columns)
@@ -278,6 +278,17 @@ def _edges_in_file(
             return _edges_in_graph("Pajek", _parse_pajek(text))
         return _edges_in_graph("GML", _parse_gml(text))
     return edges_in_text(text, form, columns, header)
+
+
+def _parse_gexf(data: bytes) -> Any:
+    # Writers spell the namespace in many ways, and networkx knows one for each version.
+    root = fromstring(data)
+    declared = root.tag.removesuffix("gexf")
+    for element in root.iter():
+        name = element.tag.rpartition("}")[2]
+        if element.tag == declared + name:
+            element.tag = "{http://www.gexf.net/1.2draft}" + name
+    return nx.read_gexf(io.BytesIO(tostring(root)))
 
 
 def _parse_gml(text: str) -> Any:

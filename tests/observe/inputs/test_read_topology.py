@@ -256,3 +256,24 @@ def test_imported_topology_reports_what_was_read_from_the_file(read):
         "<edge list in columns 'src' and 'dst': 4 nodes, 2 edges, 2 components>"
     )
     assert read_links("b a\na c") == (["b", "a", "c"], [("b", "a"), ("a", "c")])
+
+
+@pytest.mark.parametrize(
+    "namespace",
+    [
+        "http://www.gexf.net/1.3",
+        "http://gexf.net/1.2",
+        "http://www.gephi.org/gexf/1.1draft",
+        "",
+    ],
+)
+def test_gexf_is_read_under_any_namespace(namespace, tmp_path):
+    path = tmp_path / "overlay.gexf"
+    path.write_text(
+        f'<gexf xmlns="{namespace}" xmlns:viz="http://www.gexf.net/1.3/viz"><graph>'
+        '<nodes><node id="0" label="ann"><viz:size value="2"/></node>'
+        '<node id="1" label="bob"/></nodes>'
+        '<edges><edge source="0" target="1"/></edges></graph></gexf>'
+    )
+
+    assert list(read_topology(path).edges) == [("ann", "bob")]
