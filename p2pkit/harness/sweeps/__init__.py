@@ -147,7 +147,7 @@ def sweep(
     _warn_of_empty_cells(labels, done)
     if failed:
         raise _sweep_error(cells, labels, failed, tabulate(labels, done))
-    _warn_if_seeds_agree(cells, done)
+    _warn_if_seeds_agree(labels, done)
     return tabulate(labels, done)
 
 
@@ -162,14 +162,32 @@ def _warn_of_empty_cells(cells: list[Cell], done: dict[int, Rows]) -> None:
 
 
 def _warn_if_seeds_agree(cells: list[Cell], done: dict[int, Rows]) -> None:
-    seed_count = len({cell["seed"] for cell in cells})
-    # The seed varies fastest, so rounding an index down gives that of the first seed.
-    equals_first_seed = (
-        repr(rows) == repr(done[index - index % seed_count])
-        for index, rows in done.items()
-    )
-    if seed_count > 1 and all(equals_first_seed):
+    """Warn if the seeds changed nothing, in the whole grid or in a part of it."""
+    count = len({cell["seed"] for cell in cells})
+    if count == 1:
+        return
+    # The seed varies fastest, so the runs of one combination follow each other.
+    firsts = range(0, len(cells), count)
+    unchanged = [
+        first
+        for first in firsts
+        if len({repr(done[first + offset]) for offset in range(count)}) == 1
+    ]
+    suspects = [first for first in unchanged if _has_long_fraction(done[first])]
+    if len(unchanged) == len(firsts):
         _log.warning("all seeds gave the same results: does the function use seed?")
+    elif suspects:
+        _log.warning(
+            "all seeds gave the same results as %s, so their intervals have no width: "
+            "does the seed vary what is measured there?",
+            describe(cells[suspects[0]]),
+        )
+
+
+def _has_long_fraction(rows: Rows) -> bool:
+    """Return whether a value has too many digits to repeat by chance, as 0 or 1 may."""
+    values = (one for row in rows for one in row.values() if isinstance(one, float))
+    return any(abs(one - round(one, 6)) > 1e-12 for one in values)
 
 
 def _sweep_error(

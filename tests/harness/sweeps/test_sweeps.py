@@ -550,3 +550,15 @@ def test_values_without_a_name_are_not_labeled_by_their_address():
         "Graph named 'empty' with 0 nodes and 0 edges",
         "(<object object>, 1)",
     ]
+
+
+@pytest.mark.slow
+def test_warns_of_a_combination_that_the_seeds_did_not_change(caplog):
+    def run(seed, kind):
+        return {"varied": seed / 7, "certain": 1.0, "stuck": 2**0.5}[kind]
+
+    sweep(run, {"kind": ["varied", "certain"]}, 2)
+    assert not caplog.text
+
+    sweep(run, {"kind": ["varied", "stuck"]}, 2)
+    assert "same results as kind='stuck'" in caplog.text
