@@ -155,13 +155,15 @@ class Chord(Protocol):
         return sorted(preceding, key=lambda node: distance(node.id, key))
 
     async def _find_successors(self, key: Id, node: Contact) -> list[Contact]:
-        """Return the first nodes at or after a key, beginning the search at `node`."""
+        """Return node's successors if key is in (node, successor], else ask closer."""
         answer = await self.ask(node, FindSuccessor(key))
+        successor = contact_at(answer.successors[0])
+        if is_between(key, node.id, successor.id) or key == successor.id:
+            return [contact_at(address) for address in answer.successors]
         for closer in map(contact_at, answer.preceding):
             with suppress(RequestTimeout):  # it has failed, so try the next best
                 return await self._find_successors(key, closer)
-        # No live node lies between this one and the key: that is the figure's test
-        # for key in (n, successor]. Its successors before the key, if any, have failed.
+        # Not in the figure: every node between this one and the key has failed.
         beyond = [peer for peer in answer.successors if peer not in answer.preceding]
         if not beyond:  # not a timeout, so the callers above do not try other routes
             raise PeerUnreachable("all nodes before the key have failed: try later")

@@ -86,6 +86,9 @@ class Rumor(Protocol):
         """Return the nearest round, since clocks and messages may be early or late."""
         return round(self.ctx.now() / self.config.round_s)
 
+    def _until_next_round_s(self) -> float:
+        return (self._round() + 1) * self.config.round_s - self.ctx.now()
+
     def _learn(self, body: bytes, sender: Address | None) -> bytes:
         """Begin to spread a rumor if it is new; return its id."""
         rumor = sha1(body).digest()
@@ -100,8 +103,7 @@ class Rumor(Protocol):
         self.hot[rumor] = 0
         while self.contacts and self.hot[rumor] < self.config.k:
             peer = self.ctx.rng.choice(self.contacts)
-            next_round_s = (self._round() + 1) * self.config.round_s
-            await self.sleep(next_round_s - self.ctx.now())
+            await self.sleep(self._until_next_round_s())
             with suppress(RequestTimeout):
                 feedback = await self.ask(peer, Tell(body))
                 self.hot[rumor] = 0 if feedback.was_news else self.hot[rumor] + 1
