@@ -146,7 +146,8 @@ class Cluster:
         One address in 127.0.0.0/8 per node (Linux only, and the default there), or
         ports of 127.0.0.1.
     port : int, optional
-        The port of every node; with shared addresses, of the first node.
+        The port of every node; with shared addresses, of the first node. Without it, a
+        virtual DHT whose ids are hashes of addresses gets its addresses from the seed.
     config : Settings, optional
         The protocol's settings.
     link : Link, optional

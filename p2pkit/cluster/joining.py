@@ -23,13 +23,16 @@ from p2pkit.core.complete_graph import as_others
 from p2pkit.core.context import observer_of
 from p2pkit.observe import Snapshot
 from p2pkit.observe.converged import edge_kinds, gaps
-from p2pkit.observe.ring import SUCCESSOR, key_gaps
+from p2pkit.observe.ring import SUCCESSOR, key_gaps, ring_gaps
 
 if TYPE_CHECKING:
     from tqdm import tqdm
 
 MAX_LISTED = 5
 """Maximum nodes or links that a message lists; the rest are only counted."""
+
+MAX_STABILIZE_ROUNDS = 32
+"""Rounds after a wave; it takes about as many as the most newcomers in one gap."""
 
 
 def join(
@@ -62,6 +65,8 @@ def join(
         failed |= _join_at_once(run, known, deadline_s)
         inside.extend(one.index for one in wave)
         bar.update(len(wave))
+        if todo:
+            _stabilize_ring(run, deadline_s)
     if run.adjacency and is_first and not any(one.is_attacker for one in newcomers):
         _retry_joins(run, newcomers, failed, deadline_s)
     _raise_crash(run, newcomers, "while they joined")
@@ -88,6 +93,38 @@ def _join_at_once(
     for one in known:
         run.set_joined(one, one.name not in why)
     return why
+
+
+def _stabilize_ring(run: ClusterRun, deadline_s: float) -> None:
+    """Link a wave into the ring, if its class leaves that to periodic maintenance.
+
+    Otherwise all later nodes find the same few successors, and the ring untangles one
+    node per round. This uses at most half of the remaining time.
+    """
+    rounds = getattr(observer_of(run.task.protocol_class), "rounds_per_wave", 0)
+    if not rounds:
+        return
+    members = [run.records[index] for index in run.members.indices()]
+    names = {one.name for one in members}
+    until_s = (run.carrier.now() + deadline_s) / 2
+    before: dict[str, str] = {}
+    with suppress(RequestTimeout):
+        for _ in range(MAX_STABILIZE_ROUNDS):
+            nodes = run.snapshot(details=False).alive
+            lacking = ring_gaps([one for one in nodes if one.name in names], k=1)
+            if not lacking or lacking == before:
+                break
+            before = lacking
+            _maintain(run, [run.by_name[name] for name in lacking], until_s)
+        for _ in range(rounds):  # for fingers, which keep the next wave's lookups short
+            _maintain(run, members, until_s)
+
+
+def _maintain(run: ClusterRun, records: Sequence[NodeRecord], until_s: float) -> None:
+    """Run one round of maintenance; raise `RequestTimeout` if it ends late."""
+    hosts = group_by_host(records)
+    names = {host: [one.name for one in some] for host, some in hosts.items()}
+    run.hosts.request_each("maintain", names, max(0.0, until_s - run.carrier.now()))
 
 
 def _retry_joins(
@@ -177,6 +214,8 @@ def _convergence_gaps(
         lacking = gaps(Snapshot(seen.at_s, tuple(honest)), k, id_bits)
         if lacking or not id_bits or SUCCESSOR not in edge_kinds(seen.nodes):
             return lacking
+        if not any(one.counters.sent for one in seen.nodes):
+            return {}  # after a converged start: no key has had to move
         alive = run.snapshot(details=True).alive
         return key_gaps([one for one in alive if not one.is_attacker])
     found: dict[str, str] = {}
@@ -241,9 +280,8 @@ def _repair(run: ClusterRun, records: Sequence[NodeRecord], timeout_s: float) ->
     outsiders = [one for one in records if not one.joined]
     if outsiders and any(one.joined for one in run.records):
         join(run, outsiders, (), timeout_s, progress("none", "joining", 0))
-    hosts = group_by_host(one for one in records if one.joined)
-    names = {host: [one.name for one in some] for host, some in hosts.items()}
-    run.hosts.request_each("maintain", names, timeout_s)
+    joined = [one for one in records if one.joined]
+    _maintain(run, joined, run.carrier.now() + timeout_s)
 
 
 def _contacts_advice(kind: type[Any]) -> str:

@@ -4,17 +4,21 @@ import os
 import shutil
 from collections.abc import Callable
 from contextlib import suppress
+from numbers import Integral
 from pathlib import Path
+from random import Random
 from typing import Any
+from zlib import crc32
 
 import msgspec
 
 from p2pkit.cluster.carrier import HostConfig, HostRunner
+from p2pkit.cluster.converged_start import hook_of
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.options import Options, RunFolder, private_folder
-from p2pkit.cluster.processes.addresses import Addresses
+from p2pkit.cluster.processes.addresses import PORT, Addresses
 from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
 from p2pkit.cluster.run import ClusterRun
@@ -62,7 +66,8 @@ def _make_run(
         results = RunFolder(options.folder, task, facts | (options.routers or {}))
     virtual = options.carrier == "virtual"
     isolated = virtual or options.network == "private"
-    addresses = Addresses(options.addresses, options.port, alone=isolated)
+    seed = _address_seed(task) if virtual and not options.port else 0
+    addresses = Addresses(options.addresses, options.port, alone=isolated, seed=seed)
     if not isolated and not isinstance(given, Fleet):
         addresses.claim_ports(1)  # the others follow as nodes are added
     folder = None if virtual else private_folder()
@@ -85,6 +90,19 @@ def _make_run(
     if options.overlay is not None:
         run.names, run.adjacency = options.overlay
     return run, folder
+
+
+def _address_seed(task: HostConfig) -> int:
+    """Return the seed if only other addresses can give a DHT other ids; else 0."""
+    kind = task.protocol_class
+    if hook_of(kind) is None:  # its tables are not a function of the ids
+        return 0
+    address = "127.1.0.1", PORT
+    ids = {kind.choose_id(Random(one), address, task.config) for one in range(4)}
+    if len(ids) > 1:
+        return 0
+    seed: object = task.seed
+    return int(seed) if isinstance(seed, Integral) else crc32(str(seed).encode())
 
 
 def shut_down(run: ClusterRun, folder: Path | None, owner: int) -> None:

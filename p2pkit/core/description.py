@@ -421,6 +421,7 @@ class _Observer(NamedTuple):
     inspect: Callable[[Any], dict[str, Any]]
     id_bits: int = 0  # of a ring with fingers
     start_converged: Callable[[Any], None] | None = None  # in place of the class's
+    rounds_per_wave: int = 0  # of maintenance, between two waves of joins on a ring
 
 
 @dataclass(frozen=True)

@@ -188,8 +188,9 @@ def _clockwise(node_id: int, key: int) -> float:
 
 def _others(node: Chord, contacts: list[Contact | None]) -> list[Contact]:
     """Return each peer once; in a small ring, the lists wrap around to the node."""
-    peers = (one for one in contacts if one is not None and one != node.ctx.me)
-    return [Contact(int(one.id), one.address) for one in dict.fromkeys(peers)]
+    me = node.ctx.me
+    peers = (one for one in dict.fromkeys(contacts) if one is not None and one != me)
+    return [Contact(int(one.id), one.address) for one in peers]
 
 
 def _ring_edges(node: Chord) -> Iterator[Edge]:
@@ -266,7 +267,9 @@ CHORD = Description(
     guide=chord.GUIDE,
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
-    _observer=_Observer(_ring_edges, _chord_state, ID_BITS, fill_ring),
+    _observer=_Observer(
+        _ring_edges, _chord_state, ID_BITS, fill_ring, rounds_per_wave=2
+    ),
 )
 
 # Rumor mongering.

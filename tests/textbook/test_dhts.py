@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from p2pkit import Cluster, check
+from p2pkit import Cluster, check, protocols
 from p2pkit.core import RequestTimeout
 from p2pkit.textbook import Chord, Kademlia
 from p2pkit.textbook.chord import is_between
@@ -114,3 +114,26 @@ def test_an_interval_is_open_and_wraps_around():
     assert [is_between(point, 5, 9) for point in (5, 6, 9)] == [False, True, False]
     assert [is_between(point, 9, 5) for point in (7, 12, 0)] == [False, True, True]
     assert [is_between(point, 5, 5) for point in (4, 5, 6)] == [True, False, True]
+
+
+@pytest.mark.parametrize("protocol", [Kademlia, Chord, protocols.Chord])
+@pytest.mark.parametrize("addresses", ["own", "shared"])
+def test_the_seed_chooses_the_ids_unless_a_port_is_given(protocol, addresses):
+    def ids(seed, **options):
+        options |= {"carrier": "virtual", "addresses": addresses, "converged": True}
+        with Cluster(protocol, 8, seed=seed, **options) as cluster:
+            return {node.id for node in cluster}
+
+    assert ids(1) == ids(1)
+    assert ids(1).isdisjoint(ids(2))
+    assert ids(1, port=7000) == ids(2, port=7000)
+
+
+@pytest.mark.slow
+def test_the_messages_of_each_node_to_form_a_ring_grow_slowly():
+    def messages_per_node(nodes):
+        with Cluster(Chord, nodes, carrier="virtual", seed=5) as cluster:
+            sent = cluster.wait_ready().counters.sent
+        return sum(tally.messages for tally in sent.values()) / nodes
+
+    assert messages_per_node(64) < 1.8 * messages_per_node(16)  # log n gives 1.5

@@ -168,9 +168,7 @@ class PackedHostBuilder:
     """Collects nodes into a `PackedHost`."""
 
     def __init__(self) -> None:
-        self._contacts: dict[Contact, int] = {}
-        self._kinds: dict[str, int] = {}
-        self._edges: dict[tuple[int, int], int] = {}
+        self._edges: dict[Edge, int] = {}
         self._nodes: list[PackedNode] = []
         self._shared: list[Members[Edge]] = []
         self._packed_shared: list[bytes] = []
@@ -210,18 +208,18 @@ class PackedHostBuilder:
                 example = "Edge('view', contact)"
                 reason = f"neighbors() gives edges, as {example}, not a {kind}"
                 raise TypeError(reason)
-        return array("I", map(self._edge_index, edges)).tobytes()
+        known = self._edges
+        return array("I", [known.setdefault(x, len(known)) for x in edges]).tobytes()
 
     def build(self) -> PackedHost:
-        contacts = _pack_contacts(self._contacts)
-        edges = array("I", (number for edge in self._edges for number in edge))
-        tables = contacts, list(self._kinds), edges.tobytes()
+        contacts: dict[Contact, int] = {}
+        kinds: dict[str, int] = {}
+        edges = array("I")
+        for edge in self._edges:
+            edges.append(kinds.setdefault(edge.kind, len(kinds)))
+            edges.append(contacts.setdefault(edge.to, len(contacts)))
+        tables = _pack_contacts(contacts), list(kinds), edges.tobytes()
         return PackedHost(*tables, self._nodes, self._packed_shared)
-
-    def _edge_index(self, edge: Edge) -> int:
-        contact = self._contacts.setdefault(edge.to, len(self._contacts))
-        kind = self._kinds.setdefault(edge.kind, len(self._kinds))
-        return self._edges.setdefault((kind, contact), len(self._edges))
 
 
 def edges_of(protocol: Any) -> Sequence[Edge]:

@@ -12,6 +12,7 @@ import os
 import socket
 import sys
 from contextlib import ExitStack
+from ipaddress import IPv4Address
 from itertools import product
 from typing import Literal
 
@@ -41,6 +42,9 @@ MAX_CLUSTERS = 250
 MAX_CLAIMED_PORTS = 128
 """Maximum fixed shared ports that a cluster reserves; each takes a file descriptor."""
 
+SEEDED_PLACES = 39_989
+"""Sets of addresses that seeds choose from: a prime, below the ephemeral ports."""
+
 MAX_PORT = 65_535
 AddressMode = Literal["own", "shared"]
 
@@ -56,17 +60,22 @@ class Addresses:
     `kind` is "own" for one IP address per node, or "shared" for one port per node.
     `port` is the port of all nodes, or of the first; chosen if not given. With `alone`
     (virtual time or a private network) no collision is possible, so nothing is reserved
-    and every cluster has the same addresses.
+    and every cluster has the same addresses, unless it has another `seed`. That adds to
+    the default port, or to the IP address if it is shared.
     """
 
-    def __init__(self, kind: AddressMode, port: int | None, *, alone: bool) -> None:
+    def __init__(
+        self, kind: AddressMode, port: int | None, *, alone: bool, seed: int = 0
+    ) -> None:
+        shift = seed % SEEDED_PLACES
+        self._shared_host = str(IPv4Address("127.0.0.1") + shift)
         self.kind = kind
         self.port = port
         self._claim = ExitStack()
         self._net = 1
         self._machines = self._claimed_ports = 0
         if kind == "own" and alone:
-            self.port = port or PORT
+            self.port = port or PORT + shift
         elif kind == "own":
             self._claim_net(port)
         elif alone:
@@ -91,7 +100,7 @@ class Addresses:
                 raise ClusterError(reason)
             if self._claimed_ports:
                 self.claim_ports(index + 1)
-            return "127.0.0.1", port
+            return self._shared_host, port
         lap, index = divmod(index, MAX_NODES)
         host, net = divmod(index, NETS)
         return f"127.{self._net + lap}.{net}.{host + 1}", self.port or PORT
