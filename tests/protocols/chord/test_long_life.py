@@ -179,6 +179,7 @@ def test_last_node_after_graceful_leaves_serves_all_values():
         for node in cluster[1:]:
             node.leave()
             node.stop()
+        cluster.advance(3)  # a ping must time out to confirm the last leave notice
 
         assert [cluster[0].get(key) for key in keys] == [b"%d" % i for i in range(30)]
         assert cluster[0].get(1) is None
