@@ -13,6 +13,7 @@ import anywidget
 import traitlets
 
 from p2pkit.core.libraries import notebook_shell
+from p2pkit.view._comms import skip_cell_hooks
 from p2pkit.view.browser import STATIC, module, style
 from p2pkit.view.messages import DEFAULTS, QUANTITIES, encode_json
 from p2pkit.view.session import Session
@@ -127,6 +128,7 @@ class OverlayWidget(anywidget.AnyWidget):
             view_id=view_id,
             **session.settings.as_dict(),
         )
+        skip_cell_hooks(self)
         self.on_msg(self._on_message)
         self.observe(self._on_trait, list(DEFAULTS))
         session.listeners.append(self._on_settings)

@@ -14,6 +14,7 @@ from p2pkit.view.widget import (
     MAX_UNACKNOWLEDGED_BYTES,
     AcknowledgedConnection,
 )
+from tests.support.comms import cell_hooks_fired
 
 
 @pytest.fixture
@@ -115,3 +116,12 @@ def test_a_page_that_returns_gets_the_whole_state(view, cluster):
     (hello,) = (one for one in sent if one["type"] == "hello")
     names = {node["name"] for frame in hello["film"] for node in frame["nodes"]}
     assert len(names) == 8
+
+
+def test_a_pages_message_arrives_without_running_the_cell_hooks(view):
+    update = {"method": "update", "state": {"show_dead": False}}
+
+    view.widget.comm.handle_msg({"content": {"data": update}})
+
+    assert view.show_dead is False
+    assert cell_hooks_fired(view.widget) == []

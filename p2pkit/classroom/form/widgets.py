@@ -12,6 +12,7 @@ from p2pkit.classroom.grading.settings import FILE
 from p2pkit.classroom.widgets.output import column, html_widget
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
+from p2pkit.view._comms import skip_cell_hooks
 
 TEXT_STYLE = (
     "white-space:pre-wrap;word-break:normal;overflow-wrap:anywhere;line-height:1.4;"
@@ -82,6 +83,7 @@ class _Form:
     def _show(self, children: list[Any]) -> None:
         earlier = self._page.children
         self._page.children = children
+        skip_cell_hooks(self._page)
         for widget in earlier:
             _close(widget)
 

@@ -23,6 +23,7 @@ from uuid import uuid4
 
 from p2pkit.classroom.pictures.diagrams import Diagram
 from p2pkit.core.libraries import load, notebook_shell
+from p2pkit.view._comms import skip_cell_hooks
 from p2pkit.view.autosave import FOLDER_ENV_VAR, StillSaver, log_work
 from p2pkit.view.live import has_front_end
 
@@ -104,7 +105,9 @@ def display(
             StillSaver(view, lambda: bundle["text/html"]).save()
 
         keep(work.get(text), html)
-        bundle = {**live(work.get(text), keep)._repr_mimebundle_(), **bundle}
+        widget = live(work.get(text), keep)
+        skip_cell_hooks(widget)
+        bundle = {**widget._repr_mimebundle_(), **bundle}
     load("IPython.display", "notebook").display(bundle, raw=True)
 
 
@@ -118,6 +121,7 @@ def column(kind: str, children: list[Any]) -> Any:
     """Stack ipywidgets vertically, with the same border as `with_border`."""
     layout = {"border_left": BORDER, "padding": PADDING}
     box = load("ipywidgets", "notebook").VBox(children, layout=layout)
+    skip_cell_hooks(box)
     return box.add_class(f"p2pkit-{kind}")
 
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from p2pkit.classroom.grading import class_statistics as statistics
 from p2pkit.classroom.lab_files import read
 from tests.classroom.form.forms import HOSTILE, SETTINGS, SLUG, Teacher, submit
+from tests.support.comms import cell_hooks_fired
 
 HEADINGS = "student,lab,check,points,comment\n"
 INSTRUCTOR = Path(__file__).parents[3] / "labs" / "instructor.ipynb"
@@ -275,3 +276,10 @@ def test_statistics_leave_out_an_answer_until_it_has_points(term):
     (row,) = statistics.by_check(answers).to_dict("records")
     assert (row["share"], row["none"]) == (0.8, 0)
     assert statistics.common_failures(results).empty
+
+
+def test_typing_into_the_form_runs_no_cell_hooks(term):
+    teacher = Teacher()
+    teacher.press("Next student")
+
+    assert cell_hooks_fired(teacher.form) == []

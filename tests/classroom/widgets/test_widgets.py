@@ -3,7 +3,9 @@
 import json
 import re
 import threading
+from types import SimpleNamespace
 
+import ipywidgets
 import matplotlib.pyplot as plt
 import numpy as np
 import pandas as pd
@@ -13,6 +15,8 @@ from p2pkit.classroom import Explore, Predict, Score, check_answer, each
 from p2pkit.classroom.lectures.course import update
 from p2pkit.classroom.pictures.diagrams import fields
 from p2pkit.classroom.widgets import output
+from p2pkit.view.autosave import FOLDER_ENV_VAR
+from tests.support.comms import cell_hooks_fired
 
 LIMIT_S = 30
 
@@ -368,3 +372,24 @@ def test_failed_run_is_reported_and_the_sliders_keep_working():
 def test_sliders_that_do_not_fit_the_function_are_refused(sliders, said):
     with pytest.raises(ValueError, match=said):
         Explore(titled, **sliders)
+
+
+def test_using_a_widget_runs_no_cell_hooks(tmp_path, monkeypatch, start_kernel):
+    start_kernel()
+    shown = []
+    monkeypatch.setenv(FOLDER_ENV_VAR, str(tmp_path))
+    monkeypatch.setattr(
+        output, "notebook_shell", lambda: SimpleNamespace(get_parent=dict)
+    )
+    monkeypatch.setattr(output, "has_front_end", lambda _: True)
+    monkeypatch.setattr(output, "latest_texts", {})
+    monkeypatch.setattr("p2pkit.classroom.widgets.predict._score_updates", [])
+    monkeypatch.setattr(
+        ipywidgets.VBox, "_repr_mimebundle_", lambda box: shown.append(box) or {}
+    )
+
+    for one in Predict("How many?", 1, ""), Explore(titled, a=[1, 2]), Score():
+        one._ipython_display_()
+
+    assert [cell_hooks_fired(one) for one in shown] == [[], [], []]
+    assert "post_execute" in cell_hooks_fired(ipywidgets.Button())
