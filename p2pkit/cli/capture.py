@@ -12,6 +12,7 @@ from p2pkit.cli.node import arguments, find_method, to_json
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES
 from p2pkit.core import LocalProtocolError
+from p2pkit.core._waits import wait_in_slices
 from p2pkit.observe.capture.live import capture_ports
 from p2pkit.observe.capture.packets import Packets, metadata_path, require_free_path
 from p2pkit.protocols.registry import find
@@ -95,7 +96,7 @@ def _wait(seconds: float | None) -> None:
     before = signal.signal(signal.SIGTERM, lambda *_: ended.set())
     try:
         with suppress(KeyboardInterrupt):
-            ended.wait(seconds)
+            wait_in_slices(ended.wait, seconds)
     finally:
         signal.signal(signal.SIGTERM, before)
 

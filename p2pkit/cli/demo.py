@@ -14,6 +14,7 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.scenes import SCENES, find_scene, start_scene
 from p2pkit.core import Address, LocalProtocolError, P2PError, _inspect, format_address
+from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import PROTOCOLS, describe, find
@@ -28,9 +29,6 @@ EXAMPLE_METHODS = (
 
 SPREADING_METHODS = frozenset({"put", "film", "publish", "broadcast"})
 """Example methods whose effect spreads only while the calling node is online."""
-
-SIGNAL_CHECK_S = 0.2
-"""Maximum seconds between a signal and the end of the demo's wait."""
 
 STAY_S = 3
 """Time the `p2pkit call` node stays for its update to spread: a few rounds."""
@@ -55,18 +53,12 @@ def run_demo(
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
     scenes = SceneSwitcher(protocol, nodes, processes, seed)
-    timer = threading.Timer(seconds or 0, ended.set)
     try:
         view = scenes.open_guide() if guided else scenes.open(virtual=virtual)
         if browser:
             open_browser(view.url)
-        if seconds is not None:
-            timer.start()
-        # A signal that another thread receives is handled only when this one wakes.
-        while not ended.wait(SIGNAL_CHECK_S):
-            pass
+        wait_in_slices(ended.wait, seconds)
     finally:
-        timer.cancel()
         scenes.close()
     if seconds is not None:
         say(json.dumps({"event": "done", **scenes.counts}))

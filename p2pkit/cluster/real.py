@@ -7,7 +7,7 @@ import threading
 import time
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import Future
+from concurrent.futures import FIRST_EXCEPTION, Future
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,7 @@ from p2pkit.cluster.processes.programs import (
     SpawnedProgram,
 )
 from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
+from p2pkit.core._waits import wait_for_all, wait_in_slices
 from p2pkit.faults import Link
 from p2pkit.net._clocks import wall_offset_s
 from p2pkit.net.node import is_allowed_ip
@@ -108,14 +109,14 @@ class RealCarrier:
         return numbers
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
-        return not concurrent.futures.wait(futures, timeout_s).not_done
+        return wait_for_all(futures, timeout_s)
 
     def now(self) -> float:
         return time.perf_counter() - self._began_s
 
     def advance(self, seconds: float) -> None:
         """Sleep for `seconds`; Ctrl-C interrupts it."""
-        time.sleep(seconds)
+        wait_in_slices(time.sleep, seconds)
 
     def step(self) -> None:
         """Wait until hosts have sent records or died, at most `STEP_S`."""
@@ -233,9 +234,12 @@ class RealCarrier:
         }
 
     def _wait_all(self, futures: Sequence[Future[Any]], what: str) -> None:
-        done, late = concurrent.futures.wait(
-            futures, START_TIMEOUT_S, concurrent.futures.FIRST_EXCEPTION
-        )
+        def has_ended(slice_s: float) -> bool:
+            done, late = concurrent.futures.wait(futures, slice_s, FIRST_EXCEPTION)
+            return not late or any(one.exception() for one in done)
+
+        wait_in_slices(has_ended, START_TIMEOUT_S)
+        done, late = concurrent.futures.wait(futures, 0)
         for future in done:
             if isinstance(error := future.exception(), P2PError):
                 raise error

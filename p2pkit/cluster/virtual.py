@@ -23,10 +23,11 @@ from p2pkit.core import (
     RequestTimeout,
     Tap,
 )
+from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.driver import NodeTimer
 from p2pkit.faults import Plan
 from p2pkit.observe.values import copied
-from p2pkit.sim import Simulation
+from p2pkit.sim import Simulation, _interrupts
 from p2pkit.sim.simulation import DEFAULT_LINK
 
 MAX_CONCURRENT = 4096
@@ -114,10 +115,14 @@ class VirtualCarrier:
         )
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
-        with self.lock:
+        with _interrupts.deferred(self.simulation), self.lock:
             if command in MUTATING_COMMANDS:
                 self._mark_changed()
-            operation = self._population.do(command, *args)
+            try:
+                operation = self._population.do(command, *args)
+            except BaseException as error:
+                _interrupts.crash_interrupted(self.simulation, error)
+                raise
             if command in ("watch", "flush"):
                 self._publish(rest=True)
         return OperationFuture(operation, self.lock)
@@ -127,7 +132,7 @@ class VirtualCarrier:
         return [0]
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
-        with self.lock:
+        with _interrupts.deferred(self.simulation), self.lock:
             self._restart_ticker()
             deadline_s = self.now() + timeout_s
             ended = all(
@@ -140,12 +145,13 @@ class VirtualCarrier:
         return self.simulation.scheduler.now_s
 
     def advance(self, seconds: float) -> None:
-        self._advance_clock(seconds)
-        with self.lock:
+        with _interrupts.deferred(self.simulation), self.lock:
+            self._advance_clock(seconds)
             self._publish(rest=True)
 
     def step(self) -> None:
-        self._advance_clock(STEP_S)
+        with _interrupts.deferred(self.simulation), self.lock:
+            self._advance_clock(STEP_S)
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
         """Raise `ClusterError`: virtual time has no real sockets."""
@@ -163,7 +169,8 @@ class VirtualCarrier:
         Raises `RequestTimeout` if that takes more than `limit_s` seconds of virtual
         time.
         """
-        with self.lock, self.lock:  # nested, so no other thread can interleave
+        # The lock is nested, so no other thread can interleave.
+        with _interrupts.deferred(self.simulation), self.lock, self.lock:
             self._restart_ticker()
             driver = self.simulation
             count = DeliveryCounter(messages, driver.tap)
@@ -212,10 +219,9 @@ class VirtualCarrier:
         self.simulation.scheduler.after_event = call
 
     def _advance_clock(self, seconds: float) -> None:
-        with self.lock:
-            self._restart_ticker()
-            self.simulation.advance(seconds)
-            self._publish(rest=False)
+        self._restart_ticker()
+        self.simulation.advance(seconds)
+        self._publish(rest=False)
 
     def _restart_ticker(self) -> None:
         """Reset the frame interval when a caller starts to advance the clock."""
@@ -316,13 +322,16 @@ class FairRLock:
             waiter[1].acquire()
             self._waiting.append(waiter)
         try:
-            waiter[1].acquire()  # released by the previous owner at handoff
+            # The previous owner releases it at the handoff.
+            wait_in_slices(lambda slice_s: waiter[1].acquire(timeout=slice_s), None)
         except BaseException:  # Ctrl-C while waiting
             self._cancel_wait(waiter)
             raise
         return self
 
     def __exit__(self, kind: Any = None, error: Any = None, trace: Any = None) -> None:
+        if error is not None and not self.is_owned:  # Ctrl-C in `yield_to_waiters`
+            return
         self._depth -= 1
         if not self._depth:
             with self._lock:

@@ -48,6 +48,7 @@ from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 from p2pkit.faults.model import DISCARDED
 from p2pkit.faults.retransmission import Retransmitter
+from p2pkit.sim import _interrupts
 from p2pkit.sim.storms import StormGuard
 
 DATAGRAM_OVERHEAD_BYTES = 700
@@ -166,10 +167,11 @@ class Simulation:
         Returns whether it held within `limit_s` seconds of virtual time.
         """
         until_s = self.scheduler.now_s + limit_s
-        while not condition():
-            if not self._run(until_s, most=1):
-                self.scheduler.now_s = until_s
-                return condition()
+        with _interrupts.deferred(self):
+            while not condition():
+                if not self._run(until_s, most=1):
+                    self.scheduler.now_s = until_s
+                    return condition()
         return True
 
     def run(self, operation: Operation[T], limit_s: float) -> T:
@@ -235,7 +237,7 @@ class Simulation:
 
     def _run_batches(self, until_s: float, is_done: Callable[[], bool]) -> None:
         """Run until `until_s` or `is_done`, with `between_batches` between batches."""
-        with infrequent_gc():
+        with _interrupts.deferred(self), infrequent_gc():
             while not is_done():
                 if not (events := self._run(until_s, BATCH_EVENTS)):
                     # Another caller may have advanced time during `between_batches`.
@@ -246,18 +248,27 @@ class Simulation:
                     self.between_batches()
 
     def _run(self, until_s: float, most: float) -> int:
+        """Run up to `most` events; return their number, which is 0 if none is due."""
         if self.is_running:
             reason = (
                 "virtual time cannot be moved from inside a node's call: use "
                 "ctx.after, or move it from where the simulation was made"
             )
             raise LocalProtocolError(reason)
-        self.is_running = True
-        self.scheduler.is_stopping = False
-        try:
-            return self.scheduler.run(until_s, most)
-        finally:
-            self.is_running = False
+        scheduler = self.scheduler
+        while True:  # again only if Ctrl-C stopped it before the first event
+            scheduler.is_stopping = False
+            _interrupts.checkpoint(self)
+            self.is_running = True
+            try:
+                events = scheduler.run(until_s, most)
+            except BaseException as error:
+                _interrupts.crash_interrupted(self, error)
+                raise
+            finally:
+                self.is_running = False
+            if events or not scheduler.is_stopping:
+                return events
 
     @property
     def wire_digest(self) -> int:

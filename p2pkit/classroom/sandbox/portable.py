@@ -13,6 +13,7 @@ import os
 import pickle
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import traceback
@@ -35,6 +36,7 @@ from p2pkit.classroom.sandbox.child import (
 )
 from p2pkit.classroom.sandbox.isolation import SHARED_LIMITS, TRIAL_LIMITS, Limits
 from p2pkit.core import LabError
+from p2pkit.core._waits import wait_in_slices
 from p2pkit.harness import LocalSubject, ProtocolSpec, Verdict
 from p2pkit.harness.scenarios.student_calls import (
     CALL_MONITOR,
@@ -83,13 +85,11 @@ def run_check(request: Request, preload: Sequence[str], closed: Sequence[str]) -
     limit_s = SHARED_LIMITS.reply_s
     seed = request.case.seed
     try:
-        done = subprocess.run(
+        done = _run_program(
             [sys.executable, "-P", "-c", script],
-            input=pickle.dumps(request),
-            capture_output=True,
-            env=os.environ | zygote.ENVIRONMENT,
-            timeout=limit_s,
-            check=False,
+            pickle.dumps(request),
+            os.environ | zygote.ENVIRONMENT,
+            limit_s,
         )
     except subprocess.TimeoutExpired:
         reason = f"your code gave no answer in {limit_s:g} s: does a loop never stop?"
@@ -100,6 +100,35 @@ def run_check(request: Request, preload: Sequence[str], closed: Sequence[str]) -
         reason = f"the process your code runs in ended with status {done.returncode}"
         printed = done.stderr.decode(errors="replace")[-MAX_OUTPUT_CHARS:]
         return Reply(Verdict(seed=seed, stopped=reason), printed)
+
+
+def _run_program(
+    command: list[str], request: bytes, env: dict[str, str], limit_s: float
+) -> subprocess.CompletedProcess[bytes]:
+    """Do as `subprocess.run`, which Jupyter's Interrupt does not end on Windows."""
+    pipe = subprocess.PIPE
+    with tempfile.TemporaryFile() as stdin:  # a repeated `communicate` sends no input
+        stdin.write(request)
+        stdin.seek(0)
+        child = subprocess.Popen(
+            command, stdin=stdin, stdout=pipe, stderr=pipe, env=env
+        )
+
+    def has_ended(slice_s: float) -> bool:
+        try:
+            child.communicate(timeout=slice_s)
+        except subprocess.TimeoutExpired:
+            return False
+        return True
+
+    with child:
+        try:
+            if not wait_in_slices(has_ended, limit_s):
+                raise subprocess.TimeoutExpired(command, limit_s)
+        finally:
+            child.kill()
+        stdout, stderr = child.communicate()
+    return subprocess.CompletedProcess(command, child.returncode, stdout, stderr)
 
 
 def main(preload: Sequence[str], closed: Sequence[str]) -> NoReturn:

@@ -21,6 +21,7 @@ from p2pkit.cluster.live import telemetry
 from p2pkit.cluster.live.looks import LookTracker
 from p2pkit.cluster.live.overlay import Member, Names, OverlayTracker
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record
+from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import Closing
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
@@ -359,6 +360,9 @@ class Feed(Closing):
     def is_closed(self) -> bool:
         return bool(self._close_reason)
 
+    def _wait_for_frame(self, timeout_s: float) -> object:
+        return self._changed.wait_for(lambda: self._frames or self.is_closed, timeout_s)
+
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
         """Return the frames since the last call, oldest first.
 
@@ -373,7 +377,7 @@ class Feed(Closing):
             if (pause_s := min(deadline_s, self._due_s) - time.monotonic()) > 0:
                 self._changed.wait_for(lambda: self.is_closed, pause_s)
             if (left_s := deadline_s - time.monotonic()) > 0:
-                self._changed.wait_for(lambda: self._frames or self.is_closed, left_s)
+                wait_in_slices(self._wait_for_frame, left_s)
             if self._close_reason and not self._frames:
                 raise ClusterError(self._close_reason)
             frames = list(self._frames)

@@ -11,12 +11,14 @@ import warnings
 import weakref
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from functools import lru_cache, wraps
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.error_reports import fold_traceback
+from p2pkit.sim import _interrupts
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -120,7 +122,8 @@ class Journal:
             return call(first, *args, **kwargs)
         args = tuple(map(_materialize, args))
         kwargs = {name: _materialize(value) for name, value in kwargs.items()}
-        with self.lock if run.is_virtual else threading.Lock():
+        lock = self.lock if run.is_virtual else nullcontext()
+        with lock, _interrupts_deferred(run):
             before = fingerprint_of(run)
             result = None
             error = None
@@ -210,6 +213,13 @@ def record_calls(function: F) -> F:
 def _is_handle(kind: type) -> bool:
     members = (one for base in kind.__mro__ for one in vars(base).values())
     return any(getattr(one, "is_recorded", None) is True for one in members)
+
+
+def _interrupts_deferred(run: Any) -> AbstractContextManager[None]:
+    """Keep Ctrl-C from separating a change of a virtual run from its bookkeeping."""
+    if run.is_virtual:
+        return _interrupts.deferred(run.carrier.simulation)
+    return nullcontext()
 
 
 def fingerprint_of(run: Any) -> State:

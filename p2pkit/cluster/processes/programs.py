@@ -12,12 +12,14 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
+from functools import partial
 from multiprocessing import connection
 from typing import Any, Self
 
 from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
+from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import os_errors_as
 
 SUPERVISOR_TIMEOUT_S = 10.0
@@ -204,7 +206,7 @@ class SpawnedProgram:
 
     def _wait_for(self, condition: Any, timeout_s: float | None) -> bool:
         with self._changed:
-            return bool(self._changed.wait_for(condition, timeout_s))
+            return wait_in_slices(partial(self._changed.wait_for, condition), timeout_s)
 
     def _signal_all(self, number: signal.Signals) -> None:
         before = self._signals_done

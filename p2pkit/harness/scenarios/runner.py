@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -23,6 +24,7 @@ from p2pkit.core import (
     Record,
     Settings,
 )
+from p2pkit.core._waits import wait_for_all
 from p2pkit.core.context import public_methods
 from p2pkit.faults import Partition, Plan
 from p2pkit.harness.scenarios.findings import Finding, ask
@@ -385,6 +387,7 @@ def play_on_sockets(
     All nodes run in this process, each on a port of 127.0.0.1. Their clock stops while
     the process is blocked, suspended or waiting for a processor.
     """
+    is_abandoned = threading.Event()
 
     async def main() -> Run:
         network = Network(seed=scenario.seed, faults=Plan(link=scenario.link))
@@ -395,6 +398,8 @@ def play_on_sockets(
 
         def is_over() -> bool:
             clock.poll()
+            if is_abandoned.is_set():
+                return True
             return run.was_cut_short or (until is not None and until(run))
 
         async with network:
@@ -402,13 +407,20 @@ def play_on_sockets(
             for at_s, call in [*calendar, (scenario.lasts_s, lambda: None)]:
                 if at_s > network.now():
                     await network.run_until(is_over, at_s - network.now())
+                if is_abandoned.is_set():
+                    break
                 call()
         run.note_failures()
         return run
 
     # A notebook already runs an event loop, so run ours in a separate thread.
     with ThreadPoolExecutor(1, "sockets") as thread:
-        return thread.submit(asyncio.run, main()).result()
+        try:
+            played = thread.submit(asyncio.run, main())
+            wait_for_all([played], None)
+        finally:
+            is_abandoned.set()  # after Ctrl-C, the executor still waits for its thread
+        return played.result()
 
 
 # Stages: a scenario's nodes in a driver, with their scheduled calls and faults.

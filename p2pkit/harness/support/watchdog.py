@@ -17,6 +17,7 @@ from typing import Any
 
 from p2pkit.core import LabError, Node, Protocol
 from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.sim import _interrupts
 
 TICK_S = 0.25
 """Time between two samples."""
@@ -141,7 +142,8 @@ def running() -> Iterator[Watchdog]:
         if is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
             signal.signal(signal.SIGINT, watchdog.on_signal)
         watchdog.start()
-        yield watchdog
+        with _interrupts.immediate():
+            yield watchdog
     finally:
         _BY_THREAD.pop(watchdog.owner).is_over.set()
         if signal.getsignal(signal.SIGINT) == watchdog.on_signal:

@@ -17,6 +17,7 @@ from types import ModuleType
 from typing import TypeVar
 
 from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
+from p2pkit.core._waits import SIGNAL_CHECK_S
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.harness.support.watchdog import report_stalls
 
@@ -61,7 +62,7 @@ def map_parallel(
                 index, case = left.popleft()
                 yield index, run(case)
             else:
-                wait(running, return_when=FIRST_COMPLETED)
+                wait(running, SIGNAL_CHECK_S, FIRST_COMPLETED)
             for one in [one for one in running if one.done()]:
                 yield running.pop(one), unpack(one.result())
     finally:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _thread
 import threading
 import time
 from typing import Any
@@ -171,6 +172,18 @@ def test_same_scenario_runs_on_sockets() -> None:
     assert run.failure is None
     assert run.ask(0, "count") == 3
     assert set(run.journal.first_heard(Ping)) == {"n1", "n2", "n3"}
+
+
+def test_an_interrupt_ends_a_scenario_on_sockets() -> None:
+    presses = [_thread.interrupt_main]
+
+    def press_once(_) -> bool:
+        if presses:
+            presses.pop()()
+        return False
+
+    with pytest.raises(KeyboardInterrupt):
+        play_on_sockets(protocol(), scenario(lasts_s=3600.0), press_once)
 
 
 def stall(seconds):

@@ -1,0 +1,38 @@
+"""Waits in real time that Ctrl-C and Jupyter's Interrupt can end, on every platform.
+
+Python handles a signal only when the main thread wakes. On Windows, Ctrl-C does not
+wake a wait for a lock, and ipykernel's interrupt wakes no wait at all. Elsewhere,
+another thread may receive the signal. So a long wait is a series of short ones.
+"""
+
+import concurrent.futures
+import math
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future
+from typing import Any
+
+SIGNAL_CHECK_S = 0.2
+"""Maximum seconds between a signal and the end of a wait."""
+
+
+def wait_in_slices(wait: Callable[[float], object], timeout_s: float | None) -> bool:
+    """Call `wait` with short timeouts until it is true; False after `timeout_s`."""
+    left_s = math.inf if timeout_s is None else max(timeout_s, 0.0)
+    deadline_s = time.perf_counter() + left_s
+    while not wait(min(left_s, SIGNAL_CHECK_S)):
+        left_s = deadline_s - time.perf_counter()
+        if left_s <= 0:
+            return False
+    return True
+
+
+def wait_for_all(futures: Iterable[Future[Any]], timeout_s: float | None) -> bool:
+    """Wait until all futures are done; return False after `timeout_s`."""
+    pending = set(futures)
+
+    def wait(slice_s: float) -> bool:
+        pending.difference_update(concurrent.futures.wait(pending, slice_s).done)
+        return not pending
+
+    return wait_in_slices(wait, timeout_s)

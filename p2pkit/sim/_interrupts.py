@@ -1,0 +1,131 @@
+"""Ctrl-C in virtual time: it takes effect between two events.
+
+Python raises `KeyboardInterrupt` at whatever line is running. Inside a node, that would
+lose a message or end a background task, and the node would still count as alive. So the
+first SIGINT only stops the scheduler, and its handler runs once the event has ended. A
+second one is handled at once, to end an endless loop, and crashes the node that it hit.
+"""
+
+from __future__ import annotations
+
+# The wrappers in `signal` convert handlers to enums, at twice the cost of an `advance`.
+import _signal  # type: ignore[import-not-found]
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from inspect import currentframe
+from signal import SIGINT
+from threading import get_ident, main_thread
+from traceback import walk_tb
+from types import FrameType
+from typing import TYPE_CHECKING, ClassVar
+
+from p2pkit.core import Crashed, Node, NodeState
+
+if TYPE_CHECKING:
+    from p2pkit.sim.simulation import Simulation
+
+Handler = Callable[[int, FrameType | None], object]
+
+_NO_DEFERRAL = nullcontext()
+
+
+class _Deferral:
+    """Stands in for the handler of SIGINT while the main thread uses a simulation."""
+
+    current: ClassVar[_Deferral | None] = None
+    is_disabled: ClassVar[bool] = False
+
+    is_pending = False
+    forced: BaseException | None = None  # what the handler raised at a second SIGINT
+
+    def __init__(self, simulation: Simulation, handler: Handler) -> None:
+        self.simulation = simulation
+        self._handler = handler
+
+    def __enter__(self) -> None:
+        _signal.signal(SIGINT, self)
+        _Deferral.current = self
+
+    def __exit__(self, kind: object, error: object, trace: object) -> None:
+        _Deferral.current = None
+        replaced = _signal.signal(SIGINT, self._handler)
+        if replaced is not self:  # the block has installed a handler of its own
+            _signal.signal(SIGINT, replaced)
+        if self.is_pending and (error is None or error is not self.forced):
+            self.deliver()
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        if _Deferral.current is self and not self.is_pending:
+            self.is_pending = True
+            self.simulation.scheduler.stop()
+            return
+        try:
+            self._handler(number, frame)
+        except BaseException as error:
+            self.forced = error
+            raise
+
+    def deliver(self) -> None:
+        """Call the handler for the SIGINT that was deferred."""
+        self.is_pending = False
+        self._handler(SIGINT, currentframe())
+
+
+def _is_main_thread() -> bool:
+    return get_ident() == main_thread().ident
+
+
+def deferred(simulation: Simulation) -> AbstractContextManager[None]:
+    """Defer Ctrl-C until `checkpoint`, or until the end of the outermost such block."""
+    if _Deferral.current or _Deferral.is_disabled or not _is_main_thread():
+        return _NO_DEFERRAL
+    handler = _signal.getsignal(SIGINT)
+    if not callable(handler):  # SIGINT is ignored, or ends the process
+        return _NO_DEFERRAL
+    return _Deferral(simulation, handler)
+
+
+@contextmanager
+def immediate() -> Iterator[None]:
+    """Do not defer Ctrl-C inside this block, which discards an interrupted run."""
+    if _Deferral.is_disabled or not _is_main_thread():
+        yield
+        return
+    try:
+        _Deferral.is_disabled = True
+        yield
+    finally:
+        _Deferral.is_disabled = False
+
+
+def checkpoint(simulation: Simulation) -> None:
+    """Handle a deferred Ctrl-C; the simulation must be between two events."""
+    deferral = _Deferral.current
+    if deferral is None or not deferral.is_pending:
+        return
+    # Any other simulation may be running inside an event of the deferring one.
+    if deferral.simulation is simulation and _is_main_thread():
+        deferral.deliver()
+
+
+def crash_interrupted(simulation: Simulation, error: BaseException) -> None:
+    """If `error` is a second Ctrl-C, crash the nodes whose code it has cut short."""
+    deferral = _Deferral.current
+    if deferral is None or error is not deferral.forced:
+        return
+    cause = KeyboardInterrupt("interrupted twice").with_traceback(error.__traceback__)
+    for node in _nodes_in_traceback(simulation, error):
+        if node.state is not NodeState.DEAD:
+            node.crash(cause)
+            where = Crashed.of(cause).where
+            error.add_note(
+                f"The second interrupt stopped {node.name}{where and f' {where}'}\n"
+                f"{node.name} has crashed; the other nodes keep running."
+            )
+
+
+def _nodes_in_traceback(simulation: Simulation, error: BaseException) -> list[Node]:
+    """Return the nodes that were in a method of their protocol or of their driver."""
+    owners = {id(x.f_locals.get("self")) for x, _ in walk_tb(error.__traceback__)}
+    nodes = simulation.nodes.values()
+    return [one for one in nodes if id(one) in owners or id(one.protocol) in owners]
