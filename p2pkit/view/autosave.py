@@ -8,6 +8,7 @@ import logging
 import os
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 FOLDER_ENV_VAR = "P2PKIT_STILLS"
@@ -43,7 +44,8 @@ class StillSaver:
             # Replace the file atomically, so that a reader never sees a partial one.
             partial = self._file.with_suffix(".part")
             partial.write_text(self._draw(), "utf-8")
-            partial.replace(self._file)
+            with suppress(PermissionError):  # on Windows, while the server reads it
+                partial.replace(self._file)
 
 
 def log_work(notebook: Path, *new: str) -> list[str]:

@@ -397,10 +397,10 @@ def finish(path: Path, names: Names) -> PacketCounts:
         file = opened.fileno()
         size = os.fstat(file).st_size
         while read_to + 12 <= size:
-            kind, length = struct.unpack("<II", os.pread(file, 8, read_to))
+            kind, length = struct.unpack("<II", _read_at(file, 8, read_to))
             if length < 12 or read_to + length > size:
                 break  # the file was truncated within this block
-            data = os.pread(file, length, read_to)
+            data = _read_at(file, length, read_to)
             read_to += length
             if kind != pcapng.GAP_BLOCK:
                 data = _convert_block(kind, data, flows)
@@ -427,6 +427,12 @@ def append_packets(
     except OSError as error:
         return finish(path, names), f"the file could not be written: {error.strerror}"
     return flows.census(), ""
+
+
+def _read_at(file: int, size: int, start: int) -> bytes:
+    """Like ``os.pread``, which Windows lacks."""
+    os.lseek(file, start, os.SEEK_SET)
+    return os.read(file, size)
 
 
 def _convert_block(kind: int, block: bytes, flows: FlowTable) -> bytes:
