@@ -72,7 +72,6 @@ def test_streams_work_on_every_event_loop(runner):
     runner.run(with_timeout(main()))
 
 
-@LINUX
 def test_closing_leaks_no_tasks_or_file_descriptors(runner):
     async def main():
         async with Network(seed=7) as network:
@@ -86,10 +85,10 @@ def test_closing_leaks_no_tasks_or_file_descriptors(runner):
 
     for _ in range(10):  # task order at shutdown varies
         runner.run(with_timeout(main()))
-    before = sorted(os.listdir("/proc/self/fd"))
-    runner.run(with_timeout(main()))
-
-    assert sorted(os.listdir("/proc/self/fd")) == before
+    if sys.platform == "linux":  # elsewhere, an unclosed socket only warns
+        before = sorted(os.listdir("/proc/self/fd"))
+        runner.run(with_timeout(main()))
+        assert sorted(os.listdir("/proc/self/fd")) == before
 
 
 def test_node_restarted_at_the_same_address_receives_messages(runner):
@@ -270,24 +269,22 @@ def test_a_stall_between_reading_two_clocks_does_not_shift_the_clock(monkeypatch
     asyncio.run(main())
 
 
-@LINUX
 def test_killed_nodes_socket_closes_once_delayed_datagrams_are_sent(runner):
-    def sockets():
-        return len(os.listdir("/proc/self/fd"))
+    def sockets(*nodes):
+        return sum(one.sock.fileno() >= 0 for one in nodes)
 
     async def main():
         async with Network(seed=7) as network:
             network.faults.link = Link(latency=Constant(0.02))
             one, two = pair(network, Speaker)
-            before = sockets()
             one.protocol.say(two.me.address, 1)
             one.kill()
-            assert sockets() == before
+            assert sockets(one, two) == 2
             assert await network.run_until(lambda: two.protocol.heard, 5.0)
-            assert sockets() == before - 1
+            assert sockets(one, two) == 1
             two.protocol.say(one.me.address, 2)
             two.kill()
-        assert sockets() == before - 2
+        assert sockets(one, two) == 0
 
     runner.run(with_timeout(main()))
 

@@ -16,6 +16,7 @@ def test_the_short_list_passes_after_a_students_install(repository, uv, tmp_path
     wine.pip_install("pytest-timeout")
 
     tests = ["@tests/package/short_list.txt", "tests/net/test_network.py"]
+    tests += ["-k", "not non_local_address"]  # Wine binds it
     report = wine.run(wine.python, "-m", "pytest", *tests, cwd=wine.clone)
 
     print(report)  # noqa: T201
