@@ -259,14 +259,7 @@ class Cluster:
         task = task._replace(network_model=network_model, peer_sampling=sampling)
         if converged_start.is_requested(given, options.nodes):
             options = replace(options, converged=True)
-        hidden = [one for one in vars(Node) if is_public_method(protocol_class, one)]
-        if hidden:
-            reason = (
-                f"the method {hidden[0]} of {protocol_class.__name__} is "
-                f"hidden by cluster[0].{hidden[0]}, which every node has: "
-                "rename the method"
-            )
-            warnings.warn(reason, stacklevel=3)
+        _warn_of_hidden_methods(protocol_class)
         warn_of_sleep(protocol_class, is_virtual=carrier == "virtual")
         self._task = task
         self._options = options
@@ -1404,3 +1397,14 @@ class Cluster:
         if timeout_s is None:
             return self._options.timeout_s
         return duration("timeout_s", timeout_s)
+
+
+def _warn_of_hidden_methods(protocol_class: type[Any]) -> None:
+    hidden = [one for one in vars(Node) if is_public_method(protocol_class, one)]
+    if hidden:
+        reason = (
+            f"the method {hidden[0]} of {protocol_class.__name__} is "
+            f"hidden by cluster[0].{hidden[0]}, which every node has: "
+            "rename the method"
+        )
+        warnings.warn(reason, stacklevel=4)

@@ -1,5 +1,6 @@
 """`p2pkit node boinc`: run a project server for a job file, or a volunteer."""
 
+import asyncio
 import codecs
 import inspect
 import json
@@ -46,7 +47,9 @@ def prepare(
     @asynccontextmanager
     async def serving(node: NetNode) -> AsyncIterator[dict[str, Any]]:
         protocol = node.protocol
-        protocol.machine.run = partial(service.run_in_worker, protocol.ctx)
+        protocol.machine.run = partial(
+            service.run_in_worker, asyncio.get_running_loop(), protocol.ctx
+        )
         if plan.bootstrap:
             yield {}
             return

@@ -175,9 +175,10 @@ _cores = threading.Semaphore(os.cpu_count() or 1)
 _idle_workers: list[Popen[bytes]] = []
 
 
-def run_in_worker(ctx: Context, program: bytes, data: bytes) -> Operation[bytes]:
+def run_in_worker(
+    loop: asyncio.AbstractEventLoop, ctx: Context, program: bytes, data: bytes
+) -> Operation[bytes]:
     """Run a program in a worker process, without blocking the event loop."""
-    loop = asyncio.get_running_loop()
     operation = Operation[bytes]("compute")
 
     def wait() -> None:
@@ -222,7 +223,7 @@ class BoincWithWorkers(Boinc):
 
     def __init__(self, ctx: StreamContext, config: BoincConfig | None = None) -> None:
         super().__init__(ctx, config)
-        self.machine.run = partial(run_in_worker, ctx)
+        self.machine.run = partial(run_in_worker, asyncio.get_running_loop(), ctx)
 
 
 # Persistent storage.

@@ -8,6 +8,7 @@ from typing import Any
 
 from p2pkit.cluster.nemesis import Step
 from p2pkit.core import LabError, Rng
+from p2pkit.core.context import done
 from p2pkit.harness.checkers import history
 from p2pkit.harness.checkers.history import Call
 from p2pkit.harness.faults.chaos import Chaos
@@ -181,7 +182,9 @@ BUGS: dict[str, dict[str, Removal]] = {
     "dynamo": {
         "keeps siblings": {"merge": "last-writer"},
         "compares Merkle trees": {"sync_rounds": 0},
-        "performs hinted handoff": disable("replica.hand_off", lambda _: ()),
+        "performs hinted handoff": disable(
+            "replica.hand_off", lambda _: done("hand_off")
+        ),
     },
     "dynamo-register": {
         "has overlapping quorums": {"r": 1, "w": 1},

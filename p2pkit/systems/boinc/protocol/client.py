@@ -12,9 +12,10 @@ from typing import Any
 
 from p2pkit import core
 from p2pkit.core import Address, Operation, StreamContext
+from p2pkit.core.tasks import Tasks
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.boinc.protocol.machine import Machine
-from p2pkit.systems.boinc.protocol.session import Session, Steps
+from p2pkit.systems.boinc.protocol.session import Session
 from p2pkit.systems.boinc.protocol.volunteer import Attachment, Volunteer
 
 # The timeout for each contact, and for joining as a whole.
@@ -25,8 +26,9 @@ JOIN_TIMEOUT_S = 20.0
 class Client:
     """The client side of a node; it has a `volunteer` once it knows a project."""
 
-    def __init__(self, ctx: StreamContext, machine: Machine) -> None:
+    def __init__(self, ctx: StreamContext, tasks: Tasks, machine: Machine) -> None:
         self.ctx = ctx
+        self.tasks = tasks
         self.machine = machine
         self.contacts: Sequence[Address] = ()
         self.volunteer: Volunteer | None = None
@@ -46,7 +48,9 @@ class Client:
         return operation
 
     def attach(self, at: Attachment) -> None:
-        self._session = Session(self.ctx, at.project, self._run_volunteer(at))
+        self._session = Session(self.ctx, self.tasks, at.project)
+        self.volunteer = Volunteer(self.ctx, self._session, self.machine, at)
+        self._session.run(partial(self.volunteer.work, self._joined))
 
     def redirect(self) -> Response:
         if self.volunteer is None:
@@ -91,20 +95,19 @@ class Client:
             if self._session:
                 self._session.end()
             contact = self.contacts[turn % len(self.contacts)]
-            self._session = Session(self.ctx, contact, self._fetch_master_page(contact))
+            self._session = Session(self.ctx, self.tasks, contact)
+            self._session.run(partial(self._fetch_master_page, self._session))
             self.ctx.after(CONTACT_TIMEOUT_S, partial(self._try_contact, turn + 1))
 
-    def _fetch_master_page(self, contact: Address) -> Steps[None]:
-        page = yield Request("GET", "/")
+    async def _fetch_master_page(self, session: Session) -> None:
+        page = await session.request(Request("GET", "/"))
         if b"boinc_scheduler" in page.body:
-            yield from self._run_volunteer(Attachment(contact))
+            at = Attachment(session.address)
+            self.volunteer = Volunteer(self.ctx, session, self.machine, at)
+            await self.volunteer.work(self._joined)
         elif found := re.fullmatch(r"http://(.+)/", page.header("location")):
             try:
                 there = core.parse_address(found[1])
             except core.LocalProtocolError as error:
                 raise core.RemoteProtocolError("invalid redirect") from error
             self.attach(Attachment(there))
-
-    def _run_volunteer(self, at: Attachment) -> Steps[None]:
-        self.volunteer = Volunteer(self.ctx, self.machine, at)
-        return self.volunteer.work(self._joined)

@@ -40,7 +40,7 @@ class Boinc(Protocol):
         super().__init__(ctx, config or BoincConfig())
         self.machine = Machine(self.config, ctx.rng)
         self.project: Project | None = None
-        self._client = Client(ctx, self.machine)
+        self._client = Client(ctx, self._async_tasks, self.machine)
         self._server = Server(ctx)
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:

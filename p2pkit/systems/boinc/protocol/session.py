@@ -1,21 +1,18 @@
-"""A driver for a generator that talks to one web server as sequential code.
+"""A session with one web server, for sequential code in an ``async`` function.
 
-The generator yields what it waits for: a request, seconds, or an operation. A request
-is retried until it is answered, with exponential backoff and jitter, so that a
-recovering server is not hit by all its clients at once.
+A request is retried until it is answered, with exponential backoff and jitter, so that
+a recovering server is not hit by all its clients at once.
 """
 
-from collections.abc import Generator
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable
+from functools import partial
 
 from msgspec.structs import replace
 
 from p2pkit import core
-from p2pkit.core import Address, Operation, StreamContext, Timer
+from p2pkit.core import NO_TIMER, Address, Operation, StreamContext, Timer
+from p2pkit.core.tasks import AsyncTask, Tasks
 from p2pkit.protocols.http import Request, Response
-
-T = TypeVar("T")
-Steps = Generator[Request | float | Operation[Any], Any, T]
 
 RESPONSE_TIMEOUT_S = 60.0
 FIRST_BACKOFF_S = 0.25
@@ -26,17 +23,46 @@ LINGER_S = 0.1
 
 
 class Session:
-    """An HTTP client session with the server at `address`, driven by `steps`."""
+    """An HTTP client session with the server at `address`."""
 
-    def __init__(self, ctx: StreamContext, address: Address, steps: Steps[Any]) -> None:
+    def __init__(self, ctx: StreamContext, tasks: Tasks, address: Address) -> None:
         self.ctx = ctx
         self.address = address
-        self.steps = steps
+        self._tasks = tasks
         self._headers = (("Host", core.format_address(address)),)
         self._request: Request | None = None
-        self._timer: Timer = ctx.after(0, self._step)
+        self._response: Operation[Response] = Operation("request")
+        self._timer: Timer = NO_TIMER
+        self._task: AsyncTask[None] | None = None
         self._is_open = False
         self._backoff_s = FIRST_BACKOFF_S
+
+    def run(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Start the function that uses this session, which ends with it."""
+
+        async def whole() -> None:
+            await work()
+            self.end()
+
+        def start() -> None:
+            self._task = self._tasks.start(whole())
+
+        self._timer = self.ctx.after(0, start)
+
+    def request(self, request: Request) -> Operation[Response]:
+        """Send a request, until it is answered."""
+        self._request = replace(request, headers=self._headers)
+        self._response = Operation("request")
+        self._send()
+        return self._response
+
+    def pause(self, delay_s: float) -> Operation[None]:
+        """Wait for a number of seconds."""
+        if delay_s > LINGER_S:
+            self._disconnect()
+        over: Operation[None] = Operation("pause")
+        self._timer = self.ctx.after(delay_s, partial(over.finish, None))
+        return over
 
     def on_connected(self) -> None:
         self._is_open = True
@@ -57,28 +83,14 @@ class Session:
         self._timer.cancel()
         self._request = None
         self._backoff_s = FIRST_BACKOFF_S
-        self._step(response)
+        self._response.finish(response)
 
     def end(self) -> None:
         self._timer.cancel()
         self._request = None
         self._disconnect()
-
-    def _step(self, value: Any = None) -> None:
-        try:
-            awaited = self.steps.send(value)
-        except StopIteration:
-            self.end()
-            return
-        if isinstance(awaited, Request):
-            self._request = replace(awaited, headers=self._headers)
-            self._send()
-        elif isinstance(awaited, Operation):
-            awaited.then(self._step)
-        else:
-            if awaited > LINGER_S:
-                self._disconnect()
-            self._timer = self.ctx.after(awaited, self._step)
+        if self._task is not None:
+            self._task.cancel()
 
     def _send(self) -> None:
         self._timer.cancel()

@@ -9,12 +9,12 @@ Read next: ``machine.py`` makes it slow, absent or dishonest.
 
 from msgspec import Struct
 
-from p2pkit.core import Address, Context, Operation
+from p2pkit.core import Address, Context, Operation, P2PError
 from p2pkit.protocols.http import Request
 from p2pkit.systems.boinc.protocol import wire
 from p2pkit.systems.boinc.protocol.events import Refused
 from p2pkit.systems.boinc.protocol.machine import Machine
-from p2pkit.systems.boinc.protocol.session import Steps
+from p2pkit.systems.boinc.protocol.session import Session
 from p2pkit.systems.boinc.protocol.signing import verify
 from p2pkit.systems.boinc.protocol.wire import checksum, element, find_all, number, text
 
@@ -33,19 +33,22 @@ class Attachment(Struct):
 
 
 class Volunteer:
-    """A client that works for one project; a `Session` drives the `work` generator."""
+    """A client that works for one project; it talks to it through `session`."""
 
-    def __init__(self, ctx: Context, machine: Machine, at: Attachment) -> None:
+    def __init__(
+        self, ctx: Context, session: Session, machine: Machine, at: Attachment
+    ) -> None:
         self.ctx = ctx
+        self.session = session
         self.machine = machine
         self.attachment = at
         self.task = ""  # name of the running task
         self._program = b""  # the latest program with a valid signature
 
-    def work(self, joined: Operation[None]) -> Steps[None]:
+    async def work(self, joined: Operation[None]) -> None:
         reports: list[str] = []
         while True:
-            reply = yield from self._call_scheduler(reports)
+            reply = await self._call_scheduler(reports)
             if self.attachment.host:
                 joined.finish(None)
             acked = {text(one, "name") for one in find_all(reply, "result_ack")}
@@ -55,20 +58,22 @@ class Volunteer:
                     self.machine.departed_s = self.ctx.now()
                     return
                 self.task = text(task, "name")
-                reports.append((yield from self._run_task(task, reply)))
+                reports.append(await self._run_task(task, reply))
             self.task = ""
             if not tasks:
                 delay_s = max(0.1, number(reply, "next_rpc_delay") or BACKOFF_S)
-                yield self._wall_time_s(delay_s * self.ctx.rng.uniform(0.5, 1.5))
+                await self.session.pause(
+                    self._wall_time_s(delay_s * self.ctx.rng.uniform(0.5, 1.5))
+                )
 
-    def _call_scheduler(self, reports: list[str]) -> Steps[str]:
+    async def _call_scheduler(self, reports: list[str]) -> str:
         at = self.attachment
         machine = self.machine
         if not at.key:
             name = f"{self.ctx.me.id:x}"
             password = self.ctx.rng.randbytes(16).hex()
             form = f"email_addr={password[:8]}@{name}.invalid&passwd_hash={password}"
-            account = yield from _request("GET", f"/create_account.php?{form}")
+            account = await _request(self.session, "GET", f"/create_account.php?{form}")
             at.key = text(account, "authenticator")
         at.seqno += 1
         flops = machine.gflops * 1e9
@@ -85,34 +90,34 @@ class Volunteer:
             cpu_req_instances=1,
             code_sign_key=at.signing_key,
         )
-        reply = yield from _request("POST", "/scheduler", request.encode())
+        reply = await _request(self.session, "POST", "/scheduler", request.encode())
         at.host = int(number(reply, "hostid")) or at.host
         at.signing_key = at.signing_key or text(reply, "code_sign_key")  # only once
         return reply
 
-    def _run_task(self, task: str, reply: str) -> Steps[str]:
+    async def _run_task(self, task: str, reply: str) -> str:
         """Run one task and return its report."""
         unit = _find_by_name(reply, "workunit", text(task, "wu_name"))
         app = _find_by_name(reply, "file_info", text(unit, "app_name"))
         if not self._program or checksum(self._program) != text(app, "md5_cksum"):
-            program = yield from _download(app)
+            program = await _download(self.session, app)
             signature = text(app, "file_signature")
             if not verify(self.attachment.signing_key, signature, program):
-                return (yield from self._refuse("program not signed"))
+                return await self._refuse("program not signed")
             self._program = program
         source = _find_by_name(reply, "file_info", text(unit, "file_name"))
-        data = yield from _download(source)
+        data = await _download(self.session, source)
         if checksum(data) != text(source, "md5_cksum"):
-            return (yield from self._refuse("input damaged"))
+            return await self._refuse("input damaged")
         work_s = max(0.0, number(unit, "rsc_fpops_est")) / 1e9 / self.machine.gflops
-        yield self._wall_time_s(work_s)
-        ran = yield self.machine.run(self._program, data)
-        if ran.error is not None:
-            return self._failure_report(1, str(ran.error))
-        output = self.machine.reported_output(ran.result)
-        if why := (
-            yield from _upload(_find_by_name(reply, "file_info", self.task), output)
-        ):
+        await self.session.pause(self._wall_time_s(work_s))
+        try:
+            result = await self.machine.run(self._program, data)
+        except P2PError as error:
+            return self._failure_report(1, str(error))
+        output = self.machine.reported_output(result)
+        info = _find_by_name(reply, "file_info", self.task)
+        if why := await _upload(self.session, info, output):
             return self._failure_report(1, why)
         return element(
             "result",
@@ -122,9 +127,9 @@ class Volunteer:
             final_cpu_time=self.machine.claimed_s(work_s),
         )
 
-    def _refuse(self, reason: str) -> Steps[str]:
+    async def _refuse(self, reason: str) -> str:
         self.ctx.emit(Refused(reason, f"{self.task} was not started: {reason}"))
-        yield BACKOFF_S
+        await self.session.pause(BACKOFF_S)
         return self._failure_report(wire.DOWNLOAD_FAILED, reason)
 
     def _failure_report(self, status: int, why: str) -> str:
@@ -140,22 +145,26 @@ class Volunteer:
         return self.machine.elapsed_s(self.ctx.now(), work_s)
 
 
-def _request(method: str, target: str, body: bytes = b"") -> Steps[str]:
-    return str((yield Request(method, target, body)).body, errors="replace")
+async def _request(
+    session: Session, method: str, target: str, body: bytes = b""
+) -> str:
+    response = await session.request(Request(method, target, body))
+    return str(response.body, errors="replace")
 
 
 def _find_by_name(reply: str, tag: str, name: str) -> str:
     return next((one for one in find_all(reply, tag) if text(one, "name") == name), "")
 
 
-def _download(info: str) -> Steps[bytes]:
-    return bytes((yield Request("GET", wire.path_of(text(info, "url")))).body)
+async def _download(session: Session, info: str) -> bytes:
+    response = await session.request(Request("GET", wire.path_of(text(info, "url"))))
+    return bytes(response.body)
 
 
-def _upload(info: str, data: bytes) -> Steps[str]:
+async def _upload(session: Session, info: str, data: bytes) -> str:
     """Upload an output; return the error message, or an empty string on success."""
     if len(data) > (limit := number(info, "max_nbytes")):
         return f"its output has {len(data)} bytes, and max_output_bytes is {limit:.0f}"
     path = wire.path_of(text(info, "upload_url"))
-    reply = yield from _request("POST", path, wire.upload_body(info, data))
+    reply = await _request(session, "POST", path, wire.upload_body(info, data))
     return text(reply, "message")

@@ -17,7 +17,6 @@ from p2pkit.systems.storage.dynamo.quorum import Quorum
 from p2pkit.systems.storage.dynamo.replica import new_writer_name
 from p2pkit.systems.storage.dynamo.versions import MERGE_POLICIES, Clock, Siblings
 from p2pkit.systems.storage.protocol.members import Members
-from p2pkit.systems.storage.protocol.tasks import Task
 
 
 class Coordinator:
@@ -28,9 +27,9 @@ class Coordinator:
         self.config = config
         self.quorum = partial(Quorum, members, config)
 
-    def get(self, key: bytes) -> Task[Siblings]:
+    async def get(self, key: bytes) -> Siblings:
         """Read from R replicas and return their merged versions."""
-        read = yield from self.read(key, self.config.r)
+        read = await self.read(key, self.config.r)
         found = self.merged(read)
         if self.config.read_repair == "background":
             read.ended.then(lambda _: self.repair(read))
@@ -41,31 +40,31 @@ class Coordinator:
         ):
             current = sum(one.siblings == found for one in read.replies.values())
             if current < self.config.w:
-                yield from self.write(key, found)
+                await self.write(key, found)
         return found
 
-    def put(self, key: bytes, value: bytes | None, context: Clock | None) -> Task[None]:
+    async def put(self, key: bytes, value: bytes | None, context: Clock | None) -> None:
         """Write a version that supersedes those in `context` to W replicas."""
         config = self.config
         time_us = max(0, round(self.members.ctx.now() * 1e6))
         has_clocks = config.merge == "siblings"
         read = None
         if config.read_first and (context is None or not has_clocks):
-            read = yield from self.read(key, config.r)
+            read = await self.read(key, config.r)
             found = self.merged(read)
             context = found.clock
             time_us = max([time_us, *(one.time_us + 1 for one in found.versions)])
         if has_clocks:
-            read = read or (yield from self.read(key, 1))
-            state = yield from self.stamp(read, value, context or (), time_us)
+            read = read or await self.read(key, 1)
+            state = await self.stamp(read, value, context or (), time_us)
         else:
             writer = new_writer_name(self.members.ctx)
             state = Siblings().write(writer, value, (), time_us)
-        yield from self.write(key, state)
+        await self.write(key, state)
 
-    def stamp(
+    async def stamp(
         self, read: Quorum, value: bytes | None, context: Clock, time_us: int
-    ) -> Task[Siblings]:
+    ) -> Siblings:
         """Have one replica assign the write's version id (dot); keeps clocks short."""
         if not m.fits_limit((value, context)):
             reason = (
@@ -74,7 +73,7 @@ class Coordinator:
             raise LocalProtocolError(reason)
         replica = min(read.replies, key=lambda one: one not in read.homes)
         fields = read.key, value, context, time_us, new_writer_name(self.members.ctx)
-        reply = yield self.members.ask(replica, lambda t: m.Stamp(t, *fields), m.State)
+        reply = await self.members.ask(replica, lambda t: m.Stamp(t, *fields), m.State)
         if not reply:
             reason = (
                 f"the replica for {brief(read.key)} fell silent or is full: try again, "
@@ -84,16 +83,16 @@ class Coordinator:
         state: Siblings = reply.siblings
         return state
 
-    def read(self, key: bytes, needed: int) -> Task[Quorum]:
+    async def read(self, key: bytes, needed: int) -> Quorum:
         quorum = self.quorum(key, lambda _, tid: m.Read(tid, key), m.State, needed)
-        yield quorum.reached
+        await quorum.reached
         return quorum
 
-    def write(self, key: bytes, state: Siblings) -> Task[None]:
+    async def write(self, key: bytes, state: Siblings) -> None:
         def request(home: Address, tid: bytes) -> m.Write:
             return m.Write(tid, key, state, home)
 
-        yield self.quorum(key, request, m.Written, self.config.w).reached
+        await self.quorum(key, request, m.Written, self.config.w).reached
 
     def merged(self, read: Quorum) -> Siblings:
         states = (reply.siblings for reply in read.replies.values())

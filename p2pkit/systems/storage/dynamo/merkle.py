@@ -18,7 +18,7 @@ from p2pkit.core import Address
 from p2pkit.systems.storage.dynamo.messages import Branches, Compare, Read, State
 from p2pkit.systems.storage.dynamo.versions import Siblings
 from p2pkit.systems.storage.protocol.members import Members
-from p2pkit.systems.storage.protocol.tasks import Task, run_pooled
+from p2pkit.systems.storage.protocol.tasks import run_pooled
 
 DEPTH = 3
 """Levels of 16 branches each: 4,096 buckets."""
@@ -58,26 +58,27 @@ class MerkleTree:
         return {child: self.hash(child) for child in below}
 
 
-def pull(
+async def pull(
     members: Members,
     peer: Address,
     tree: MerkleTree,
     take: Callable[[bytes, Siblings], object],
-) -> Task[None]:
+) -> None:
     """Fetch the keys whose Merkle hashes differ at a peer; pass each to `take`."""
 
-    def descend(path: bytes, depth: int) -> Task[None]:
+    async def descend(path: bytes, depth: int) -> None:
         if peer not in members.up:
             return
         if depth > DEPTH:
             key = path[DEPTH + 1 :]
-            if state := (yield members.ask(peer, partial(Read, key=key), State)):
+            if state := await members.ask(peer, partial(Read, key=key), State):
                 take(key, state.siblings)
             return
         compare = partial(Compare, asker=members.me, path=path, hash=tree.hash(path))
-        if reply := (yield members.ask(peer, compare, Branches)):
+        if reply := await members.ask(peer, compare, Branches):
             differing = [at for at, one in reply.hashes.items() if one != tree.hash(at)]
             at_once = 1 if depth else len(differing)  # the 16 subtrees in parallel
-            yield run_pooled((descend(at, depth + 1) for at in differing), at_once)
+            below = partial(descend, depth=depth + 1)
+            await run_pooled(members.tasks, below, differing, at_once)
 
-    return descend(b"", 0)
+    await descend(b"", 0)

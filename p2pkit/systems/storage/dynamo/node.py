@@ -7,6 +7,7 @@ SOSP 2007. Simplified: deleted keys are remembered forever, and clocks are not p
 Read next: ``versions.py``.
 """
 
+from functools import partial
 from typing import Any
 
 from msgspec import msgpack
@@ -19,7 +20,7 @@ from p2pkit.systems.storage.dynamo.merkle import MerkleTree, pull
 from p2pkit.systems.storage.dynamo.replica import Replica
 from p2pkit.systems.storage.dynamo.versions import Clock, Siblings, join
 from p2pkit.systems.storage.protocol import members
-from p2pkit.systems.storage.protocol.tasks import Task, run_pooled, start
+from p2pkit.systems.storage.protocol.tasks import run_pooled, start
 
 MAX_HANDOFFS = 16
 """Maximum number of keys handed off concurrently."""
@@ -57,30 +58,34 @@ class Dynamo(members.Member):
     def get(self, key: bytes) -> Operation[m.Reading]:
         """Read all siblings of a key, and the context with which to replace them."""
 
-        def task() -> Task[m.Reading]:
-            found = yield from self.coordinator.get(_require_key(key))
+        async def task() -> m.Reading:
+            found = await self.coordinator.get(_require_key(key))
             return m.Reading(found.values(), found.clock)
 
-        return self._start_operation("get", task())
+        return self._start_operation("get", task)
 
     def read(self, key: bytes) -> Operation[bytes | None]:
         """Read a key as a register: return only its latest sibling, or None."""
 
-        def task() -> Task[bytes | None]:
-            found = yield from self.coordinator.get(_require_key(key))
+        async def task() -> bytes | None:
+            found = await self.coordinator.get(_require_key(key))
             return found.versions[-1].value if found.versions else None
 
-        return self._start_operation("read", task())
+        return self._start_operation("read", task)
 
     def put(self, key: bytes, value: bytes, context: Any = None) -> Operation[None]:
         """Write a value that replaces the versions in `context`, by default all."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
-        task = self.coordinator.put(_require_key(key), value, _require_clock(context))
+        task = partial(
+            self.coordinator.put, _require_key(key), value, _require_clock(context)
+        )
         return self._start_operation("put", task)
 
     def delete(self, key: bytes, context: Any = None) -> Operation[None]:
         """Delete the versions of a key in `context`, by default all."""
-        task = self.coordinator.put(_require_key(key), None, _require_clock(context))
+        task = partial(
+            self.coordinator.put, _require_key(key), None, _require_clock(context)
+        )
         return self._start_operation("delete", task)
 
     def merge(self, key: bytes, state: Siblings) -> Operation[None]:
@@ -91,7 +96,7 @@ class Dynamo(members.Member):
         if not m.fits_limit(state):
             reason = f"the siblings of a key have at most {m.MAX_STATE_BYTES:,} bytes"
             raise LocalProtocolError(reason)
-        task = self.coordinator.write(_require_key(key), state)
+        task = partial(self.coordinator.write, _require_key(key), state)
         return self._start_operation("merge", task)
 
     def _handle_request(
@@ -115,16 +120,20 @@ class Dynamo(members.Member):
     def _maintain(self) -> None:
         replica = self.replica
         every = self.config.sync_rounds
+        tasks = self.members.tasks
         replica.sync_with_ring()
         if replica.hints and self._handoff.done:
-            tasks = map(replica.hand_off, replica.deliverable_keys())
-            self._handoff = run_pooled(tasks, MAX_HANDOFFS)
+            keys = replica.deliverable_keys()
+            work = partial(run_pooled, tasks, replica.hand_off, keys, MAX_HANDOFFS)
+            self._handoff = start(tasks, work, "handoff")
         peers = [one for one in self.members.up if one != self.members.me]
         if peers and every and self.members.round % every == 0 and self._sync.done:
             self._syncs += 1
             peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # round-robin
-            task = pull(self.members, peer, replica.trees[peer], replica.accept)
-            self._sync = start(task)
+            work = partial(
+                pull, self.members, peer, replica.trees[peer], replica.accept
+            )
+            self._sync = start(tasks, work, "sync")
 
     def inspect(self) -> dict[str, Any]:
         """Return values, clocks and hints, each by key in hexadecimal."""

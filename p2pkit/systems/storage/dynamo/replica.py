@@ -19,7 +19,6 @@ from p2pkit.systems.storage.dynamo import messages as m
 from p2pkit.systems.storage.dynamo.merkle import MerkleTree, digest
 from p2pkit.systems.storage.dynamo.versions import MERGE_POLICIES, Siblings
 from p2pkit.systems.storage.protocol.members import Members
-from p2pkit.systems.storage.protocol.tasks import Task
 
 MAX_NONCES = 16_384
 """Maximum write nonces remembered for detecting duplicate requests."""
@@ -77,12 +76,12 @@ class Replica:
         up = set(self.members.up)
         return [key for key, homes in self.hints.items() if not up.isdisjoint(homes)]
 
-    def hand_off(self, key: bytes) -> Task[None]:
+    async def hand_off(self, key: bytes) -> None:
         """Deliver a hinted key to its live replicas; delete it once all have it."""
         for home in sorted(self.hints.get(key, set()) & self.members.up.keys()):
             state = self.data[key]
             write = partial(m.Write, key=key, siblings=state, home=home)
-            written = yield self.members.ask(home, write, m.Written)
+            written = await self.members.ask(home, write, m.Written)
             if written and key in self.hints and self.data[key] == state:
                 self.hints[key].discard(home)
                 if not self.hints[key]:

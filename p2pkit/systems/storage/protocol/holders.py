@@ -17,7 +17,7 @@ from p2pkit.systems.storage.protocol import isal
 from p2pkit.systems.storage.protocol import messages as m
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes
-from p2pkit.systems.storage.protocol.tasks import Task, gather
+from p2pkit.systems.storage.protocol.tasks import gather
 
 
 class Holders:
@@ -42,7 +42,7 @@ class Holders:
         indices = [index for index in self.answers.values() if index is not None]
         return len(indices if self.k == 1 else set(indices))
 
-    def find(self, wanted: int, needed: int) -> Task[None]:
+    async def find(self, wanted: int, needed: int) -> None:
         """Probe nodes along the ring, in waves, until `wanted` fragments are found.
 
         Waves double until `needed` are found. From then on each wave probes one node
@@ -52,25 +52,29 @@ class Holders:
         while wave := list(islice(self.unasked, size)):
             before = self.count()
             self.asked += wave
-            yield gather(map(self.probe, wave), lambda: self.count() >= wanted)
+            await gather(
+                self.members.tasks,
+                map(self.probe, wave),
+                lambda: self.count() >= wanted,
+            )
             if self.count() >= wanted or self.count() == before >= needed:
                 return
             size = len(self.asked) if self.count() < needed else self.n - self.count()
 
-    def probe(self, peer: Address) -> Task[bool]:
-        reply = yield self.members.ask(peer, partial(m.Probe, key=self.key), m.Holds)
+    async def probe(self, peer: Address) -> bool:
+        reply = await self.members.ask(peer, partial(m.Probe, key=self.key), m.Holds)
         if reply:
             self.answers[peer] = reply.index
         return self.answers.get(peer) is not None
 
-    def fetch(self) -> Task[bytes | None]:
+    async def fetch(self) -> bytes | None:
         """Download k fragments, preferring the local one, and decode the value."""
         left = self.holding()
         got = dict[int, m.Fragment]()
 
-        def download(peer: Address) -> Task[None]:
+        async def download(peer: Address) -> None:
             del left[peer]
-            if fragment := (yield from self._download(peer)):
+            if fragment := await self._download(peer):
                 got[fragment.index] = fragment
 
         while lacking := self.k - len(got):
@@ -79,19 +83,19 @@ class Holders:
             if len(sources) < lacking:
                 return None
             best = sorted(sources.values(), key=lambda peer: peer != self.members.me)
-            yield gather(map(download, best[:lacking]))
+            await gather(self.members.tasks, map(download, best[:lacking]))
         return rebuild(self.key, list(got.values()), self.k)
 
-    def store_missing(self, value: bytes) -> Task[None]:
+    async def store_missing(self, value: bytes) -> None:
         """Encode the missing fragments and upload them."""
         coded = isal.encode(value, self.k, self.n)
         missing = (i for i in range(self.n) if i not in self.answers.values())
-        yield from self.place(
+        await self.place(
             m.Fragment.of(self.key, index, len(value), coded[index])
             for index in islice(missing, max(0, self.n - self.count()))
         )
 
-    def place(self, fragments: Iterable[m.Fragment]) -> Task[None]:
+    async def place(self, fragments: Iterable[m.Fragment]) -> None:
         """Upload each fragment to a node that has none, or else has a duplicate."""
         holding = self.holding()
         first = {index: peer for peer, index in reversed(holding.items())}
@@ -99,19 +103,19 @@ class Holders:
         duplicates = [one for one in holding if one != first[holding[one]]]
         spare = chain(empty, self.unasked, duplicates if self.k > 1 else ())
 
-        def upload(fragment: m.Fragment) -> Task[None]:
+        async def upload(fragment: m.Fragment) -> None:
             for peer in spare:
-                if (yield from self._upload(peer, fragment)):
+                if await self._upload(peer, fragment):
                     self.answers[peer] = fragment.index
                     return
 
-        yield gather(map(upload, fragments))
+        await gather(self.members.tasks, map(upload, fragments))
 
-    def _download(self, peer: Address) -> Task[m.Fragment | None]:
+    async def _download(self, peer: Address) -> m.Fragment | None:
         data = bytearray()
         while True:
             fetch = partial(m.Fetch, key=self.key, offset=len(data))
-            reply = yield self.members.ask(peer, fetch, m.Fetched)
+            reply = await self.members.ask(peer, fetch, m.Fetched)
             if not reply or not reply.part:
                 return None
             part: m.Fragment = reply.part
@@ -122,11 +126,11 @@ class Holders:
                 is_good = len(data) == length and whole.is_intact(self.key)
                 return whole if is_good else None
 
-    def _upload(self, peer: Address, fragment: m.Fragment) -> Task[bool]:
+    async def _upload(self, peer: Address, fragment: m.Fragment) -> bool:
         store = partial(m.Store, key=self.key, replaces=self.answers.get(peer))
         for offset in range(0, len(fragment.data) or 1, m.SLICE_BYTES):
             request = partial(store, offset=offset, part=fragment.slice(offset))
-            reply = yield self.members.ask(peer, request, m.Stored)
+            reply = await self.members.ask(peer, request, m.Stored)
             if not reply or not reply.ok:
                 return False
         return True

@@ -9,7 +9,7 @@ Source: R. van Renesse et al., "A Gossip-Style Failure Detection Service", 1998;
 DeCandia et al., "Dynamo", SOSP 2007, section 4.8.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import lru_cache, partial
 from typing import Annotated, Any, ClassVar
 
@@ -33,8 +33,9 @@ from p2pkit.core import (
     brief,
     format_address,
 )
+from p2pkit.core.tasks import Tasks
 from p2pkit.protocols.hashing import Ring
-from p2pkit.systems.storage.protocol.tasks import T, Task, gather, start
+from p2pkit.systems.storage.protocol.tasks import T, gather, start
 
 MAX_MESSAGE_BYTES = 65_000
 MAX_MEMBERS = 1000
@@ -118,11 +119,13 @@ class Members:
     def __init__(
         self,
         ctx: Context,
+        tasks: Tasks,
         config: MemberConfig,
         terms: str,
         answer: Callable[[Any], Reply],
     ) -> None:
         self.ctx = ctx
+        self.tasks = tasks
         self.config = config
         self.terms = terms
         self.answer = answer
@@ -193,15 +196,15 @@ class Members:
             case _:
                 self.ctx.send(sender, self.answer(message))
 
-    def join(self, contacts: Sequence[Address]) -> Task[None]:
+    async def join(self, contacts: Sequence[Address]) -> None:
         """Send `Join` to the contacts, and then to every member that they list."""
         greeted = {self.me}
         answered = list[Address]()
         is_guest = self.config.read_only
 
-        def greet(peer: Address) -> Task[None]:
+        async def greet(peer: Address) -> None:
             join = partial(Join, terms=self.terms, is_guest=is_guest)
-            reply = yield self.ask(peer, join, Welcome)
+            reply = await self.ask(peer, join, Welcome)
             if reply and reply.terms != self.terms:
                 reason = (
                     f"the store at {format_address(peer)} has {reply.terms}, and this "
@@ -214,7 +217,7 @@ class Members:
 
         while new := sorted({*contacts, *self.up} - greeted):
             greeted.update(new)
-            yield gather(map(greet, new))
+            await gather(self.tasks, map(greet, new))
             if is_guest:
                 break
         if not answered and (silent := [one for one in contacts if one != self.me]):
@@ -284,7 +287,9 @@ class Member(Protocol):
         terms = [f"{one}={getattr(self.config, one)}" for one in self.shared_settings]
         if self.config.virtual_nodes != VIRTUAL_NODES:  # older nodes omit the default
             terms.append(f"virtual_nodes={self.config.virtual_nodes}")
-        self.members = Members(ctx, self.config, " ".join(terms), self._handle_request)
+        self.members = Members(
+            ctx, self._async_tasks, self.config, " ".join(terms), self._handle_request
+        )
         self._timer: Timer | None = None
         self._operations = 0
 
@@ -294,7 +299,9 @@ class Member(Protocol):
         if self._timer is None:
             first_s = self.ctx.rng.uniform(0, self.config.round_s)
             self._timer = self.ctx.after(first_s, self._on_round)
-        return start(self.members.join(contacts), "bootstrap")
+        return start(
+            self.members.tasks, partial(self.members.join, contacts), "bootstrap"
+        )
 
     def retire(self, address: Address) -> None:
         """Remove a member from the ring permanently; others take over its keys."""
@@ -320,10 +327,12 @@ class Member(Protocol):
         if self._timer is not None:
             self._timer.cancel()
 
-    def _start_operation(self, verb: str, task: Task[T]) -> Operation[T]:
-        """Run an operation's task, and emit an event when it ends."""
+    def _start_operation(
+        self, verb: str, work: Callable[[], Awaitable[T]]
+    ) -> Operation[T]:
+        """Start an operation's work, and emit an event when it ends."""
         self._operations += 1
-        operation = start(task, verb)
+        operation = start(self.members.tasks, work, verb)
         operation.number = self._operations
         operation.began_s = self.ctx.now()
         operation.then(lambda ended: self.ctx.emit(ended.event()))

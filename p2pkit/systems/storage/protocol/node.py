@@ -8,6 +8,7 @@ Simplified: nothing is deleted, and nodes may crash but are not malicious.
 Read next: ``holders.py``.
 """
 
+from functools import partial
 from typing import Any
 
 from msgspec import msgpack
@@ -19,7 +20,6 @@ from p2pkit.systems.storage.protocol import messages as m
 from p2pkit.systems.storage.protocol.disk import Disk
 from p2pkit.systems.storage.protocol.holders import Holders
 from p2pkit.systems.storage.protocol.repair import Repair
-from p2pkit.systems.storage.protocol.tasks import Task
 
 SavedState = tuple[members.MemberTable, int, dict[bytes, m.Fragment]]
 
@@ -49,19 +49,21 @@ class Storage(members.Member):
     def put(self, value: bytes) -> Operation[Id]:
         """Store a value of up to 16 MiB; resolves to its key."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
-        return self._start_operation("put", self._put(value))
+        return self._start_operation("put", partial(self._put, value))
 
     def get(self, key: Id) -> Operation[bytes | None]:
         """Fetch a value; None if no node has it. Fails if too few fragments remain."""
         if type(key) not in (int, Id) or not 0 <= key < 256**m.KEY_BYTES:
             reason = f"{brief(key)} is no key: give what put returned"
             raise core.LocalProtocolError(reason)
-        return self._start_operation("get", self._get(key.to_bytes(m.KEY_BYTES)))
+        return self._start_operation(
+            "get", partial(self._get, key.to_bytes(m.KEY_BYTES))
+        )
 
-    def _put(self, value: bytes) -> Task[Id]:
+    async def _put(self, value: bytes) -> Id:
         holders = Holders(self.members, self.config, m.key_of(value))
-        yield from holders.find(wanted=self.config.n, needed=0)
-        yield from holders.store_missing(value)
+        await holders.find(wanted=self.config.n, needed=0)
+        await holders.store_missing(value)
         if holders.count() < (needed := self.config.w or self.config.n):
             reason = (
                 f"only {holders.count()} of {needed} fragments found a node of "
@@ -70,14 +72,14 @@ class Storage(members.Member):
             raise RequestTimeout(reason)
         return Id.from_bytes(holders.key)
 
-    def _get(self, key: bytes) -> Task[bytes | None]:
+    async def _get(self, key: bytes) -> bytes | None:
         k = self.config.k
         ring_size = len(self.members.ring)
         written = self.config.w or self.config.n
         for wanted in (k, ring_size + 1):  # the first k to answer; if they fail, all
             holders = Holders(self.members, self.config, key)
-            yield from holders.find(wanted, needed=wanted)
-            if (value := (yield from holders.fetch())) is not None:
+            await holders.find(wanted, needed=wanted)
+            if (value := await holders.fetch()) is not None:
                 return value
             silent = ring_size - len(holders.answers)
             if not holders.count() and silent < written <= ring_size:

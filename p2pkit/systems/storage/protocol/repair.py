@@ -11,6 +11,7 @@ Read next: ``dynamo/node.py``, for mutable values.
 """
 
 from collections.abc import Iterable
+from functools import partial
 from itertools import takewhile
 
 from p2pkit.core import Address
@@ -19,7 +20,7 @@ from p2pkit.systems.storage.protocol.disk import Disk
 from p2pkit.systems.storage.protocol.holders import Holders
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.messages import Repaired, StorageConfig
-from p2pkit.systems.storage.protocol.tasks import Task, run_pooled
+from p2pkit.systems.storage.protocol.tasks import run_pooled, start
 
 MAX_CONCURRENT = 4
 """Maximum values repaired concurrently, so their slices fit the receive buffer."""
@@ -42,35 +43,35 @@ class Repair:
         self.running = done("repair")
         members.on_lost = self.lost.add
 
-    def check(self, key: bytes) -> Task[None]:
+    async def check(self, key: bytes) -> None:
         """Count a value's fragments, and repair it if at or below the threshold."""
         self.disk.scrub(key)
         holders = Holders(self.members, self.config, key)
         for peer in self.members.walk(key):
             if peer == self.members.me:
                 break
-            if (yield from holders.probe(peer)):
+            if await holders.probe(peer):
                 return  # only the first holder repairs, to avoid duplicate work
-        yield from holders.find(wanted=self.threshold + 1, needed=self.config.k)
+        await holders.find(wanted=self.threshold + 1, needed=self.config.k)
         left = holders.count()
         if left > self.threshold:
             return
-        value = yield from holders.fetch()
+        value = await holders.fetch()
         if value is not None:
-            yield from holders.store_missing(value)
+            await holders.store_missing(value)
         if made := holders.count() - left:
             self.ctx.emit(Repaired(int.from_bytes(key), left, made))
         if holders.count() <= self.threshold:
             self.stuck[key] = None
 
-    def hand_off(self, key: bytes) -> Task[None]:
+    async def hand_off(self, key: bytes) -> None:
         """Move this retired node's fragment of a value to an active member."""
         holders = Holders(self.members, self.config, key)
-        yield from holders.find(wanted=self.config.n, needed=0)
+        await holders.find(wanted=self.config.n, needed=0)
         own = self.disk.fragments.get(key)
         placed = holders.answers.values()
         if own and own.index not in placed and holders.count() < self.config.n:
-            yield from holders.place([own])
+            await holders.place([own])
             if own.index not in placed:
                 self.stuck[key] = None
 
@@ -97,7 +98,9 @@ class Repair:
             for key in keys:
                 del self.due[key]
             task = self.check if self.members.me in self.members.ring else self.hand_off
-            self.running = run_pooled(map(task, keys), MAX_CONCURRENT)
+            tasks = self.members.tasks
+            work = partial(run_pooled, tasks, task, keys, MAX_CONCURRENT)
+            self.running = start(tasks, work, "repair")
 
     def _is_affected(self, key: bytes) -> bool:
         """Return whether a lost member is among a key's first ring successors."""

@@ -1,48 +1,50 @@
-"""Tasks: operations of several round trips, written as sequential code.
+"""Concurrent work of a store node, which its ``async`` functions share.
 
-A task is a generator. It yields an `Operation`, and is resumed with the result when
-that has ended. Nothing blocks: the node handles other messages in between, so its
-state may have changed after each ``yield``.
+Nothing blocks: the node handles other messages while a function waits, so its state
+may have changed after each ``await``.
 """
 
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
 from p2pkit.core import Operation, P2PError
+from p2pkit.core.tasks import Tasks
 
 T = TypeVar("T")
-Task = Generator[Operation[Any], Any, T]
 
 
-def start(task: Task[T], verb: str = "task") -> Operation[T]:
-    """Run a task; it fails with any `P2PError` from it or an awaited operation."""
+def start(tasks: Tasks, work: Callable[[], Awaitable[T]], verb: str) -> Operation[T]:
+    """Start work whose `P2PError` is its outcome, and does not crash the node."""
     operation: Operation[T] = Operation(verb)
 
-    def resume(ended: Operation[Any] | None) -> None:
+    def on_end(ended: Operation[T]) -> None:
         try:
-            awaited = task.send(None if ended is None else ended.result)
-            while awaited.done:
-                awaited = task.send(awaited.result)
-        except StopIteration as stop:
-            operation.finish(stop.value)
+            result = ended.result
         except P2PError as error:
             operation.fail(error)
         else:
-            awaited.then(resume)
+            operation.finish(result)
 
-    resume(None)
+    try:
+        started = tasks.operation_of(work())
+    except P2PError as error:
+        operation.fail(error)
+    else:
+        started.then(on_end)
     return operation
 
 
 def gather(
-    tasks: Iterable[Task[Any]], until: Callable[[], bool] = lambda: False
+    tasks: Tasks,
+    calls: Iterable[Awaitable[Any]],
+    until: Callable[[], bool] = lambda: False,
 ) -> Operation[None]:
-    """Run tasks concurrently; finish when all have ended or `until` returns true.
+    """Run calls concurrently, until all have ended, one fails or `until` is true.
 
-    `until` is checked whenever a task ends. Unfinished tasks keep running.
+    `until` is checked whenever a call ends. Unfinished calls keep running.
     """
-    operation: Operation[None] = Operation("together")
-    running = [start(task) for task in tasks]
+    operation: Operation[None] = Operation("gather")
+    running = [tasks.operation_of(one) for one in calls]
     left = len(running)
 
     def on_end(ended: Operation[Any]) -> None:
@@ -60,12 +62,14 @@ def gather(
     return operation
 
 
-def run_pooled(tasks: Iterable[Task[Any]], at_once: int) -> Operation[None]:
-    """Run all tasks, at most `at_once` at a time."""
-    queue = iter(tasks)
+async def run_pooled(
+    tasks: Tasks, run: Callable[[T], Awaitable[Any]], items: Iterable[T], at_once: int
+) -> None:
+    """Await `run` for each item, at most `at_once` at a time."""
+    queue = iter(items)
 
-    def work() -> Task[None]:
-        for task in queue:
-            yield from task
+    async def work() -> None:
+        for item in queue:
+            await run(item)
 
-    return gather(work() for _ in range(at_once))
+    await gather(tasks, (work() for _ in range(at_once)))
