@@ -29,6 +29,7 @@ NAMES = (
     "converged_start",
     "lookups",
     "lookups_under_churn",
+    "long_links",
     "cluster_start",
     "networks",
     "routers",

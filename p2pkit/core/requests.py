@@ -8,10 +8,12 @@ is accepted until the deadline.
 A node that sends faster than its uplink delays its own requests, retransmits them, and
 so delays them more. A *congestion window* prevents this collapse: it limits the bytes
 in flight, and further requests wait in order. Their timeouts start when they are sent.
-Unlike TCP's, this window reacts to delay and not to silence, which usually means that a
-peer has left. Two replies to one request show that it was delayed rather than lost.
-Then retransmissions wait longer too, since the queue may be at the peer's uplink.
-Source: V. Jacobson, "Congestion Avoidance and Control", SIGCOMM 1988.
+Unlike TCP's, this window does not react to silence, which usually means that a peer has
+left. It reacts to *queueing delay*: the time by which a round trip exceeds the shortest
+one to the same peer. So distance alone does not shrink it. Two replies to one request
+show that it was delayed rather than lost, and then retransmissions wait longer too.
+Source: V. Jacobson, "Congestion Avoidance and Control", SIGCOMM 1988; RFC 6817
+(LEDBAT) for queueing delay.
 """
 
 from __future__ import annotations
@@ -32,7 +34,17 @@ if TYPE_CHECKING:
     from p2pkit.core.context import Context, Timer
 
 _EARLY_RESENDS = 8  # at 30 % loss each way, 9 transmissions all fail 2 times in 1000
-_MIN_WINDOW_BYTES = 3000  # what 56 kbit/s carry in a little less than half a second
+_SLOWEST_BYTES_PER_S = 7000  # 56 kbit/s
+_MIN_WINDOW_BYTES = 3000  # what that uplink carries in less than half a second
+_TARGET_S = 0.2  # the queueing delay up to which the window grows
+_MAX_GROWTH = 64  # of the window in one round trip
+_CAUTIOUS_GAIN = 0.25  # the growth in one round trip, soon after a long queue
+_BUCKET_BYTES = 1500  # what a rate limiter lets pass at once
+_BURST_S = 0.01  # requests that are sent within this time queue behind each other
+_QUERY_BYTES = 200  # a request up to this size carries no value
+_MAX_FIRST_BURST_S = 4.5  # that uplink sends the first queries of 70 lookups in this
+_MAX_QUEUE_S = 10.0  # that uplink empties a buffer of 64 KiB in this time
+_MAX_PEERS = 256  # whose shortest round trip is remembered
 _MAX_LATE = 64  # ended requests for which a further reply is recognized
 
 
@@ -51,6 +63,10 @@ class PendingRequest(Struct):
     cause: int = 0  # one timer serves all requests, so each keeps its own cause
     size_bytes: int = 0
     sent_s: float = inf  # infinite while it waits for room in the window
+    first_resend_s: float = 0.0  # the peer may be reported as slow before this time
+    number: int = 0  # in the order of first transmissions
+    flight_bytes: int = 0  # unanswered when it was sent, including itself
+    burst_bytes: int = 0  # of those, the ones that were sent at the same moment
 
 
 class _Window:
@@ -62,32 +78,83 @@ class _Window:
     def __init__(self, resend_s: float, timeout_s: float) -> None:
         self._resend_s = resend_s
         self._timeout_s = timeout_s
-        self._limit_bytes = _MIN_WINDOW_BYTES
+        self._limit_bytes: float = _MIN_WINDOW_BYTES
         self._fresh_bytes = 0  # of the requests that were sent once
         self._slow_bytes = 0  # of those whose first retransmission was due
         self._late_s: Recent[bytes, float] = Recent(_MAX_LATE)  # times taken, by id
         self._delay_s = self._congested_until_s = 0.0
+        self._base_s: Recent[Address, float] = Recent(_MAX_PEERS)  # least round trips
+        self._queue_s = 0.0  # the latest queueing delay
+        self._shortest_s = inf  # to any peer
+        self._prompt_s = 0.0  # when a reply last showed a short queue
+        self._is_untested = True  # until a reply shows how a full window fares
+        self._cautious_until_s = 0.0  # it grows slowly after it has shrunk
+        self._is_draining = False
+        self._idle_since_s = 0.0
+        self._burst_s = -inf  # when the latest burst began
+        self._burst_bytes = 0
+        self._answered = 0  # the highest number of an answered request
+        self._answered_s = -inf
 
     def delay_s(self, now: float) -> float:
         """Return the round-trip time during congestion, and otherwise 0."""
         return self._delay_s if now < self._congested_until_s else 0.0
 
-    def has_room(self, now: float) -> bool:
+    def has_room(self, request: PendingRequest, now: float) -> bool:
         """Return whether a request may be sent.
 
         Slow requests count only during congestion, when they are probably in a queue.
-        Otherwise their peers are probably gone, and must not block the others.
+        Otherwise their peers are probably gone, and must not block the others. Queries
+        may exceed an untested window by what the slowest uplink sends in time: a lookup
+        can be over in the one round trip that the window needs to grow.
         """
         queued_bytes = self._slow_bytes if now < self._congested_until_s else 0
-        return self._fresh_bytes + queued_bytes < self._limit_bytes
+        used_bytes = self._fresh_bytes + queued_bytes
+        if self._is_draining:
+            return not used_bytes
+        if used_bytes < self._limit_bytes:
+            return True
+        if not self._is_untested or request.size_bytes > _QUERY_BYTES:
+            return False
+        spare_s = min(self._timeout_s - self._resend_s, _MAX_FIRST_BURST_S)
+        return self._fresh_bytes + self._slow_bytes < spare_s * _SLOWEST_BYTES_PER_S
+
+    def is_roomy(self) -> bool:
+        """Return whether the window has grown far beyond what is in flight."""
+        used_bytes = self._fresh_bytes + self._slow_bytes
+        return self._limit_bytes > 4 * max(used_bytes, _MIN_WINDOW_BYTES)
 
     def is_nearly_empty(self) -> bool:
         """Return whether so little is in flight that it hardly delays a request."""
         return self._fresh_bytes + self._slow_bytes <= _MIN_WINDOW_BYTES / 2
 
-    def on_send(self, request: PendingRequest) -> None:
+    def queued_until_s(self, request: PendingRequest) -> float:
+        """Return the time before which a request's silence may be due to our uplink.
+
+        It has left once a later one is answered. Until then it is presumed queued while
+        earlier ones are being answered, or if it was sent beyond the window.
+        """
+        has_left = request.resends or request.number < self._answered
+        if has_left or request.flight_bytes <= _BUCKET_BYTES:
+            return -inf
+        left_s = self._answered_s
+        excess_bytes = request.flight_bytes - request.size_bytes - self._limit_bytes
+        if excess_bytes > 0:
+            queue_s = min(excess_bytes / _SLOWEST_BYTES_PER_S, _MAX_QUEUE_S)
+            left_s = max(left_s, request.sent_s + queue_s)
+        return left_s + self._resend_s
+
+    def on_send(self, request: PendingRequest, now: float) -> None:
         """Record a request's first transmission."""
+        if self._is_draining or not (self._fresh_bytes or self._slow_bytes):
+            self._restart(now)
+        if now - self._burst_s > _BURST_S:
+            self._burst_s = now
+            self._burst_bytes = 0
+        self._burst_bytes += request.size_bytes
         self._fresh_bytes += request.size_bytes
+        request.flight_bytes = self._fresh_bytes + self._slow_bytes
+        request.burst_bytes = min(self._burst_bytes, request.flight_bytes)
 
     def on_slow(self, request: PendingRequest) -> None:
         """Record that a request's first retransmission is due."""
@@ -97,24 +164,33 @@ class _Window:
     def on_reply(
         self, tid: bytes, request: PendingRequest, now: float, *, is_full: bool
     ) -> None:
-        """Shrink the window after a late reply; grow a full one after a prompt one."""
+        """Grow the window after a short queueing delay; shrink it after a long one."""
         took_s = now - request.sent_s
-        self.on_end(tid, request, took_s)
-        if took_s > self._resend_s:
-            self._limit_bytes = max(self._limit_bytes // 2, _MIN_WINDOW_BYTES)
-            if not request.resends:
-                self.on_delayed(tid, now)
-        elif is_full and took_s < self._resend_s / 2:
-            self._limit_bytes += request.size_bytes
+        self.on_end(tid, request, now)
+        if took_s > self._resend_s and not request.resends:
+            self.on_delayed(tid, now)
+        was_lost = request.resends and request.number < self._answered
+        self._answered = max(self._answered, request.number)
+        self._answered_s = now
+        if request.flight_bytes >= _MIN_WINDOW_BYTES or is_full:
+            self._is_untested = False
+        queue_s = self._measure_queue_s(request.to, took_s)
+        if queue_s < _TARGET_S:
+            self._prompt_s = now
+            self._grow(request, now, is_full=is_full)
+        elif queue_s > 2 * _TARGET_S and (self.delay_s(now) or not was_lost):
+            self._shrink(request, now)
+        # A lasting delay may be a longer path. Only an empty window can tell.
+        self._is_draining = is_full and now - self._prompt_s > _MAX_QUEUE_S
 
-    def on_end(self, tid: bytes, request: PendingRequest, took_s: float) -> None:
+    def on_end(self, tid: bytes, request: PendingRequest, now: float) -> None:
         """Record that a request was answered or has failed."""
         if request.resends:
             self._slow_bytes -= request.size_bytes
         else:
             self._fresh_bytes -= request.size_bytes
-        if not self._fresh_bytes:  # the next burst may meet another network
-            self._limit_bytes = _MIN_WINDOW_BYTES
+        self._idle_since_s = now
+        took_s = now - request.sent_s
         if took_s > self._resend_s:
             self._late_s.put(tid, took_s)
 
@@ -123,6 +199,54 @@ class _Window:
         if took_s := self._late_s.pop(tid, None):
             self._delay_s = max(took_s, (took_s + self.delay_s(now)) / 2)
             self._congested_until_s = now + self._timeout_s
+
+    def _grow(self, request: PendingRequest, now: float, *, is_full: bool) -> None:
+        """Grow a full window in each round trip, and any by what a burst has shown."""
+        is_cautious = now < self._cautious_until_s
+        if is_full:
+            gain = _CAUTIOUS_GAIN if is_cautious else 1.0
+            factor = 1 + gain * (1 - self._queue_s / _TARGET_S)
+            self._limit_bytes = max(self._limit_bytes, factor * request.flight_bytes)
+        if request.burst_bytes >= _MIN_WINDOW_BYTES and not is_cautious:
+            queue_s = now - request.sent_s - self._shortest_s
+            factor = _TARGET_S / max(queue_s, _TARGET_S / _MAX_GROWTH)
+            fitting_bytes = factor * (request.burst_bytes - _BUCKET_BYTES)
+            self._limit_bytes = max(self._limit_bytes, fitting_bytes)
+
+    def _shrink(self, request: PendingRequest, now: float) -> None:
+        """Choose the window that has the target delay at this request's throughput."""
+        took_s = now - request.sent_s
+        bytes_per_s = request.flight_bytes / took_s
+        fitting_bytes = bytes_per_s * (took_s - self._queue_s + _TARGET_S)
+        smaller_bytes = min(self._limit_bytes, fitting_bytes)
+        self._limit_bytes = max(smaller_bytes, _MIN_WINDOW_BYTES)
+        self._cautious_until_s = now + self._timeout_s
+
+    def _measure_queue_s(self, peer: Address, took_s: float) -> float:
+        """Record a round trip, and return its queueing delay.
+
+        The first reply of a peer is taken to have queued as long as the one before.
+        """
+        self._shortest_s = min(self._shortest_s, took_s)
+        base_s = self._base_s.get(peer)
+        if base_s is None:
+            base_s = max(self._shortest_s, took_s - self._queue_s)
+        base_s = min(base_s, took_s)
+        self._base_s.put(peer, base_s)
+        self._queue_s = took_s - base_s
+        return self._queue_s
+
+    def _restart(self, now: float) -> None:
+        """Forget what may be outdated, as the first request enters an empty window."""
+        if self._is_draining or not self.delay_s(now):
+            self._base_s.clear()
+            self._shortest_s = inf
+            self._queue_s = 0.0
+            self._prompt_s = now
+            self._is_draining = False
+        if now - self._idle_since_s > self._resend_s:
+            self._limit_bytes = _MIN_WINDOW_BYTES
+            self._is_untested = True
 
 
 class Requests:
@@ -220,7 +344,7 @@ class Requests:
         )
         if self._size_of is not None:
             pending.size_bytes = self._size_of(message)
-        if self._waiting or not self._window.has_room(now):
+        if self._waiting or not self._window.has_room(pending, now):
             self._waiting.append((tid, timeout_s))
         else:
             self._send(tid, pending, timeout_s, now)
@@ -253,15 +377,24 @@ class Requests:
             self._timer.cancel()
             self._timer = None
 
+    def _is_congested(self) -> bool:
+        """Return whether a request that seemed lost has lately proved to be delayed."""
+        return bool(self._window.delay_s(self._monotonic()))
+
     def _send(
         self, tid: bytes, pending: PendingRequest, timeout_s: float, now: float
     ) -> None:
         """Transmit a request for the first time, and start its timeout."""
         pending.sent_s = now
         pending.deadline_s = now + timeout_s
-        self._window.on_send(pending)
-        first_s = min(self._interval_s(pending, now), timeout_s)
         self._order += 1
+        if pending.size_bytes:
+            pending.number = self._order
+            self._window.on_send(pending, now)
+        first_s = min(self._interval_s(pending, now), timeout_s)
+        pending.first_resend_s = now + first_s
+        if pending.on_slow is not None and self._window.is_roomy():
+            first_s = min(first_s, pending.early_s or self.resend_s)
         heappush(self._due, (now + first_s, self._order, tid))
         if self._due[0][2] is tid:
             if self._timer is not None:
@@ -274,9 +407,12 @@ class Requests:
         """Send the requests for which the window has room, each with its own cause."""
         node = self._node
         cause = node and node.cause
-        while self._waiting and self._window.has_room(now):
-            tid, timeout_s = self._waiting.popleft()
+        while self._waiting:
+            tid, timeout_s = self._waiting[0]
             pending = self._pending[tid]
+            if not self._window.has_room(pending, now):
+                break
+            self._waiting.popleft()
             if node is not None:
                 node.cause = pending.cause
             self._send(tid, pending, timeout_s, now)
@@ -314,21 +450,36 @@ class Requests:
     def _resend_or_fail(self, tid: bytes, pending: PendingRequest, now: float) -> None:
         if self._node is not None:
             self._node.cause = pending.cause
+        if now + 1e-3 < pending.first_resend_s:
+            self._add_due(tid, pending.first_resend_s)
+            self._report_slow(pending)
+            return
+        hold_s = min(self._window.queued_until_s(pending) - now, self.resend_s)
+        if hold_s > 1e-3:
+            pending.deadline_s += hold_s
+            self._add_due(tid, now + hold_s)
+            return
         if now + 1e-3 >= pending.deadline_s:
             del self._pending[tid]
             if pending.size_bytes:
-                self._window.on_end(tid, pending, now - pending.sent_s)
+                self._window.on_end(tid, pending, now)
             pending.on_failure()
             return
         if not pending.resends:
             self._window.on_slow(pending)
         pending.resends += 1
         next_s = min(now + self._interval_s(pending, now), pending.deadline_s)
-        self._order += 1
-        heappush(self._due, (next_s, self._order, tid))
+        self._add_due(tid, next_s)
         if pending.sends is None or pending.sends > 1:
             self.ctx.send(pending.to, pending.message)
             pending.sends = pending.sends and pending.sends - 1
+        self._report_slow(pending)
+
+    def _add_due(self, tid: bytes, at_s: float) -> None:
+        self._order += 1
+        heappush(self._due, (at_s, self._order, tid))
+
+    def _report_slow(self, pending: PendingRequest) -> None:
         if pending.on_slow is not None:
             on_slow, pending.on_slow = pending.on_slow, None
             on_slow()

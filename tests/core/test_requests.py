@@ -230,29 +230,57 @@ def windowed(ctx):
     return Requests(ctx, resend_s=0.5, timeout_s=4.0, size_of=lambda _: 1000)
 
 
-def answer_all(ctx, requests):
-    """Reply to each transmission; return their number."""
-    sent = ctx.take_all(Ask)
-    for to, message in sent:
-        requests.settle(to, message.tid)
-    return len(sent)
+def run_over_uplink(ctx, requests, count, round_trip_s, request_s=0.0):
+    """Answer requests that each take `request_s` to leave; return their round trips."""
+    for _ in range(count):
+        ask(requests)
+    free_s = 0.0
+    replies = []
+    round_trips_s = []
+    while requests:
+        now = ctx.now()
+        for _, message in ctx.take_all(Ask):
+            free_s = max(free_s, now) + request_s
+            replies.append((free_s + round_trip_s, now, message.tid))
+        ctx.advance(0.01)
+        while replies and replies[0][0] <= ctx.now():
+            _, sent_s, tid = replies.pop(0)
+            if requests.settle(PEER, tid):
+                round_trips_s.append(ctx.now() - sent_s)
+    ctx.take_all(Ask)
+    return round_trips_s
 
 
-@pytest.mark.parametrize(
-    ("round_trip_s", "in_flight"), [(0.1, [3, 6, 12]), (0.4, [3, 3, 3])]
-)
-def test_window_grows_only_while_replies_are_prompt(
-    ctx, windowed, round_trip_s, in_flight
+@pytest.mark.parametrize("round_trip_s", [0.05, 0.4, 0.7])
+def test_distance_alone_does_not_keep_the_window_small(ctx, windowed, round_trip_s):
+    answered = run_over_uplink(ctx, windowed, 200, round_trip_s)
+
+    assert len(answered) == 200
+    assert ctx.now() < 3.5 * (round_trip_s + 0.01)
+
+
+@pytest.mark.parametrize("round_trip_s", [0.05, 0.4, 0.7])
+def test_window_fills_a_slow_uplink_but_keeps_its_queue_short(
+    ctx, windowed, round_trip_s
 ):
-    for _ in range(sum(in_flight)):
-        ask(windowed)
+    answered = run_over_uplink(ctx, windowed, 200, round_trip_s, request_s=1 / 7)
 
-    rounds = []
-    while windowed:
-        ctx.advance(round_trip_s)
-        rounds.append(answer_all(ctx, windowed))
+    assert len(answered) == 200
+    assert ctx.now() < 1.25 * 200 / 7
+    assert max(answered) < round_trip_s + 1.2
 
-    assert rounds == in_flight
+
+def test_first_queries_exceed_the_window_and_are_not_retransmitted_into_it(ctx):
+    requests = Requests(ctx, resend_s=0.5, timeout_s=4.0, size_of=lambda _: 100)
+    for _ in range(300):
+        ask(requests)
+    first = len(ctx.take_all(Ask))
+    ctx.advance(0.5)
+    again = len(ctx.take_all(Ask))
+    requests.stop()
+
+    assert first == 3.5 * 7000 / 100
+    assert 30 <= again < 40  # those within the smallest window
 
 
 def test_silent_peers_do_not_block_and_timeouts_start_at_the_send(ctx, windowed):
