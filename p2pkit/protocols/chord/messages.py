@@ -74,7 +74,10 @@ class Notify(Request, frozen=True):
 
 
 class Displaced(Request, frozen=True):
-    """A hint to stabilize: a new node lies between the receiver and the sender."""
+    """A hint to stabilize: a new node lies between the receiver and the sender.
+
+    The paper has no such message; there the receiver waits for its next round.
+    """
 
 
 class Leave(Request, frozen=True):

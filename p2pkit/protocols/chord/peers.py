@@ -18,6 +18,7 @@ from p2pkit.core import (
     Edge,
     MsgpackCodec,
     Protocol,
+    Recent,
     RemoteProtocolError,
     Requests,
     Rng,
@@ -33,6 +34,8 @@ Call = Callable[[], None]
 
 _REQUEST_BYTES = 120  # three ids, with msgpack, IP and UDP headers
 _OFFERED_BYTES = 32  # a key and its version
+_SILENT_S = 20.0  # for this long a peer that timed out may be busy rather than gone
+_MAX_SILENT = 64
 
 
 def _size_of(request: m.Request) -> int:
@@ -61,6 +64,7 @@ class Peers:
             ctx, resend_s=config.resend_s, timeout_s=config.timeout_s, size_of=_size_of
         )
         self.checking: set[int] = set()  # ids with a liveness check in flight
+        self._timed_out_s: Recent[Contact, float] = Recent(_MAX_SILENT)
 
     def ask(
         self,
@@ -88,8 +92,28 @@ class Peers:
             self.on_lost(to)
             on_failure()
 
+        def timed_out() -> None:
+            self._timed_out_s.pop(to, None)
+            self._timed_out_s.put(to, self.ctx.now())
+            failed()
+
         query = partial(make, sender_id=pack(me), to=pack(to.id))
-        self.requests.ask(to.address, query, answered, failed, on_slow)
+        self.requests.ask(to.address, query, answered, timed_out, on_slow)
+
+    def may_have_bypassed_holders(self, key: int, owner: Contact) -> bool:
+        """Return whether the holders of a key may all be silent peers before `owner`.
+
+        Congestion makes other nodes drop live peers too, so then one is suspicious.
+        """
+        oldest_s = self.ctx.now() - _SILENT_S
+        reach = self.ring.gap(key, owner.id)
+        silent = {
+            one.address
+            for one, at_s in self._timed_out_s.items()
+            if at_s > oldest_s and self.ring.gap(key, one.id) < reach
+        }
+        enough = 1 if self.requests._is_congested() else self.config.replicas
+        return len(silent) >= enough
 
     def ask_address(
         self,

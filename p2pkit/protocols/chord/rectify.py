@@ -4,6 +4,9 @@ What it shows: a notifying node becomes the predecessor only after it responds, 
 if it is closer than the current one or that one is dead. Adopting it at once would let
 a forged or failing node cut us off; keeping a dead one would hide live nodes behind it.
 
+Not in the papers: `Displaced` tells the former predecessor to stabilize at once, so
+successors are outdated far more rarely. ``textbook/chord.py`` has the paper's behavior.
+
 Source: P. Zave, "How to Make Chord Correct", 2017, section 4 (rectify).
 Read next: ``joining.py``.
 """

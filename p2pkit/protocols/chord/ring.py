@@ -59,9 +59,10 @@ class ChordConfig(Settings, frozen=True, kw_only=True):
         A request is sent again every `resend_s`, which lets a lookup try another
         peer, and has failed after `timeout_s`.
     stabilize_s, fix_fingers_s, replicate_s : float
-        Mean interval between stabilization rounds (paper 6.4: 30 s), finger lookups,
-        and replica checks. Each wait is drawn from 0.5 to 1.5 times this, so that nodes
-        do not synchronize (6.4: 15 to 45 s).
+        Mean interval between stabilization rounds, finger lookups, and replica checks.
+        Each wait is drawn from 0.5 to 1.5 times this, so that nodes do not synchronize.
+        A join also triggers stabilization, so the paper's intervals do not give the
+        paper's results; use `p2pkit.textbook.Chord` for those.
     rejoin, seek_s : bool, float
         Whether a node probes lost peers, which merges rings after a partition, and
         the pause between two probes, which grows to eight times this while none is

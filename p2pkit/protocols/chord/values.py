@@ -45,6 +45,16 @@ class NotStored(P2PError):
         )
 
 
+class _HoldersSilent(LookupFailed):
+    """The nodes that would hold a value timed out, so it may exist."""
+
+    def __str__(self) -> str:
+        return (
+            f"cannot tell whether {short(*self.args)} is stored: its holders do not "
+            "answer, so they are busy or gone; try later, with fewer calls at once"
+        )
+
+
 class Values:
     """The put and get operations of one node."""
 
@@ -146,6 +156,8 @@ class Values:
                 fetch(holders[len(replies)])
             elif held:
                 operation.finish(max(held)[1])
+            elif self.chord.peers.may_have_bypassed_holders(key, owner):
+                operation.fail(_HoldersSilent(key, self.config.id_bits))
             elif replies[owner] and self._is_confirmed(owner, others, len(got) > 1):
                 operation.finish(None)
             else:
