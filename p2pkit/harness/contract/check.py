@@ -86,6 +86,8 @@ def check_contract(
             if all(found.values()):
                 DISTURBANCES[disturbance](cell)
                 found = _after(cell, excuses)
+                if disturbance == "long-links" and contract.write is not None:
+                    found["time"] = cell.judge_time()
         except P2PError as error:
             found = {"error": Verdict("the run completes", 0, 1, str(error))}
         if not (running := no_crash(cluster)):

@@ -4,6 +4,7 @@ from collections.abc import Callable, Container, Generator, Iterable, Iterator, 
 from concurrent.futures import Future
 from functools import cache, partial
 from itertools import count, cycle, islice
+from math import inf
 from typing import Any, NamedTuple, cast
 
 import msgspec
@@ -26,6 +27,7 @@ CLAIMS = {
     "fresh": "new writes reach the other nodes",
     "copies": "copies stay near k",
     "idle": "traffic returns to its idle level",
+    "time": "concurrent writes take about as long as one",
 }
 """The claims of the contract, by the names that an `Inherent` uses."""
 
@@ -45,6 +47,11 @@ MAX_COPIES_RATIO = 2
 
 SETTLE_S = 60.0
 """Seconds after the last call in which its messages may still travel."""
+
+TIMED_WRITES = 24
+MAX_TIME_RATIO = 2.0
+TIME_SLACK_S = 1.0
+"""`TIMED_WRITES` at once may take `MAX_TIME_RATIO` times as long as one, plus this."""
 
 IDLE_SLACK_BYTES_PER_S = 1.0
 """Traffic that any node may add: about one small message a minute."""
@@ -244,6 +251,27 @@ class Cell:
             if not k / MAX_COPIES_RATIO <= copies <= k * MAX_COPIES_RATIO:
                 wrong.append(f"{copies} nodes hold {write.text}, where k is {k}")
         return _verdict("copies", len(self.writes), wrong)
+
+    def judge_time(self) -> Verdict:
+        """Compare a node's concurrent writes with the slowest of three single ones."""
+        node = self.alive()[0]
+        one_s = max(self._time_writes(node, 1) for _ in range(3))
+        all_s = self._time_writes(node, TIMED_WRITES)
+        detail = (
+            f"{TIMED_WRITES} writes at once take {all_s:.1f} s at "
+            f"{self.cluster[node].name}, and one takes {one_s:.1f} s."
+        )
+        holds = all_s <= MAX_TIME_RATIO * one_s + TIME_SLACK_S < inf
+        return Verdict(CLAIMS["time"], int(holds), 1, detail)
+
+    def _time_writes(self, node: int, writes: int) -> float:
+        """Return the seconds until all writes are acknowledged; infinite if refused."""
+        began_s = self.cluster.now()
+        futures = [self.begin(self.write, node) for _ in range(writes)]
+        self.finish()
+        if any(isinstance(one.result(), P2PError) for one in futures):
+            return inf
+        return self.cluster.now() - began_s
 
     def judge_idle_traffic(self, ratio: float) -> Verdict:
         """Compare idle traffic with that of an equal, undisturbed cluster."""

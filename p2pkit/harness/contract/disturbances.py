@@ -9,7 +9,7 @@ from p2pkit.core import P2PError
 from p2pkit.core.context import is_public_method
 from p2pkit.core.description import Contract
 from p2pkit.faults.churn import ARRIVE, Churn, Memoryless, Turnover
-from p2pkit.faults.link import Bandwidth
+from p2pkit.faults.link import Bandwidth, Uniform
 from p2pkit.harness.contract.claims import (
     LINK,
     SPREAD_S,
@@ -31,6 +31,9 @@ SLOW_UPLINK_BYTES_PER_S = 7_000
 """56 kbit/s. The uplinks stay slow, since congestion would end with the limit."""
 
 CONCURRENT_WRITES = 4
+
+LONG_LATENCY = Uniform(0.15, 0.2)
+"""One way, as between continents. The links stay long, with unlimited bandwidth."""
 
 
 def _outage(seconds: float, cell: Cell, node: int | None = None) -> None:
@@ -128,6 +131,11 @@ def _slow_down_uplinks(cell: Cell) -> None:
     cell.work(60.0, nodes)
 
 
+def _lengthen_links(cell: Cell) -> None:
+    cell.cluster.link(latency=LONG_LATENCY)
+    cell.work(60.0)
+
+
 def _nemesis(cell: Cell) -> None:
     cluster = cell.cluster
     faults = 0
@@ -177,6 +185,7 @@ DISTURBANCES: dict[str, Callable[[Cell], None]] = {
     "churn": _churn,
     "nemesis": _nemesis,
     "slow-uplinks": _slow_down_uplinks,
+    "long-links": _lengthen_links,
     "lost-disks": _lose_disks,
     "turnover": _turn_over,
 }

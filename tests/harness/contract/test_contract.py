@@ -13,6 +13,7 @@ from p2pkit.core import (
     LocalProtocolError,
     Message,
     MsgpackCodec,
+    Operation,
     Settings,
 )
 from p2pkit.core.description import Contract, Description, Inherent
@@ -89,7 +90,8 @@ def test_holds_if_nothing_is_lost():
 
 
 @pytest.mark.parametrize(
-    "cell", sorted(set(DISTURBANCES) - {"leaves", "nemesis", "slow-uplinks"})
+    "cell",
+    sorted(set(DISTURBANCES) - {"leaves", "nemesis", "slow-uplinks", "long-links"}),
 )
 def test_each_disturbance_breaks_a_protocol_without_repair(cell):
     verdict = run(Mirror, cell)
@@ -249,6 +251,22 @@ def test_slow_uplinks_break_a_protocol_that_sends_too_much():
     assert not run(variant(add=add), "slow-uplinks")
 
 
+@pytest.mark.parametrize("takes_turns", [False, True])
+def test_long_links_break_a_protocol_that_writes_one_at_a_time(takes_turns):
+    def add(node, text):
+        Mirror.add(node, text)
+        now = node.ctx.now()
+        began_s = max(now, getattr(node, "busy_s", 0.0)) if takes_turns else now
+        node.busy_s = began_s + 0.3
+        operation = Operation("add")
+        node.ctx.after(node.busy_s - now, lambda: operation.finish(None))
+        return operation
+
+    verdict = run(variant(add=add), "long-links")
+    assert bool(verdict) != takes_turns
+    assert verdict or verdict.claim == CLAIMS["time"]
+
+
 def test_a_seed_decides_the_run():
     first, again, other = (run(Mirror, "churn", seed) for seed in (1, 1, 2))
     assert first == again != other
@@ -288,7 +306,11 @@ ROWS = (
     "anti-entropy", "swim", "cyclon", "hyparview", "plumtree", "gossipsub",
 )  # fmt: skip
 
-COSTLY = {"partition-2h": ("kademlia", "cyclon"), "nemesis": ("chord", "cyclon")}
+COSTLY = {
+    "partition-2h": ("kademlia", "cyclon"),
+    "nemesis": ("chord", "cyclon"),
+    "long-links": ("kademlia", "chord"),
+}
 """Cells that only these rows run in CI."""
 
 SOCKETS_IN_CI = {"short-outage": ("chord",), "restart-all": ("kademlia", "hyparview")}
