@@ -20,10 +20,11 @@ PORT = 0
 SHARED_HOST = {
     "dht_restrict_routing_ips": False,
     "dht_restrict_search_ips": False,
-    "dht_block_ratelimit": 1_000_000,
-    "dht_upload_rate_limit": 1_000_000,
+    "dht_block_ratelimit": 32 * 5,
 }
-"""libtorrent settings for many nodes on one address; otherwise the defaults work."""
+"""libtorrent settings for 32 nodes on one address; otherwise the defaults work.
+
+Its limit of 5 datagrams a second is per address, so each node keeps that default."""
 
 
 class Client:

@@ -19,12 +19,14 @@ LOOPBACK_SETTINGS = {
     "enable_lsd": False,
     "enable_upnp": False,
     "enable_natpmp": False,
-    # Disable its Sybil and rate limits: here all nodes run on one machine.
+    # Disable its Sybil limits: here all nodes run on one machine.
     "dht_restrict_routing_ips": False,
     "dht_restrict_search_ips": False,
-    "dht_block_ratelimit": 1_000_000,
-    "dht_upload_rate_limit": 1_000_000,
 }
+
+# Its limit of 5 datagrams a second is per IP address, and on Windows and macOS a whole
+# cluster has the client's own address. There the limit allows for 32 nodes.
+_SHARED_HOST_SETTINGS = {"dht_block_ratelimit": 32 * 5}
 
 
 class TorrentClient(Closing):
@@ -55,6 +57,8 @@ class TorrentClient(Closing):
         mask = int(kinds.dht_notification | kinds.dht_operation_notification)
         where = format_address(bootstrap)
         known = {"dht_bootstrap_nodes": where, "alert_mask": mask}
+        if bootstrap[0] == "127.0.0.1":
+            known |= _SHARED_HOST_SETTINGS
         self._session: Any = self._lt.session({**LOOPBACK_SETTINGS, **known})
         self._wait(libtorrent.dht_bootstrap_alert, f"join through {where}")
 

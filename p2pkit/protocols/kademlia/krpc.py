@@ -67,7 +67,7 @@ def read(data: bytes) -> Message:
     if kind == b"q":
         return _read_query(tid, whole)
     if kind == b"r":
-        return _read_reply(tid, _read_dictionary(whole, b"r"), whole.get(b"ip"))
+        return _read_reply(tid, whole)
     if kind == b"e":
         return _read_error(tid, whole.get(b"e"))
     raise InvalidField("neither query, reply nor error")
@@ -123,7 +123,8 @@ def _read_arguments(method: bytes, head: tuple[bytes, int, bool], a: Fields) -> 
             return m.FindNode(*head, _read_id(a, b"target"), _read_want(a))
         case b"get":
             seq = _read_number(a, b"seq") if b"seq" in a else None
-            return m.Get(*head, _read_id(a, b"target"), seq, _read_want(a))
+            omit_value = a.get(b"omit") == 1
+            return m.Get(*head, _read_id(a, b"target"), seq, _read_want(a), omit_value)
         case b"get_peers":
             return m.GetPeers(*head, _read_id(a, b"info_hash"), _read_want(a))
         case b"sample_infohashes":
@@ -167,6 +168,8 @@ def _write_announce_peer(query: m.AnnouncePeer) -> Fields:
 
 def _write_get(query: m.Get) -> Fields:
     fields = _write_target(query)
+    if query.omit_value:
+        fields[b"omit"] = 1
     return fields if query.seq is None else fields | {b"seq": query.seq}
 
 
@@ -218,10 +221,15 @@ def _write_reply(reply: m.Reply) -> bytes:
     whole = {b"r": fields, b"t": reply.tid, b"y": b"r"}
     if reply.observed is not None:
         whole[b"ip"] = pack_address(reply.observed)
+    if reply.client:
+        whole[b"v"] = reply.client
     return bencode(whole)
 
 
-def _read_reply(tid: bytes, r: Fields, ip: Any) -> Message:
+def _read_reply(tid: bytes, whole: Fields) -> Message:
+    r = _read_dictionary(whole, b"r")
+    ip = whole.get(b"ip")
+    client = whole.get(b"v")
     item = _read_item(r) if b"v" in r else None
     return m.Reply(
         tid,
@@ -234,6 +242,7 @@ def _read_reply(tid: bytes, r: Fields, ip: Any) -> Message:
         _read_sample(r) if b"samples" in r else None,
         unpack_address(ip) if type(ip) is bytes and len(ip) in (6, 18) else None,
         _read_contacts(r, b"nodes6", NODE6_BYTES) if b"nodes6" in r else None,
+        client if type(client) is bytes else b"",
     )
 
 

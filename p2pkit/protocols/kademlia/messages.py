@@ -146,8 +146,8 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
 
 
 SEQ_ONLY = 2**63 - 1
-"""The `seq` of a get that asks only whether an item is held. No signed item is newer,
-so BEP 44 omits its value; that we omit an immutable one too is an extension."""
+"""The `seq` of a get that asks only whether a signed item is held. None is newer, so
+BEP 44 omits its value."""
 
 
 class Query(Message, frozen=True):
@@ -186,11 +186,16 @@ class AnnouncePeer(Query, frozen=True):
 
 
 class Get(Query, frozen=True):
-    """A query for the item under `target`, if it is newer than `seq`."""
+    """A query for the item under `target`, if it is newer than `seq`.
+
+    BEP 44 defines `seq` only for mutable items. `omit_value` is our extension for
+    immutable ones: other clients ignore it, and return the value.
+    """
 
     target: int
     seq: int | None = None
     want: tuple[bytes, ...] = ()
+    omit_value: bool = False
 
 
 class Item(msgspec.Struct, frozen=True):
@@ -265,6 +270,7 @@ class Reply(Message, frozen=True):
 
     `nodes` and `nodes6` are the closest IPv4 and IPv6 contacts, `peers` are a torrent's
     peers, and `observed` is the querying node's address as the responder saw it.
+    `client` is the version string with which other programs name themselves (BEP 5).
     """
 
     tid: bytes
@@ -277,6 +283,7 @@ class Reply(Message, frozen=True):
     sample: Sample | None = None
     observed: Address | None = None
     nodes6: tuple[Contact, ...] | None = None
+    client: bytes = b""
 
     @property
     def contacts(self) -> tuple[Contact, ...]:

@@ -38,6 +38,11 @@ OVERLOAD = Dropped("a request: too many are pending", "make fewer calls at once"
 
 _QUERY_BYTES = 150  # about the longest without a value, with IP and UDP headers
 
+# libtorrent bans an IP address for five minutes after 50 datagrams in 10 s.
+_CLIENT_PERIOD_S = 10.0
+_CLIENT_QUERIES_PER_S = 2.0
+_CLIENT_BURST_S = 4.0  # so many seconds' worth of queries may be sent at once
+
 
 def _size_of(query: Query) -> int:
     return _QUERY_BYTES + (len(query.item.encoded) if type(query) is Put else 0)
@@ -66,6 +71,7 @@ class Peers:
         )
         self.checks = LivenessChecks(self)
         self.limiter = ResponseLimiter(self)
+        self.pacer = _ClientPacer(self)
         self.round_trips = RoundTrips(config)
         self.on_lost = on_lost
         self.heard_s = 0.0  # when the last response arrived
@@ -139,6 +145,8 @@ class Peers:
             raise RemoteProtocolError("response to no pending request")
         self.heard_s = self.ctx.now()
         self.round_trips.samples.append(self.requests._monotonic() - pending.sent_s)
+        if type(answer) is Reply and answer.client:
+            self.pacer.count(sender[0], 1 + pending.resends)
         pending.on_reply(answer)
 
     def valid_contacts(self, contacts: Sequence[Contact]) -> Sequence[Contact]:
@@ -193,6 +201,34 @@ class Peers:
     def ping(self, tid: bytes) -> Query:
         """Build a ping query."""
         return Ping(tid, self.ctx.me.id, self.config.read_only)
+
+
+class _ClientPacer:
+    """Counts our queries to other programs, which ban a host that sends them too many.
+
+    Only replication waits for it. A user's own calls are counted, but not delayed.
+    """
+
+    def __init__(self, peers: Peers) -> None:
+        self._peers = peers
+        self._paid_s: dict[str, float] = {}  # when the rate covers all sent to a host
+
+    def count(self, host: str, queries: int) -> None:
+        """Record queries to a client; the nodes at our IP address share its limit."""
+        ctx = self._peers.ctx
+        now = ctx.now()
+        hosts = [entry.contact.address[0] for entry in self._peers.table]
+        cost_s = queries * (1 + hosts.count(ctx.me.address[0])) / _CLIENT_QUERIES_PER_S
+        self._paid_s = {one: at_s for one, at_s in self._paid_s.items() if at_s > now}
+        paid_s = self._paid_s.get(host, now) + cost_s
+        self._paid_s[host] = min(paid_s, now + _CLIENT_BURST_S + _CLIENT_PERIOD_S)
+
+    def wait_s(self) -> float:
+        """Return the time until every client accepts further queries."""
+        if not self._paid_s:
+            return 0.0
+        ready_s = max(self._paid_s.values()) - _CLIENT_BURST_S
+        return max(0.0, ready_s - self._peers.ctx.now())
 
 
 class LivenessChecks:

@@ -89,7 +89,7 @@ class Responder:
         item = held.item
         nodes = nodes and nodes[:MAX_NODES_WITH_ITEM]
         is_known = item.public and query.seq is not None and item.seq <= query.seq
-        if is_known or query.seq == m.SEQ_ONLY:
+        if is_known or query.omit_value:
             return self._reply(sender, query, nodes, token=token, seq=item.seq)
         return self._reply(sender, query, nodes, token=token, item=item)
 

@@ -27,7 +27,6 @@ import msgspec
 from p2pkit.core import (
     Address,
     Contact,
-    Context,
     Dropped,
     Id,
     LocalProtocolError,
@@ -278,11 +277,19 @@ class Values:
         """Run a lookup for `target` with get queries."""
         Walk(self.node, target, partial(self.get_query, target), on_end, take).start()
 
-    def get_query(self, target: int, tid: bytes, seq: int | None = None) -> m.Query:
+    def get_query(self, target: int, tid: bytes) -> m.Query:
         """Return a get query."""
         me = self.node.ctx.me.id
         read_only = self.node.config.read_only
-        return m.Get(tid, me, read_only, target, seq)
+        return m.Get(tid, me, read_only, target)
+
+    def holds_query(self, item: m.Item, tid: bytes) -> m.Query:
+        """Return a get query that asks only whether the receiver holds an item."""
+        me = self.node.ctx.me.id
+        read_only = self.node.config.read_only
+        if item.public:
+            return m.Get(tid, me, read_only, item.target, m.SEQ_ONLY)
+        return m.Get(tid, me, read_only, item.target, omit_value=True)
 
     def put_query(self, tid: bytes, token: bytes, **fields: Any) -> m.Query:
         """Return a put query."""
@@ -392,7 +399,7 @@ class Replication:
         self.due: dict[int, None] = {}  # targets to republish once a peer responds
         self.timers: dict[str | int, Timer] = {}  # by name, or by an item's target
         self._arrivals: dict[int, list[Contact]] = {}  # by target; they may lack it
-        self._checks = _JobQueue(node.ctx, MAX_CONCURRENT_CHECKS)
+        self._checks = _JobQueue(node, MAX_CONCURRENT_CHECKS)
 
     def start(self) -> None:
         """Start the timers that replicate and republish items, hourly by default."""
@@ -487,7 +494,8 @@ class Replication:
         if len(near) == k and near[-1].id ^ target < me.id ^ target:
             replicate()
         else:
-            self._ask_each(arrivals, held.item, m.SEQ_ONLY, answered)
+            query = partial(self.values.holds_query, held.item)
+            self._ask_each(arrivals, query, partial(_claims, item=held.item), answered)
 
     def _replicate(
         self,
@@ -519,7 +527,10 @@ class Replication:
                 walk.store(lacking, query, stored)
                 return
             # All are sent our copy, because theirs may expire sooner.
-            verify = partial(self._ask_each, peers, item, None, drop)
+            get = partial(self.values.get_query, item.target)
+            verify = partial(
+                self._ask_each, peers, get, partial(_returns, item=item), drop
+            )
             walk.store(near, query, lambda _: verify())
 
         def stored(taken: int) -> None:
@@ -533,43 +544,44 @@ class Replication:
                 del items[item.target]
             on_end()
 
-        query = partial(self.values.get_query, item.target, seq=m.SEQ_ONLY)
+        query = partial(self.values.holds_query, item)
         Walk(self.node, item.target, query, end, take).start()
 
     def _can_replace_us(self, peers: Sequence[Contact]) -> bool:
-        """Return whether these closer peers are k, in more than k / 2 subnets."""
+        """Return whether these closer peers are k, in more than k / 2 subnets.
+
+        In an overlay of fewer than k subnets, more than half of those are enough.
+        """
+        k = self.config.k
+        known = [self.node.ctx.me, *(one.contact for one in self.node.peers.table)]
+        all_subnets = {net_of(one.address[0]) for one in known}
         subnets = {net_of(one.address[0]) for one in peers}
-        return len(peers) >= self.config.k and len(subnets) > self.config.k / 2
+        return len(peers) >= k and len(subnets) > min(k, len(all_subnets)) / 2
 
     def _ask_each(
         self,
         peers: Sequence[Contact],
-        item: m.Item,
-        seq: int | None,
+        query: Callable[[bytes], m.Query],
+        has_it: Callable[[m.Reply], bool],
         on_end: Callable[[bool | None], None],
     ) -> None:
-        """Ask peers in turn; report whether all have an item, or None if one is silent.
-
-        With `seq` as `SEQ_ONLY` we take their word; with None they must return it.
-        """
+        """Ask peers in turn; report whether all have it, or None if one is silent."""
         if not peers:
             on_end(True)
             return
-        has_it = _returns if seq is None else _claims
 
         def answered(reply: m.Reply) -> None:
-            if has_it(reply, item):
-                self._ask_each(peers[1:], item, seq, on_end)
+            if has_it(reply):
+                self._ask_each(peers[1:], query, has_it, on_end)
             else:
                 on_end(False)
 
         def failed() -> None:
-            self._ask_each(peers[1:], item, seq, after_silence)
+            self._ask_each(peers[1:], query, has_it, after_silence)
 
         def after_silence(others_have_it: bool | None) -> None:
             on_end(False if others_have_it is False else None)
 
-        query = partial(self.values.get_query, item.target, seq=seq)
         self.node.peers.ask(peers[0], query, answered, failed)
 
     def _republish_due(self) -> None:
@@ -626,7 +638,7 @@ class Replication:
         """Run `act` on all items, a few at a time, and then call `on_end`."""
         if not due:
             on_end()
-        jobs = _JobQueue(self.node.ctx, limit, on_end)
+        jobs = _JobQueue(self.node, limit, on_end)
         for one in due:
             jobs.add(partial(act, one))
 
@@ -651,9 +663,9 @@ class _JobQueue:
     """Runs jobs in order, `limit` at a time; each is passed a callback for its end."""
 
     def __init__(
-        self, ctx: Context, limit: int, on_idle: Callable[[], object] = lambda: None
+        self, node: Kademlia, limit: int, on_idle: Callable[[], object] = lambda: None
     ) -> None:
-        self._ctx = ctx
+        self._node = node
         self._limit = limit
         self._on_idle = on_idle
         self._waiting: deque[Callable[[Callable[[], None]], None]] = deque()
@@ -672,11 +684,17 @@ class _JobQueue:
 
     def _run_next(self) -> None:
         if self._waiting:
-            self._waiting.popleft()(self._on_end)
+            wait_s = self._node.peers.pacer.wait_s()
+            if wait_s > 1e-3 and not self._node.has_left:  # a caller waits for a leave
+                self._node.ctx.after(wait_s, self._run_next)
+            else:
+                self._waiting.popleft()(self._on_end)
             return
         self._running -= 1
         if not self._running:
             self._on_idle()
 
     def _on_end(self) -> None:
-        self._ctx.after(0.0, self._run_next)  # not a call, which could recurse deeply
+        self._node.ctx.after(
+            0.0, self._run_next
+        )  # not a call, which could recurse deeply

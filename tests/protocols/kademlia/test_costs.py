@@ -80,6 +80,20 @@ def test_steady_arrivals_do_not_keep_the_refreshes_fast():
     assert cost() < 1.6 * cost(look_around_s=900)
 
 
+def test_growth_leaves_k_copies_where_nodes_share_an_address():
+    options = {"carrier": "virtual", "seed": 2, "k": 4, "addresses": "shared"}
+    with Cluster(Kademlia, 6, **options) as cluster:
+        keys = [cluster.wait_ready()[0].put(b"%d" % number) for number in range(5)]
+        for _ in range(3):
+            cluster.add(6)
+            cluster.advance(30)
+        held = [node.inspect()["items"] for node in cluster]
+
+    copies = [sum(key in items for items in held) for key in keys]
+    assert min(copies) >= 4
+    assert sum(copies) <= 5 * len(keys)
+
+
 def test_sybils_of_one_machine_cannot_take_every_copy_and_leave():
     with network(16, k=8) as cluster:
         key = cluster.wait_ready()[0].put(b"a page")

@@ -131,14 +131,44 @@ def test_item_is_not_resent_to_a_new_node_that_has_it(one):
     assert one.ctx.sent == []
 
 
-def test_get_for_the_sequence_number_alone_omits_an_immutable_value(one):
+def test_get_omits_an_immutable_value_on_request(one):
     one.node.storage.add_item(VALUE, 0, 0.0)
 
-    held = one.ask(NEAR, m.Get, VALUE.target, m.SEQ_ONLY)
-    lacking = one.ask(NEAR, m.Get, VALUE.target ^ 1, m.SEQ_ONLY)
+    held = one.ask(NEAR, m.Get, VALUE.target, None, (), True)
+    lacking = one.ask(NEAR, m.Get, VALUE.target ^ 1, None, (), True)
 
     assert (held.item, held.seq, lacking.seq) == (None, 0, None)
     assert one.ask(NEAR, m.Get, VALUE.target, 0).item == VALUE
+
+
+@pytest.mark.parametrize("item", [VALUE, signed_item(SECRET, b"value", 1)])
+def test_hand_over_sends_seq_only_for_a_mutable_item(one, item):
+    one.node.storage.add_item(item, 0, 0.0)
+    one.add_contacts(NEAR)
+    one.ctx.advance(REPAIR_DELAY_S)
+
+    query = one.ctx.take(m.Get)[1]
+
+    assert (query.seq is not None) == bool(item.public) != query.omit_value
+
+
+@pytest.mark.parametrize(("client", "is_paced"), [(b"LT\x02\x00", True), (b"", False)])
+def test_hand_over_stays_below_the_rate_limit_of_another_program(one, client, is_paced):
+    for number in range(60):
+        one.node.storage.add_item(Item(encode_value(number)), 0, 0.0)
+    one.add_contacts(NEAR)
+    times_s = []
+    for _ in range(1000):
+        one.ctx.advance(0.1)
+        while one.ctx.sent:
+            for _, query in one.ctx.take_all(m.Query):
+                times_s.append(one.ctx.now())
+                one.reply(NEAR, query, nodes=(), token=b"tok", client=client)
+            one.ctx.advance(0)
+
+    most = max(sum(at_s <= x < at_s + 10 for x in times_s) for at_s in times_s)
+    assert len(times_s) == 3 * 60  # a check, a lookup and a put
+    assert (most < 40) == is_paced  # libtorrent bans at 50
 
 
 @pytest.mark.parametrize(
