@@ -71,6 +71,7 @@ from p2pkit.core import (
     brief,
     format_address,
 )
+from p2pkit.core.async_methods import wrap_async_methods
 from p2pkit.core.context import is_public_method, observer_of
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.errors import close_on_error
@@ -260,6 +261,7 @@ class Cluster:
         if converged_start.is_requested(given, options.nodes):
             options = replace(options, converged=True)
         _warn_of_hidden_methods(protocol_class)
+        wrap_async_methods(protocol_class)
         warn_of_sleep(protocol_class, is_virtual=carrier == "virtual")
         self._task = task
         self._options = options

@@ -56,12 +56,7 @@ class AsyncMethods:
                 is_ours = getattr(cls, name, None) is getattr(AsyncMethods, name)
                 if is_ours and name in vars(base):
                     setattr(cls, name, vars(base)[name])
-        if cls._uses_asyncio:
-            return
-        for name, method in list(vars(cls).items()):
-            is_async = isinstance(method, FunctionType) and iscoroutinefunction(method)
-            if is_async and name not in SYNCHRONOUS_HOOKS:
-                setattr(cls, name, as_task(method))
+        wrap_async_methods(cls)
 
     def _take_replies(self: Any) -> None:
         """If the codec has a `Request`, pass all messages through `Rpc` first."""
@@ -203,3 +198,17 @@ class AsyncMethods:
         """End the node's tasks; drivers call this when it dies or the run is over."""
         if "_async_tasks" in vars(self):
             self._async_tasks.close()
+
+
+def wrap_async_methods(kind: type) -> None:
+    """Make each ``async`` method of a protocol and its bases start a task.
+
+    A new cluster repeats this, since IPython's autoreload may have put an edited
+    method's code in place of its wrapper's.
+    """
+    for base in kind.__mro__:
+        if issubclass(base, AsyncMethods) and not base._uses_asyncio:
+            for name, method in list(vars(base).items()):
+                is_async = type(method) is FunctionType and iscoroutinefunction(method)
+                if is_async and name not in SYNCHRONOUS_HOOKS:
+                    setattr(base, name, as_task(method))

@@ -132,7 +132,8 @@ class Protocol(AsyncMethods):
 
     A method that waits for replies is written with ``async def``. Calling it starts it
     and returns an `Operation`. It may await other operations, and `ask`, `sleep`,
-    `first` and `gather`, but nothing of asyncio. `spawn` runs one in the background.
+    `first`, `gather`, `quorum`, `wait_for` and `timeout`, but nothing of asyncio.
+    `spawn` runs one in the background.
 
     Attributes
     ----------

@@ -5,6 +5,7 @@ import re
 import sysconfig
 import traceback
 from types import TracebackType
+from typing import Any
 
 _PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
 _PYTHON_DIRS = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
@@ -40,12 +41,13 @@ def message_of(error: BaseException) -> str:
 def _advice_for(error: BaseException) -> str:
     if _comes_from_asyncio(error):
         return NOT_ASYNCIO
+    culprit: Any = error.args[0] if error.args else None  # as of a `KeyError`
     if isinstance(error, AttributeError):
-        owner = error.obj
-        if _CALL_CLASS.fullmatch(type(owner).__name__):
-            return owner.advice()  # type: ignore[attr-defined,no-any-return]
-        if error.name in BASE_ATTRIBUTES and hasattr(owner, "receive"):
+        culprit = error.obj
+        if error.name in BASE_ATTRIBUTES and hasattr(culprit, "receive"):
             return "begin its __init__ with super().__init__(ctx, config)"
+    if _CALL_CLASS.fullmatch(type(culprit).__name__) and hasattr(culprit, "advice"):
+        return str(culprit.advice())
     if isinstance(error, TypeError) and _CALL_CLASS.search(str(error)):
         return USE_AWAIT
     return ""

@@ -127,11 +127,11 @@ class Rpc:
         timeout_s: float,
     ) -> None:
         """End `call` with the peer's reply, or with `RequestTimeout`."""
+        address = peer.address if isinstance(peer, Contact) else peer
+        validate(_is_address(address), "ask takes a peer first", peer, TypeError)
         wanted = "ask takes a message whose class derives from Request"
         validate(isinstance(request, Request), wanted, request, TypeError)
         validate(timeout_s > 0, "timeout_s must be above 0", timeout_s, ValueError)
-        address = peer.address if isinstance(peer, Contact) else peer
-        validate(_is_address(address), "ask takes a peer first", peer, TypeError)
         time_out = partial(_time_out, call, address, type(request), timeout_s)
         if address == self._protocol.ctx.me.address:
             self._ask_self(call, request)

@@ -100,10 +100,8 @@ class AsyncCall(Operation[T]):
 
     def advice(self) -> str:
         """Return what to write, if this call is mistaken for its result."""
-        if self.is_claimed:
-            return ""
-        place = f" in {self.site}" if self.site else ""
-        return f"it is the call of {self.verb}{place}; {USE_AWAIT}"
+        place = f" ({self.site})" if self.site else ""
+        return f"that is the call of {self.verb}{place}, not its result; {USE_AWAIT}"
 
     def _end_canceled(self) -> None:
         self.fail(Canceled(f"{self.verb} was canceled"))

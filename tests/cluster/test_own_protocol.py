@@ -160,7 +160,7 @@ def test_error_names_what_a_protocol_class_lacks(kind, sentence):
 
 
 def test_missing_super_init_is_reported():
-    with pytest.raises(ClusterError, match=r"Hasty has no ctx yet: begin its __init__"):
+    with pytest.raises(ClusterError, match=r"no attribute 'ctx'; begin its __init__"):
         Cluster(Hasty, 2, carrier="virtual").start()
 
 

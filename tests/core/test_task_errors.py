@@ -2,6 +2,9 @@
 
 import asyncio
 import logging
+import os
+import subprocess
+import sys
 import traceback
 from contextlib import suppress
 
@@ -298,3 +301,49 @@ def test_a_program_may_hand_its_coroutines_to_asyncio_on_sockets():
 
         with pytest.raises(ClusterError, match="does not run on asyncio"):
             cluster[0].mix()
+
+
+RELOADED = """
+from p2pkit.core import Message, MsgpackCodec, Protocol
+
+class Node(Protocol):
+    codec = MsgpackCodec(Message)
+
+    def receive(self, sender, message):
+        pass
+
+    async def _version(self):
+        return {version}
+
+    def version(self):
+        return self._version().result
+{more}
+"""
+
+NOTEBOOK = """
+import os, pathlib, sys
+from IPython.core.interactiveshell import InteractiveShell
+
+shell = InteractiveShell.instance()
+shell.run_cell("from p2pkit import Cluster")
+shell.run_cell("%load_ext autoreload\\n%autoreload 2")
+file = pathlib.Path("mine.py")
+for number, source in enumerate(sys.argv[1:], 1):
+    file.write_text(source)
+    os.utime(file, (2e9 + 10 * number,) * 2)
+    if number == 1:
+        shell.run_cell("from mine import Node; kinds = [Node]")
+    shell.run_cell("print(Cluster(kinds[0], 1, carrier='virtual')[0].version())")
+"""
+
+
+@pytest.mark.slow
+def test_autoreload_updates_an_async_method(tmp_path):
+    edits = enumerate(["", "", "RETRIES = 3", "RETRIES = 3"])
+    sources = [RELOADED.format(version=number, more=more) for number, more in edits]
+    command = [sys.executable, "-B", "-c", NOTEBOOK, *sources]
+    env = os.environ | {"IPYTHONDIR": str(tmp_path)}
+
+    printed = subprocess.check_output(command, cwd=tmp_path, env=env, text=True)
+
+    assert printed.split() == ["0", "1", "2", "3"]

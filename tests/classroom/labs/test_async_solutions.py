@@ -83,6 +83,21 @@ def test_the_grader_names_a_forgotten_await():
     assert any("ping never awaits its call" in str(one.failures) for one in checks)
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(240)
+@needs_sandbox
+def test_a_graded_solution_may_cancel():
+    wait = "await self.first([pong, self.sleep(self.config.timeout_s)])"
+    limited = """try:
+                await self.wait_for(pong, self.config.timeout_s)
+            except TimeoutError:
+                pass"""
+
+    checks = graded(PINGER.replace(wait, limited))
+
+    assert [one.earned for one in checks] == [one.points for one in checks]
+
+
 def one_node(kind, spec=SPEC):
     protocol = LocalSubject({"Mine": kind}).protocol("Mine", spec)
     return OneNode(protocol, Config())
