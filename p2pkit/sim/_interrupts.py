@@ -36,6 +36,7 @@ class _Deferral:
     is_disabled: ClassVar[bool] = False
 
     is_pending = False
+    has_ended = False  # a debugger may keep this handler, and install it again later
     forced: BaseException | None = None  # what the handler raised at a second SIGINT
 
     def __init__(self, simulation: Simulation, handler: Handler) -> None:
@@ -49,13 +50,14 @@ class _Deferral:
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         _Deferral.current = None
         replaced = _signal.signal(SIGINT, self._handler)
+        self.has_ended = True
         if replaced is not self:  # the block has installed a handler of its own
             _signal.signal(SIGINT, replaced)
         if self.is_pending and (error is None or error is not self.forced):
             self.deliver()
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
-        if _Deferral.current is self and not self.is_pending:
+        if not (self.is_pending or self.has_ended):
             self.is_pending = True
             self.simulation.scheduler.stop()
             return
