@@ -93,16 +93,23 @@ def _kernel_pids(server: Any) -> set[str]:
 
     A kernel may be the child of a launcher, as in every virtual environment on Windows.
     """
-    import psutil
-
     kernels = server.kernel_manager
     found = set()
     for name in kernels.list_kernel_ids():
         if pid := getattr(kernels.get_kernel(name).provisioner, "pid", None):
             found.add(pid)
-            with suppress(psutil.Error):  # it has just exited
-                found |= {x.pid for x in psutil.Process(pid).children(recursive=True)}
+            found |= _descendants(pid)
     return {str(one) for one in found}
+
+
+def _descendants(pid: int) -> set[int]:
+    # Without the extra "notebook" there is no psutil, and notebooks must still open.
+    with suppress(ModuleNotFoundError):
+        import psutil
+
+        with suppress(psutil.Error):  # it has just exited
+            return {one.pid for one in psutil.Process(pid).children(recursive=True)}
+    return set()
 
 
 def update_stills(notebook: Any, folder: Path, running: set[str]) -> None:

@@ -176,6 +176,15 @@ def test_a_kernel_behind_a_launcher_counts_as_running():
         assert kernel_pid not in jupyter_extension._kernel_pids(server)
 
 
+def test_a_server_without_psutil_still_finds_its_own_kernels(monkeypatch):
+    monkeypatch.setitem(sys.modules, "psutil", None)
+    kernel = SimpleNamespace(provisioner=SimpleNamespace(pid=7))
+    kernels = SimpleNamespace(list_kernel_ids=lambda: [1], get_kernel=lambda _: kernel)
+    server = SimpleNamespace(kernel_manager=kernels)
+
+    assert jupyter_extension._kernel_pids(server) == {"7"}
+
+
 @pytest.mark.parametrize("system", ["Windows", "Darwin"])
 def test_doctor_gives_no_advice_that_needs_linux(system, monkeypatch, capsys):
     monkeypatch.setattr(platform, "system", lambda: system)
