@@ -177,7 +177,7 @@ def test_every_wait_in_virtual_time_ends_between_events(cluster, wait):
     assert cluster[1].progress() == (1, 0)
 
 
-def test_an_interrupt_at_any_point_of_an_advance_frees_the_cluster(cluster):
+def test_an_interrupt_while_an_advance_begins_frees_the_cluster(cluster):
     for call in range(2, 40):
         with interrupted_at(call):
             cluster.advance(5)
