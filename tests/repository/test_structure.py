@@ -29,12 +29,14 @@ def unqualified_name(node: ast.expr) -> str:
 
 
 def used_names() -> Counter[str]:
-    """Count how often each name is used or exported; imports do not count."""
+    """Count how often each name is used, registered or exported, but not imported."""
     used: Counter[str] = Counter()
     for path in tree.python_files(tree.PACKAGE):
         for node in ast.walk(tree.parse(path)):
             match node:
                 case ast.Name(id=name) | ast.Attribute(attr=name):
+                    used[name] += 1
+                case ast.ClassDef(name=name, decorator_list=[ast.Name(id="register")]):
                     used[name] += 1
                 case ast.Constant(value=str(name)) if name.isidentifier():
                     used[name] += path.name == "__init__.py"
