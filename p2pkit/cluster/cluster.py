@@ -22,8 +22,8 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pkit.cluster import cells, converged_start, installed_rules, nemesis
-from p2pkit.cluster.blocking_calls import warn_of_sleep
 from p2pkit.cluster.calls import Call, CallBatch
+from p2pkit.cluster.class_warnings import warn_of_mistakes
 from p2pkit.cluster.external import is_external
 from p2pkit.cluster.installed_rules import InstalledRules
 from p2pkit.cluster.joining import join, settle, start_converged, topology_mismatch
@@ -74,6 +74,7 @@ from p2pkit.core import (
 from p2pkit.core.async_methods import wrap_async_methods
 from p2pkit.core.context import is_public_method, observer_of
 from p2pkit.core.driver import infrequent_gc
+from p2pkit.core.error_reports import folds_traceback
 from p2pkit.core.errors import close_on_error
 from p2pkit.core.trace import DEFAULT_LIMIT as TRACE_LIMIT
 from p2pkit.faults import Link, NetworkModel, Rule
@@ -262,7 +263,7 @@ class Cluster:
             options = replace(options, converged=True)
         _warn_of_hidden_methods(protocol_class)
         wrap_async_methods(protocol_class)
-        warn_of_sleep(protocol_class, is_virtual=carrier == "virtual")
+        warn_of_mistakes(protocol_class, is_virtual=carrier == "virtual")
         self._task = task
         self._options = options
         if routers is not None and not getattr(protocol_class, "supports_nat", True):
@@ -282,6 +283,7 @@ class Cluster:
 
     # Starting and stopping.
 
+    @folds_traceback
     @infrequent_gc()
     def start(self) -> Self:
         """Start the hosts and return once every node has attempted to join.
@@ -328,6 +330,7 @@ class Cluster:
             self._run.report()
 
     def __enter__(self) -> Self:
+        __tracebackhide__ = True
         return self.start()
 
     def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:

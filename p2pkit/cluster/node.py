@@ -116,6 +116,7 @@ class Node:
         require_method(protocol_class, verb)
 
         def call(*args: Any, timeout_s: float | None = None, **kwargs: Any) -> Any:
+            __tracebackhide__ = True
             return self._cluster.call(self._index, verb, args, kwargs, timeout_s)
 
         call.__name__ = call.__qualname__ = verb

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from p2pkit.core import waiting
 from p2pkit.core.addresses import Address, Contact
-from p2pkit.core.call_sites import DISCARDED, site_of
+from p2pkit.core.call_sites import DISCARDED, STORED, site_of
 from p2pkit.core.errors import validate
 from p2pkit.core.message import Request
 from p2pkit.core.operations import Operation
@@ -151,6 +151,9 @@ class AsyncMethods:
         When the time is up, the call that the block awaits is canceled, and the block
         raises `RequestTimeout`, which is a `TimeoutError`.
         """
+        if site_of(sys._getframe(1)).use == DISCARDED:
+            reason = "a timeout limits a block: write async with self.timeout(seconds):"
+            raise TypeError(reason)
         is_valid = isinstance(delay, Real | None)
         validate(is_valid, "a timeout is a number of seconds", delay, TypeError)
         return waiting.Timeout(self._async_tasks, delay)
@@ -167,12 +170,12 @@ class AsyncMethods:
     def spawn(self, call: Awaitable[T]) -> AsyncCall[T]:
         """Let a call go on in the background; return it, to cancel or await it later.
 
-        An exception that ends a method crashes the node if nothing can await it. The
-        timeout of a bare `ask` does not.
+        An exception that ends a method crashes the node, unless it is a `P2PError` and
+        the call is kept: that is only logged. The timeout of a bare `ask` is ignored.
         """
         tasks = self._async_tasks
-        in_task = tasks.current is not None
-        is_kept = in_task and site_of(sys._getframe(1)).use != DISCARDED
+        use = site_of(sys._getframe(1)).use
+        is_kept = use == STORED or (use != DISCARDED and tasks.current is not None)
         return tasks.spawn(call, is_kept=is_kept)  # type: ignore[return-value]
 
     def __new_call(self, verb: str) -> AsyncCall[Any]:

@@ -15,6 +15,7 @@ DISCARDED = "discarded"
 TESTED = "tested"  # only for its truth, or against a constant
 RETURNED = "returned"
 STORED = "stored"  # in an attribute
+INSPECTED = "inspected"  # one of its attributes is read
 KEPT = "kept"
 
 MAX_SITES = 4096
@@ -70,12 +71,13 @@ def _callee(steps: list[dis.Instruction]) -> str:
     """Return the method that the last instruction calls: ``b`` for ``a.b(c.d)``."""
     *before, call = steps
     for one in reversed(before):
-        if one.opname in _ATTRIBUTES and _start(one) == _start(call):
+        if one.opname in _ATTRIBUTES and start_of(one) == start_of(call):
             return str(one.argval)
     return ""
 
 
-def _start(step: dis.Instruction) -> object:
+def start_of(step: dis.Instruction) -> object:
+    """Return where the expression of an instruction begins in the source."""
     return step.positions and (step.positions.lineno, step.positions.col_offset)
 
 
@@ -85,7 +87,9 @@ def _use_of_value(steps: list[dis.Instruction], at: int) -> str:
         return KEPT
     if _is_test(steps, at):
         return TESTED
-    if steps[at].opname == "STORE_FAST":
+    if steps[at].opname in _ATTRIBUTES:
+        return INSPECTED
+    if steps[at].opname == "STORE_FAST" and steps[at].argval != "_":
         return _use_of_variable(steps, steps[at].argval)
     if [one.opname for one in steps[at + 1 : at + 2]] == ["STORE_ATTR"]:
         return STORED

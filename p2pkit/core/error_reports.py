@@ -4,8 +4,14 @@ import os
 import re
 import sysconfig
 import traceback
+from collections.abc import Callable
+from functools import wraps
 from types import TracebackType
-from typing import Any
+from typing import Any, TypeVar, cast
+
+from p2pkit.core.errors import P2PError
+
+F = TypeVar("F", bound=Callable[..., Any])
 
 _PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
 _PYTHON_DIRS = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
@@ -15,8 +21,9 @@ LIBRARY_DIRS = tuple(os.path.join(str(x), "") for x in (_PACKAGE_DIR, *_PYTHON_D
 _MACHINERY = (
     *(os.path.join(_PACKAGE_DIR, x, "") for x in ("cluster", "core", "net", "sim")),
     os.path.join(_PYTHON_DIRS[0], "concurrent", ""),
+    os.path.join(_PYTHON_DIRS[0], "contextlib.py"),
 )
-"""Folders of the code that runs a protocol, whose frames a traceback leaves out."""
+"""Paths of the code that runs a protocol, whose frames a traceback leaves out."""
 
 MAX_FRAMES = 20
 
@@ -27,7 +34,7 @@ USE_AWAIT = "put await before the call, in an async def method"
 NOT_ASYNCIO = (
     "a protocol does not run on asyncio: await self.sleep(seconds), self.ask(...) or "
     "self.gather(...), start a task with self.spawn(...), and use "
-    "self.timeout(seconds) and p2pkit.core.Lock"
+    "self.timeout(seconds), p2pkit.core.Lock, and an Operation as an event"
 )
 _CALL_CLASS = re.compile(r"\bAsync(Call|Task)\b")
 
@@ -89,6 +96,21 @@ def fold_traceback(error: BaseException) -> None:
     for one in reversed(kept):
         folded = TracebackType(folded, one.tb_frame, one.tb_lasti, one.tb_lineno)
     error.__traceback__ = folded
+
+
+def folds_traceback(function: F) -> F:
+    """Decorate a function, so that a `P2PError` from it has a folded traceback."""
+
+    @wraps(function)
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        __tracebackhide__ = True
+        try:
+            return function(*args, **kwargs)
+        except P2PError as error:
+            fold_traceback(error)
+            raise
+
+    return cast("F", wrapper)
 
 
 def user_line(error: BaseException) -> str:

@@ -25,7 +25,7 @@ from p2pkit.core.errors import (
     brief,
     validate,
 )
-from p2pkit.core.events import Step
+from p2pkit.core.events import Dropped, Step
 from p2pkit.core.message import Reply, Request
 from p2pkit.core.operations import Operation
 from p2pkit.core.requests import Requests
@@ -114,6 +114,8 @@ class Rpc:
 
     def _on_reply(self, sender: Address, reply: Reply) -> None:
         if not reply.tid:
+            what = f"the {type(reply).__name__} that a peer passed to ctx.send"
+            self._protocol.ctx.emit(Dropped(what, "let its receive return the reply"))
             reason = "reply that was sent, not returned by receive"
             raise RemoteProtocolError(reason)
         if pending := self._requests.settle(sender, reply.tid):  # or it came too late
@@ -124,14 +126,15 @@ class Rpc:
         call: AsyncCall[Any],
         peer: Address | Contact,
         request: Request,
-        timeout_s: float,
+        timeout_s: Any,
     ) -> None:
         """End `call` with the peer's reply, or with `RequestTimeout`."""
         address = peer.address if isinstance(peer, Contact) else peer
         validate(_is_address(address), "ask takes a peer first", peer, TypeError)
         wanted = "ask takes a message whose class derives from Request"
         validate(isinstance(request, Request), wanted, request, TypeError)
-        validate(timeout_s > 0, "timeout_s must be above 0", timeout_s, ValueError)
+        is_positive = timeout_s is not None and timeout_s > 0
+        validate(is_positive, "timeout_s must be above 0", timeout_s, ValueError)
         time_out = partial(_time_out, call, address, type(request), timeout_s)
         if address == self._protocol.ctx.me.address:
             self._ask_self(call, request)

@@ -8,7 +8,7 @@ from types import CodeType, FunctionType
 from typing import Any
 
 from p2pkit.core.addresses import Id
-from p2pkit.core.call_sites import AWAITED, DISCARDED, CallSite
+from p2pkit.core.call_sites import AWAITED, DISCARDED, INSPECTED, STORED, CallSite
 from p2pkit.core.error_reports import LIBRARY_DIRS
 
 _HAND_OVERS = frozenset({"create_task", "ensure_future", "run_coroutine_threadsafe"})
@@ -67,9 +67,11 @@ def _is_for_asyncio(protocol: object, site: CallSite) -> bool:
 
     It is if asyncio code awaits it, or if the program starts tasks of asyncio.
     """
-    if site.use == DISCARDED or site.code.co_filename.startswith(LIBRARY_DIRS[0]):
+    if site.use in (DISCARDED, INSPECTED, STORED):
         return False
-    if site.use == AWAITED or not _HAND_OVERS.isdisjoint(site.code.co_names):
+    if site.code.co_filename.startswith(LIBRARY_DIRS[0]):
+        return False
+    if site.use == AWAITED or {"asyncio", *_HAND_OVERS} & {*site.code.co_names}:
         return True
     kind: type = type(protocol)
     return _starts_asyncio_tasks(kind)
@@ -78,8 +80,10 @@ def _is_for_asyncio(protocol: object, site: CallSite) -> bool:
 @lru_cache(maxsize=64)
 def _starts_asyncio_tasks(kind: type) -> bool:
     for function in own_functions(kind):
-        named = (function.__globals__.get(x) for x in function.__code__.co_names)
+        named = [function.__globals__.get(x) for x in function.__code__.co_names]
         helpers = [one for one in named if isinstance(one, FunctionType)]
+        for helper_class in filter(inspect.isclass, named):
+            helpers += own_functions(helper_class)
         for one in (function, *helpers):
             if any(_HAND_OVERS & {*x.co_names} for x in nested_code(one.__code__)):
                 return True

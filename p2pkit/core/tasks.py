@@ -24,7 +24,7 @@ from p2pkit.core.addresses import Id
 from p2pkit.core.call_sites import AWAITED, DISCARDED, KEPT, STORED, CallSite, site_of
 from p2pkit.core.driver import monotonic_of
 from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
-from p2pkit.core.errors import P2PError, brief
+from p2pkit.core.errors import LocalProtocolError, P2PError, brief
 from p2pkit.core.events import Dropped, Step
 from p2pkit.core.operations import Operation
 
@@ -54,6 +54,7 @@ class AsyncCall(Operation[T]):
     site: CallSite | None = None
     parent: AsyncTask[Any] | None = None  # the task that made the call
     on_cancel: Callable[[AsyncCall[Any]], object] | None = None
+    is_spawned = False
     is_claimed = False  # whether anything has asked for its result
     is_awaited = False  # whether a task has; only those can take any exception
 
@@ -93,10 +94,22 @@ class AsyncCall(Operation[T]):
         return isinstance(self.error, Canceled)
 
     def throw(self, error: Exception) -> None:
-        """Fail with any exception; one that is not a `P2PError` must be read."""
-        if not self.done and not isinstance(error, P2PError):
+        """Fail with any exception; one that may be the class's fault must be read."""
+        may_be_bug = isinstance(error, LocalProtocolError) or not isinstance(
+            error, P2PError
+        )
+        if may_be_bug and not self.done:
             self.tasks.require_read(self)
         self.fail(error)  # type: ignore[arg-type]
+
+    def exception(self) -> Exception | None:
+        """Return the error of a call that has ended, as in asyncio."""
+        self.tasks.unread.pop(self, None)
+        return self.error
+
+    def add_done_callback(self, call: Callable[[Operation[T]], object]) -> None:
+        """Call `call` at the end, as in asyncio; an error still needs a reader."""
+        Operation.then(self, call)
 
     def advice(self) -> str:
         """Return what to write, if this call is mistaken for its result."""
@@ -136,7 +149,7 @@ class AsyncTask(AsyncCall[T]):
     """
 
     is_public = False  # whether it ends with a `Finished` event
-    is_spawned = False
+    is_kept = False  # in the background, where its caller may await it later
     cancel_requests = 0
     path: list[Step] | None = None  # the requests of the public call that it is part of
     _awaited: Operation[Any] | None = None
@@ -183,7 +196,9 @@ class AsyncTask(AsyncCall[T]):
             return
         if self.is_public and isinstance(result, Id):  # `put` learns its key on the way
             self.target = self.target or int(result)
-        if isinstance(result, AsyncCall) and not result.is_claimed:
+        if isinstance(result, AsyncCall) and not (
+            result.is_claimed or result.is_spawned
+        ):
             mistake = _never_awaited(self.verb, result.verb, result.site)
             self._fail(mistake, is_first=is_first)
         elif self._end(None):
@@ -226,13 +241,13 @@ class AsyncTask(AsyncCall[T]):
         is_expected = isinstance(error, P2PError)
         can_wait = self.parent is not None or self.is_awaited
         if is_expected and not is_first:  # also a callback, or a caller outside
-            can_wait |= self.is_claimed or (self.is_public and not self.is_spawned)
+            can_wait |= self.is_claimed or self.is_kept
+            can_wait |= self.is_public and not self.is_spawned
         if not self._end(error):
             return
         if not can_wait:
             raise error
-        is_stored = self.site is not None and self.site.use == STORED
-        if is_expected and (self.is_spawned or is_stored) and not self.is_claimed:
+        if is_expected and self.is_kept and not self.is_claimed:
             self.tasks.require_read(self)
         self.throw(error)
 
@@ -290,6 +305,8 @@ class Tasks:
         task.site = site
         if site is not None and site.use == DISCARDED:
             task.parent = None
+        elif site is not None and site.use == STORED:
+            task.is_kept = True
         if target is not None and self.current is None:
             self._public_calls += 1
             task.is_public = True
@@ -323,18 +340,22 @@ class Tasks:
     def spawn(self, work: Awaitable[T], *, is_kept: bool = False) -> Operation[T]:
         """Return an operation that goes on in the background.
 
-        If the current task keeps it, that may still await its error.
+        If the caller keeps it, that may still await its error.
         """
         operation = self.operation_of(work)
         if not isinstance(operation, AsyncCall):
             operation.then(lambda ended: ended.result)  # raises its error
-        elif isinstance(operation, AsyncTask):
-            operation.is_spawned = True
+            return operation
+        operation.is_spawned = True
+        if isinstance(operation, AsyncTask):
             operation.path = None
+            operation.is_kept = is_kept
             if not is_kept:
                 operation.parent = None
-                if operation.error is not None:
-                    operation.result  # noqa: B018  # raises it
+            if operation.error is not None and is_kept:
+                self.require_read(operation)
+            elif operation.error is not None:
+                operation.result  # noqa: B018  # raises it
         return operation
 
     def outside(self, handler: Callable[..., T], *args: Any) -> T:
@@ -383,9 +404,9 @@ class Tasks:
         del self.unread[call]
         if not isinstance(call.error, P2PError):
             raise call.error
-        self.note_failure(f"a background call of {call.verb}", call.error)
+        self.note_failure(f"an unused call of {call.verb}", call.error)
 
-    def note_failure(self, what: str, error: P2PError) -> None:
+    def note_failure(self, what: str, error: Exception) -> None:
         """Report, without a crash, an error that has no one to receive it."""
         failure = f"{what}, which failed with {type(error).__name__}"
         remedy = "catch that error if it is expected"

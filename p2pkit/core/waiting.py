@@ -48,9 +48,7 @@ class Gathering:
 
     def _cancel_calls(self, _: object) -> None:
         self._left = -1  # their ends do not end the whole
-        for call in self._calls:
-            if isinstance(call, AsyncCall):
-                call.cancel()
+        _cancel_all(self._calls)
 
     def _on_end(self, call: Operation[Any]) -> None:
         self._left -= 1
@@ -58,13 +56,14 @@ class Gathering:
             _outcome_of(call)
         elif _is_unexpected(call.error):
             _pass_on(call, self._whole)
-        if self._left:
+        if self._left or self._whole.done:
             return
+        outcomes = [_outcome_of(one) for one in self._calls]
         failed = [one.error for one in self._calls if one.error is not None]
         if failed and not self._returns_exceptions:
-            self._whole.fail(failed[0])
+            self._whole.throw(failed[0])
         else:
-            self._whole.finish([_outcome_of(one) for one in self._calls])
+            self._whole.finish(outcomes)
 
 
 class Quorum:
@@ -74,9 +73,11 @@ class Quorum:
         self, whole: AsyncCall[list[T]], calls: list[Operation[T]], size: int
     ) -> None:
         self._whole: AsyncCall[list[Any]] = whole
+        self._calls = calls
         self._size = size
         self._spare = len(calls) - size
         self._results: list[Any] = []
+        whole.on_cancel = self._cancel_calls
         if not size:
             whole.finish([])
         for call in calls:
@@ -85,16 +86,28 @@ class Quorum:
     def _on_end(self, call: Operation[Any]) -> None:
         if _is_unexpected(call.error):
             _pass_on(call, self._whole)
-        elif self._whole.done:
             return
-        elif call.error is None:
-            self._results.append(call.result)
+        outcome = _outcome_of(call)
+        if self._whole.done:
+            return
+        if call.error is None:
+            self._results.append(outcome)
             if len(self._results) == self._size:
                 self._whole.finish(self._results)
         else:
             self._spare -= 1
             if self._spare < 0:
-                self._whole.fail(call.error)
+                self._whole.throw(call.error)
+
+    def _cancel_calls(self, _: object) -> None:
+        self._spare = len(self._calls)  # their ends do not end the whole
+        _cancel_all(self._calls)
+
+
+def _cancel_all(calls: list[Operation[Any]]) -> None:
+    for call in calls:
+        if isinstance(call, AsyncCall):
+            call.cancel()
 
 
 def _is_unexpected(error: object) -> bool:
@@ -102,18 +115,20 @@ def _is_unexpected(error: object) -> bool:
 
 
 def _pass_on(failed: Operation[Any], whole: AsyncCall[Any]) -> None:
-    """Fail `whole` with a call's exception. A later one of another class is unread."""
-    if not whole.done or type(whole.error) is type(failed.error):
+    """Fail `whole` with a call's exception; after such a failure, log further ones."""
+    if not whole.done:
         whole.throw(_outcome_of(failed))
+    elif _is_unexpected(whole.error):
+        whole.tasks.note_failure(f"a further call of {whole.verb}", _outcome_of(failed))
 
 
 def _outcome_of(call: Operation[Any]) -> Any:
     """Return a call's result or its exception, which then counts as read."""
     if isinstance(call.error, Canceled):
         return cancelled_error()()
-    if isinstance(call, AsyncCall):
-        call.tasks.unread.pop(call, None)
-    return call.result if call.error is None else call.error
+    if call.error is None:
+        return call.result
+    return call.exception() if isinstance(call, AsyncCall) else call.error
 
 
 class Timeout:

@@ -21,6 +21,7 @@ from p2pkit.core import (
     MsgpackCodec,
     Operation,
     P2PError,
+    Request,
     RequestTimeout,
 )
 from tests.core.async_nodes import (
@@ -132,7 +133,13 @@ async def keeps_a_spawned_call(self):
     self._kept = self.spawn(self._forward(Get(via=self.contacts[1])))
 
 
-@pytest.mark.parametrize("method", [keeps_a_call, keeps_a_spawned_call])
+def keeps_a_call_without_async(self):
+    self._kept = self.spawn(self._forward(Get(via=self.contacts[1])))
+
+
+@pytest.mark.parametrize(
+    "method", [keeps_a_call, keeps_a_spawned_call, keeps_a_call_without_async]
+)
 def test_the_unread_timeout_of_a_kept_method_is_reported_without_a_crash(method):
     with started(with_method(method)) as cluster:
         cluster.kill(2)
@@ -143,6 +150,73 @@ def test_the_unread_timeout_of_a_kept_method_is_reported_without_a_crash(method)
         assert "call of _forward, which failed with RequestTimeout" in notice
         assert "return await self.ask(request.via" in notice
         assert cluster[0].state == "alive"
+
+
+class Unlisted(Request, frozen=True):
+    pass
+
+
+async def asks_unlisted(self):
+    await self.ask(self.contacts[0], Unlisted())
+
+
+async def spawns_in_a_list(self):
+    [self.spawn(asks_unlisted(self)) for _ in self.contacts]
+
+
+async def races_without_reading(self):
+    await self.first([asks_unlisted(self)])
+
+
+@pytest.mark.parametrize("method", [spawns_in_a_list, races_without_reading])
+def test_an_unread_mistake_of_the_caller_is_reported(method):
+    with started(with_method(method)) as cluster:
+        cluster[0].run()
+        cluster.advance(15)
+
+        [notice] = notices_of(cluster)
+        assert "LocalProtocolError" in notice
+        assert "Unlisted()" in notice
+
+
+def test_a_method_may_return_a_call_that_it_has_spawned():
+    async def begin(self):
+        return self.spawn(self.get(Id(4)))
+
+    async def run(self):
+        return await (await self.spawn(begin(self)))
+
+    assert result_of(run) == (4, 0.2)
+
+
+def test_a_reply_that_is_not_returned_is_named(caplog):
+    class Forgetful(Base):
+        def receive(self, sender, request):
+            Value(request.key, sender)
+            self.ctx.send(sender, Value(request.key, sender))
+
+    with started(Forgetful) as cluster:
+        with pytest.raises(RequestTimeout):
+            cluster[0].get(1)
+
+        assert "Value that a peer passed to ctx.send" in notices_of(cluster)[0]
+    line = Forgetful.receive.__code__.co_firstlineno + 1
+    assert f"creates Value(...) in line {line}, but does not return it" in caplog.text
+    assert caplog.text.count("does not return it") == 1
+
+
+@pytest.mark.parametrize("hook", ["__init__", "bootstrap"])
+def test_the_traceback_of_a_failed_start_is_short(hook):
+    def method(self, *args):
+        raise KeyError(hook)
+
+    cluster = Cluster(type("Broken", (Base,), {hook: method}), 2, carrier="virtual")
+    with pytest.raises(ClusterError) as raised, cluster:
+        cluster.wait_ready()
+
+    shown = "".join(traceback.format_exception(raised.value))
+    assert "raise KeyError(hook)" in shown
+    assert shown.count("  File ") <= 4
 
 
 async def buggy(self, delay_s=1):

@@ -263,10 +263,6 @@ def test_a_bug_crashes_the_node_and_the_traceback_has_each_of_its_lines():
     assert "core/tasks.py" not in crash.traceback
 
 
-def kept_but_never_read(self):
-    self._kept = self._forward(Get(via=self.contacts[1]))
-
-
 def from_a_timer(self):
     self.ctx.after(1, lambda: self._forward(Get(via=self.contacts[1])))
 
@@ -285,7 +281,7 @@ async def from_a_helper(self):
 
 @pytest.mark.parametrize(
     "method",
-    [kept_but_never_read, from_a_timer, from_a_task, from_a_helper],
+    [from_a_timer, from_a_task, from_a_helper],
 )
 def test_a_timeout_that_nothing_waits_for_crashes_the_node(method):
     assert crash_of(method).error.startswith("RequestTimeout")

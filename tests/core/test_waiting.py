@@ -10,7 +10,6 @@ import pytest
 from p2pkit.core import (
     CancelledError,
     Crashed,
-    Dropped,
     Finished,
     LocalProtocolError,
     Lock,
@@ -74,7 +73,7 @@ def under_p2pkit(program):
     with started(with_method(run)) as cluster:
         log = cluster[0].run(timeout_s=1000)
         cluster.advance(100)
-        assert cluster.trace.of(Crashed, Dropped) == []
+        assert cluster.trace.of(Crashed) == []
         return log
 
 
@@ -186,8 +185,8 @@ async def gather_exceptions(api, _, note):
     calls = [work(api, note, 3 - at, error) for at, error in enumerate(errors)]
     note(repr(await api.gather(*calls, return_exceptions=True)))
     try:
-        await api.gather(*(work(api, note, x, ValueError(x)) for x in (4, 2, 30)))
-    except ValueError as error:
+        await api.gather(*(work(api, note, x, errors[x % 2]) for x in (5, 2, 30)))
+    except (ValueError, KeyError) as error:
         note(error.args)
 
 
@@ -200,6 +199,17 @@ async def race_and_cancel_the_loser(api, _, note):
     except ValueError as error:
         await api.sleep(1)
         note(error.args)
+
+
+async def set_of_tasks(api, _, note):
+    running = set()
+    calls = [api.spawn(work(api, note, x, KeyError(x))) for x in (1, 3)]
+    for call in calls:
+        running.add(call)
+        call.add_done_callback(running.discard)
+    for call in calls:
+        await api.sleep(2)
+        note((len(running), repr(call.exception())))
 
 
 async def await_a_failure_later(api, _, note):
@@ -223,6 +233,7 @@ async def await_a_failure_later(api, _, note):
         timeout_of_a_gather,
         gather_exceptions,
         race_and_cancel_the_loser,
+        set_of_tasks,
         await_a_failure_later,
     ],
 )
@@ -246,6 +257,16 @@ def test_a_quorum_has_the_first_results_and_does_not_wait_for_the_rest():
 def test_a_quorum_fails_once_too_many_calls_have():
     with pytest.raises(RequestTimeout, match="did not reply to Get"):
         result_of(asks_a_majority, dead=[1, 2])
+
+
+def test_a_timeout_cancels_the_calls_of_a_quorum():
+    async def run(self):
+        calls = [self.sleep(delay_s) for delay_s in (1, 5, 9)]
+        with suppress(TimeoutError):
+            await self.wait_for(self.quorum(calls, 2), 3)
+        return [one.cancelled() for one in calls]
+
+    assert result_of(run) == ([False, True, True], 3)
 
 
 def test_a_quorum_larger_than_its_calls_is_refused():

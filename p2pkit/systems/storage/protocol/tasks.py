@@ -50,10 +50,13 @@ def gather(
     def on_end(ended: Operation[Any]) -> None:
         nonlocal left
         left -= 1
-        if ended.error is not None:
-            operation.fail(ended.error)
-        elif not left or until():
-            operation.finish(None)
+        try:
+            ended.result  # noqa: B018  # raises its error, which then counts as read
+        except P2PError as error:
+            operation.fail(error)
+        else:
+            if not left or until():
+                operation.finish(None)
 
     for one in running:
         one.then(on_end)

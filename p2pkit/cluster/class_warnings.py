@@ -1,4 +1,4 @@
-"""Warns of ``time.sleep`` in a protocol, during which no message moves."""
+"""Warnings about mistakes in a user's class that would raise no error."""
 
 import dis
 import logging
@@ -11,11 +11,20 @@ from time import sleep
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
+from p2pkit.core import Reply
+from p2pkit.core.call_sites import start_of
 from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.task_methods import nested_code, own_functions
 
 
-def warn_of_sleep(kind: type, *, is_virtual: bool) -> None:
+def warn_of_mistakes(kind: type, *, is_virtual: bool) -> None:
+    """Warn of ``time.sleep``, and of replies that are created but not returned."""
+    _warn_of_sleep(kind, is_virtual=is_virtual)
+    for reason in _unreturned_replies(kind):
+        _log_once(kind, reason)
+
+
+def _warn_of_sleep(kind: type, *, is_virtual: bool) -> None:
     """Warn of each ``time.sleep`` in an ``async`` method of the user's class.
 
     A plain method may sleep on purpose, to imitate slow work. That is only logged, and
@@ -58,3 +67,24 @@ def _lines_with_sleep(code: CodeType, scope: dict[str, Any]) -> Iterator[int]:
         is_time |= step.opname.startswith("LOAD_FAST") and step.argval in imported
         if value is sleep or (is_time and following.argval == "sleep"):
             yield (step.positions and step.positions.lineno) or code.co_firstlineno
+
+
+@lru_cache(maxsize=64)
+def _unreturned_replies(kind: type) -> list[str]:
+    found = []
+    for function in own_functions(kind):
+        steps = list(dis.get_instructions(function))
+        for at, (call, following) in enumerate(pairwise(steps)):
+            if not call.opname.startswith("CALL") or following.opname != "POP_TOP":
+                continue
+            # The instructions of the callee begin where those of the call do.
+            callee = [x for x in steps[:at] if start_of(x) == start_of(call)]
+            names = [x.argval for x in callee if x.opname.startswith("LOAD_")]
+            made = function.__globals__.get(str(names[0])) if len(names) == 1 else None
+            if isinstance(made, type) and issubclass(made, Reply):
+                line = call.positions and call.positions.lineno
+                found.append(
+                    f"{function.__qualname__} creates {made.__name__}(...) in line "
+                    f"{line}, but does not return it: put return before it"
+                )
+    return found
