@@ -1,8 +1,8 @@
 """The textbook protocols against the full classes: the tables of ``docs/textbook.md``.
 
-Each textbook protocol runs under every disturbance of the overlay contract. Where it
-fails, the full class runs too, with and without the addition that should explain it.
-``--write`` replaces the tables, not the sentences around them.
+Both classes run under each disturbance. Where the full class does better, it runs again
+without the addition that should explain the difference. ``--write`` replaces the
+tables, not the sentences around them.
 """
 
 from __future__ import annotations
@@ -13,86 +13,130 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from random import Random
 from statistics import fmean
 from typing import Any, NamedTuple
 
 import networkx as nx
-from msgspec import msgpack
 
 from benchmarks.report import figure, line
-from p2pkit import Cluster, protocols, textbook
-from p2pkit.core.description import Contract
-from p2pkit.harness.contract.check import DISTURBANCES, LINK, check_contract
+from p2pkit import Cluster, check, protocols, textbook
+from p2pkit.faults import Memoryless, Turnover
 from p2pkit.harness.trials.seeded_bugs import Removal, disable
-from p2pkit.protocols import describe
-from p2pkit.textbook.chord import hash_of
 
 PAGE = Path(__file__).parents[1] / "docs" / "textbook.md"
 
-NODES, OPERATIONS = 32, 16
-"""The size of the runs that count bytes."""
-
+NODES = 64
+OPERATIONS = 32
 VALUE_BYTES = 100
+MIN_DIFFERENCE = 10
+"""Percentage points from which a difference needs a cause; seeds differ as much."""
+
+VALUES = [bytes([one]) * VALUE_BYTES for one in range(OPERATIONS)]
 UNEXPLAINED = "not identified"
 
+Read = Callable[[], float]
+"""Returns the fraction of operations that succeed now."""
 
-class Addition(NamedTuple):
-    """A feature of a full class, how to remove it, and what it should fix."""
+Workload = Callable[[Cluster], Read]
+"""Writes to a cluster, and returns the function that reads."""
 
-    name: str
-    removal: Removal
-    fixes: Sequence[str]
-    # The textbook class with the feature, for where the full class has a second remedy
-    added: type[Any] | None = None
+# Workloads.
 
 
-class SavingChord(textbook.Chord):
-    """The textbook's Chord with values that survive a restart."""
-
-    def save(self) -> bytes:
-        """Return the values."""
-        return msgpack.encode(list(self.values.values()))
-
-    def restore(self, saved: bytes) -> None:
-        """Load the values."""
-        self.values = {hash_of(one): one for one in msgpack.decode(saved)}
+def lookups(cluster: Cluster) -> Read:
+    """Look up random keys; a lookup succeeds if it returns exactly the right nodes."""
+    rng = Random(cluster.seed)
+    keys = [rng.getrandbits(160) for _ in range(OPERATIONS)]
+    is_ring = cluster.protocol_class.__name__ == "Chord"
+    oracle = check.owners if is_ring else check.k_closest
+    return lambda: oracle(cluster, keys).exact / OPERATIONS
 
 
-def saved_state(*fixes: str) -> Addition:
-    """Return the addition that all full classes have."""
-    return Addition("state saved to disk", disable("restore"), fixes)
-
-
-def ignore_newcomers(node: Any) -> None:
-    """Make a Kademlia node copy its values only every hour, as the listing does."""
-    disable("replication._check", lambda _, end: end())(node)
-
-
-def put_and_get(cluster: Cluster) -> None:
+def values(cluster: Cluster) -> Read:
     """Store values, and fetch each at another node."""
-    values = [bytes([one]) * VALUE_BYTES for one in range(OPERATIONS)]
-    keys = cluster.call_many((i, "put", (one,)) for i, one in enumerate(values))
-    gets = ((NODES - 1 - i, "get", (key,)) for i, key in enumerate(keys))
-    if cluster.call_many(gets) != values:
-        reason = "a value was lost without a disturbance"
-        raise RuntimeError(reason)
+    keys = cluster.call_many((i, "put", (one,)) for i, one in enumerate(VALUES))
+
+    def read() -> float:
+        gets = ((NODES - 1 - i, "get", (key,)) for i, key in enumerate(keys))
+        found = cluster.call_many(gets, return_errors=True)
+        return fmean(a == b for a, b in zip(found, VALUES, strict=True))
+
+    return read
 
 
-def publish(cluster: Cluster) -> None:
-    """Start rumors one at a time, so that no message carries two."""
-    for one in range(OPERATIONS):
-        cluster[one].publish(bytes([one]) * VALUE_BYTES)
+def rumors(cluster: Cluster) -> Read:
+    """Start rumors one at a time, so that no message carries two; ask every node."""
+    ids = []
+    for number, value in enumerate(VALUES):
+        ids.append(cluster[number].publish(value))
         cluster.advance(10)
+    return lambda: fmean(node.knows(one) for node in cluster for one in ids)
 
 
-def search(cluster: Cluster, *rule: str) -> None:
-    """Search from several nodes for a file that one node shares."""
-    cluster[NODES - 1].share("song.mp3", b"la")
-    calls = ((one, "search", ("song", *rule)) for one in range(OPERATIONS))
-    if not all(cluster.call_many(calls)):
-        reason = "a file was missed without a disturbance"
-        raise RuntimeError(reason)
-    cluster.advance(1)  # until the last walkers have stopped
+def searches(*rule: str) -> Workload:
+    """Return searches for a file that one node shares; `rule` is the full class's."""
+
+    def workload(cluster: Cluster) -> Read:
+        cluster[NODES - 1].share("song.mp3", b"la")
+        is_full = issubclass(cluster.protocol_class, protocols.Gnutella)
+        arguments = ("song", *rule) if is_full else ("song",)
+
+        def read() -> float:
+            calls = ((one, "search", arguments) for one in range(OPERATIONS))
+            found = cluster.call_many(calls, return_errors=True)
+            cluster.advance(1)  # until the last walkers have stopped
+            return fmean(isinstance(hits, list) and bool(hits) for hits in found)
+
+        return read
+
+    return workload
+
+
+# Disturbances, which come between the writes and the reads.
+
+
+def loss(cluster: Cluster) -> None:
+    """Lose 5% of the packets from now on, and let a minute pass."""
+    cluster.link(cluster.run.link, loss=0.05)
+    cluster.advance(60)
+
+
+def turnover(cluster: Cluster) -> None:
+    """Replace nodes for ten minutes, with sessions of five minutes on average."""
+    with cluster.churn(Turnover(session=Memoryless(mean_s=300))):
+        cluster.advance(600)
+    cluster.advance(30)
+
+
+def partition(cluster: Cluster) -> None:
+    """Separate two halves for a minute, and allow two minutes for repair."""
+    with cluster.partition([range(NODES // 2), range(NODES // 2, NODES)]):
+        cluster.advance(60)
+    cluster.advance(120)
+
+
+def restart(cluster: Cluster) -> None:
+    """Crash all nodes, restart them from their disks, and let a minute pass."""
+    cluster.kill(range(NODES))
+    cluster.restart(range(NODES))
+    cluster.advance(60)
+
+
+class Row(NamedTuple):
+    """A measurement, the feature of the full class that it shows, and its removal."""
+
+    label: str
+    workload: Workload
+    disturbance: Callable[[Cluster], None]
+    addition: str = UNEXPLAINED
+    removal: Removal | None = None
+
+
+def after_restart(what: str, workload: Workload) -> Row:
+    """Return the row for the addition that all full classes have."""
+    label = f"{what} after all nodes restart"
+    return Row(label, workload, restart, "state saved to disk", disable("restore"))
 
 
 @dataclass(frozen=True)
@@ -101,32 +145,21 @@ class Topic:
 
     textbook: type[Any]
     full: type[Any]
-    additions: Sequence[Addition]
+    rows: Sequence[Row]
     operation: str  # what `workload` does `OPERATIONS` times
-    workload: Callable[..., None]
-    maintenance_s: float = 300.0  # at least the longest period of maintenance
-    contract: str = ""  # which of the full class's contracts
-    rule: Sequence[str] = ()  # further arguments of the full class's workload
-    topology: Any = None
-    # Settings that make the full class's byte count comparable
-    settings: Mapping[str, Any] = field(default_factory=dict)
+    workload: Workload
+    maintenance_s: float = 120.0  # at least the longest period of maintenance
+    options: Mapping[str, Any] = field(default_factory=dict)  # of both clusters
+    settings: Mapping[str, Any] = field(default_factory=dict)  # for equal terms
 
-
-ARRIVALS = "growth", "lost-disks", "turnover"
-RESTARTS = "restart-some", "restart-all", "churn"
-CUTS = (
-    "long-outage", "partition-45s", "partition-10m", "partition-2h", "bootstrap-loss",
-    "nemesis",
-)  # fmt: skip
 
 FLOODING = Topic(
     textbook.Flooding,
     protocols.Gnutella,
-    [saved_state(*RESTARTS, "nemesis")],
+    [after_restart("files found", searches())],
     "search",
-    search,
-    contract="floods",
-    topology=nx.random_regular_graph(4, NODES, seed=1),
+    searches(),
+    options={"topology": nx.random_regular_graph(4, NODES, seed=1)},
     settings={"grow": False},
 )
 
@@ -135,128 +168,140 @@ TOPICS = {
         textbook.Kademlia,
         protocols.Kademlia,
         [
-            saved_state(*RESTARTS),
-            Addition("handing values to newcomers", ignore_newcomers, ARRIVALS),
+            Row(
+                "exact lookups at 5% loss",
+                lookups,
+                loss,
+                "retransmission",
+                {"resend_s": 5.0, "min_timeout_s": 5.0},
+            ),
+            Row(
+                "values found after turnover",
+                values,
+                turnover,
+                "handing values to newcomers",
+                disable("peers.on_new"),
+            ),
+            after_restart("values found", values),
         ],
         "put and get",
-        put_and_get,
+        values,
         maintenance_s=3900.0,
+        options={"converged": True},
     ),
     "chord": Topic(
         textbook.Chord,
         protocols.Chord,
         [
-            saved_state(*RESTARTS)._replace(added=SavingChord),
-            Addition("merging rings", {"rejoin": False}, CUTS),
-            Addition("handing values over on leaving", disable("leave"), ["leaves"]),
+            Row(
+                "exact lookups at 5% loss",
+                lookups,
+                loss,
+                "retransmission",
+                {"resend_s": 2.0},
+            ),
+            Row("values found after turnover", values, turnover),
+            Row(
+                "exact lookups after a partition",
+                lookups,
+                partition,
+                "merging rings",
+                {"rejoin": False},
+            ),
         ],
         "put and get",
-        put_and_get,
+        values,
+        options={"converged": True},
         settings={"replicas": 3},
     ),
     "rumor": Topic(
         textbook.Rumor,
         protocols.Rumor,
-        [saved_state(*RESTARTS, "nemesis")],
+        [after_restart("rumors known", rumors)],
         "rumor",
-        publish,
+        rumors,
     ),
     "flooding": FLOODING,
     "random-walk": replace(
-        FLOODING, textbook=textbook.RandomWalk, contract="walks", rule=["walks"]
+        FLOODING,
+        textbook=textbook.RandomWalk,
+        rows=[],
+        workload=searches("walks"),
     ),
 }
 
 
-def variant(kind: type[Any], contract: Contract, removal: Removal) -> type[Any]:
-    """Return a subclass with one contract, and with a patch or other settings."""
-    if isinstance(removal, Mapping):
-        contract = replace(contract, options={**contract.options, **removal})
+def start(topic: Topic, kind: type[Any], seed: int, **settings: Any) -> Cluster:
+    """Return a converged cluster of one of a topic's classes."""
+    options = {"carrier": "virtual", "seed": seed, "progress": "none", **topic.options}
+    if kind is not topic.textbook:
+        options |= topic.settings
+    return Cluster(kind, NODES, **options, **settings).wait_ready()
+
+
+def patched(kind: type[Any], patch: Callable[[Any], None]) -> type[Any]:
+    """Return a subclass that applies a patch to each new node."""
 
     def __init__(node: Any, *args: Any) -> None:
         kind.__init__(node, *args)
-        if callable(removal):
-            removal(node)
+        patch(node)
 
-    description = replace(describe(kind), contracts=(contract,))
-    body = {"__init__": __init__, "description": description}
-    return type(kind.__name__, (kind,), body)
+    return type(kind.__name__, (kind,), {"__init__": __init__})
 
 
-def held(name: str, kind: type[Any], disturbance: str, seeds: int) -> int:
-    """Return the number of runs that keep the contract, and print each failure."""
-    verdicts = [check_contract(kind, disturbance, seed) for seed in range(seeds)]
-    failures = {seed: repr(one) for seed, one in enumerate(verdicts) if not one}
-    line({"class": name, "disturbance": disturbance, "failures": failures})
-    return seeds - len(failures)
+def percent(
+    topic: Topic, row: Row, kind: type[Any], seeds: int, removal: Removal | None = None
+) -> int:
+    """Return the mean percentage of operations that succeed, and print each run's."""
+    settings = removal if isinstance(removal, Mapping) else {}
+    if callable(removal):
+        kind = patched(kind, removal)
+    shares = []
+    for seed in range(seeds):
+        with start(topic, kind, seed, **settings) as cluster:
+            read = row.workload(cluster)
+            row.disturbance(cluster)
+            shares.append(read())
+    without = row.addition if removal else None
+    line({"class": str(kind), "row": row.label, "without": without, "shares": shares})
+    return round(100 * fmean(shares))
 
 
-def disturbance_rows(name: str, seeds: int) -> Iterator[list[object]]:
-    """Yield a row for each disturbance that the textbook protocol fails."""
-    topic = TOPICS[name]
-    [own] = describe(topic.textbook).contracts
-    [contract] = [x for x in describe(topic.full).contracts if x.name == topic.contract]
-    contract = replace(contract, options=own.options)  # compare on equal terms
-    full = variant(topic.full, contract, {})
-    for disturbance in DISTURBANCES:
-        plain = held(f"textbook {name}", topic.textbook, disturbance, seeds)
-        if plain == seeds:
-            continue
-        whole = held(f"full {name}", full, disturbance, seeds)
-        explanation = "none", ""
-        if whole > plain:
-            explanation = explain(name, contract, disturbance, seeds, (plain, whole))
-        yield [f"`{disturbance}`", plain, whole, *explanation]
+def success_rows(topic: Topic, seeds: int) -> Iterator[list[object]]:
+    """Yield both classes' results, and the addition that explains a difference."""
+    for row in topic.rows:
+        plain = percent(topic, row, topic.textbook, seeds)
+        full = percent(topic, row, topic.full, seeds)
+        explanation: tuple[str, object] = "", ""
+        if full - plain >= MIN_DIFFERENCE:
+            without = percent(topic, row, topic.full, seeds, row.removal)
+            is_explained = full - without >= MIN_DIFFERENCE
+            explanation = (row.addition, without) if is_explained else (UNEXPLAINED, "")
+        yield [row.label, plain, full, *explanation]
 
 
-def explain(
-    name: str, contract: Contract, disturbance: str, seeds: int, good: tuple[int, int]
-) -> tuple[str, str]:
-    """Return the addition that explains the counts of good runs, and the evidence."""
-    topic, (plain, whole) = TOPICS[name], good
-    for one in (x for x in topic.additions if disturbance in x.fixes):
-        reduced = variant(topic.full, contract, one.removal)
-        without = held(f"{name} without {one.name}", reduced, disturbance, seeds)
-        if without < whole:
-            return one.name, f"full without it: {without}"
-        if one.added is not None:
-            added = held(f"{name} with {one.name}", one.added, disturbance, seeds)
-            if added > plain:
-                return one.name, f"textbook with it: {added}"
-    return UNEXPLAINED, ""
-
-
-def cost(topic: Topic, kind: type[Any], seed: int) -> tuple[float, float]:
+def cost(topic: Topic, kind: type[Any]) -> tuple[float, float]:
     """Return the bytes of one operation, and of maintenance per node and second."""
-    is_full = kind is topic.full
-    options: dict[str, Any] = {"carrier": "virtual", "seed": seed, "link": LINK}
-    options |= topic.settings if is_full else {}
-    if topic.topology is not None:
-        options["topology"] = topic.topology
-
-    with Cluster(kind, NODES, progress="none", **options) as cluster:
+    with start(topic, kind, seed=0) as cluster:
 
         def sent() -> int:
             return sum(one.payload_bytes for one in cluster.counters.sent.values())
 
-        cluster.wait_ready().advance(60)
-        before, began_s = sent(), cluster.now()
-        topic.workload(cluster, *(topic.rule if is_full else ()))
-        after, took_s = sent(), cluster.now() - began_s
+        before = sent()
+        began_s = cluster.now()
+        topic.workload(cluster)()
+        after = sent()
+        took_s = cluster.now() - began_s
         cluster.advance(topic.maintenance_s)
         maintenance = (sent() - after) / topic.maintenance_s
     return (after - before - maintenance * took_s) / OPERATIONS, maintenance / NODES
 
 
-def cost_rows(name: str, seeds: int) -> Iterator[list[object]]:
-    """Yield the mean cost of an operation and of maintenance, for both classes."""
-    topic, means = TOPICS[name], []
-    for kind in topic.textbook, topic.full:
-        runs = [cost(topic, kind, seed) for seed in range(seeds)]
-        line({"class": kind.__module__, "operation_and_maintenance_bytes": runs})
-        means.append([fmean(column) for column in zip(*runs, strict=True)])
-    yield [f"one {topic.operation}", *(f"{round(one, -1):,.0f}" for one, _ in means)]
-    yield ["maintenance, per node and second", *(f"{one:,.0f}" for _, one in means)]
+def cost_rows(topic: Topic) -> Iterator[list[object]]:
+    """Yield the cost of an operation and of maintenance, for both classes."""
+    costs = [cost(topic, kind) for kind in (topic.textbook, topic.full)]
+    yield [f"one {topic.operation}", *(f"{round(one, -1):,.0f}" for one, _ in costs)]
+    yield ["maintenance, per node and second", *(f"{one:,.0f}" for _, one in costs)]
 
 
 def table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
@@ -276,22 +321,23 @@ def main() -> int:
     """Measure the selected topics; return 1 if a difference has no explanation."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--topic", nargs="+", choices=TOPICS, default=list(TOPICS))
-    parser.add_argument("--seeds", type=int, default=3, help="runs behind each number")
+    parser.add_argument("--seeds", type=int, default=3, help="runs behind a percentage")
     parser.add_argument("--write", action="store_true", help=f"update {PAGE.name}")
     asked = parser.parse_args()
     if asked.seeds < 1:
         parser.error(f"--seeds must be at least 1, not {asked.seeds}")
     logging.getLogger("p2pkit").setLevel(logging.ERROR)  # faults cause many warnings
-    columns = ["textbook", "full", "the addition that fixes it", "evidence"]
+    columns = ["percent", "textbook", "full", "the addition", "full without it"]
     unexplained = 0
     for name in asked.topic:
-        rows = list(disturbance_rows(name, asked.seeds))
+        rows = list(success_rows(TOPICS[name], asked.seeds))
         unexplained += sum(UNEXPLAINED in row for row in rows)
-        runs = table([f"good runs of {asked.seeds}", *columns], rows)
-        costs = table(["bytes", *columns[:2]], list(cost_rows(name, asked.seeds)))
-        print(f"{name}\n\n{runs}\n\n{costs}\n", file=sys.stderr)
+        tables = [table(columns, rows)] if rows else []
+        tables.append(table(["bytes", *columns[1:3]], list(cost_rows(TOPICS[name]))))
+        text = "\n\n".join(tables)
+        print(f"{name}\n\n{text}\n", file=sys.stderr)
         if asked.write:
-            write(name, f"{runs}\n\n{costs}")
+            write(name, text)
     figure("fixes without a known cause", "0", str(unexplained), ok=not unexplained)
     return int(unexplained > 0)
 

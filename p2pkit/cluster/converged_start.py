@@ -75,7 +75,7 @@ def fill_tables(protocol_class: type[Any], nodes: Sequence[Node]) -> None:
     hook = hook_of(protocol_class)
     assert hook is not None  # `is_requested` has checked
     try:
-        result: object = hook([node.protocol for node in ordered])  # type: ignore[func-returns-value]
+        result: object = hook([node.protocol for node in ordered])
     except Exception as error:
         failed = Crashed.of(error)
         reason = (

@@ -32,6 +32,7 @@ from p2pkit.observe.snapshot import (
     require_running,
 )
 from p2pkit.observe.verdict import Verdict
+from p2pkit.protocols.sorted_ids import branches
 
 __all__ = [
     "Verdict", "appendages", "buckets", "connected", "converged", "fingers", "holders",
@@ -312,7 +313,7 @@ def broken_rule(node: NodeSnapshot, k: int | None = None) -> str:
 
 def ideal_size(ids: Sequence[int], own: int, k: int) -> int:
     """Return the size of a full routing table of `own` among these sorted ids."""
-    return sum(min(k, high - low) for _, low, high in rule.branches(ids, own))
+    return sum(min(k, high - low) for _, low, high in branches(ids, own))
 
 
 def ideal_size_formula(nodes: int, k: int) -> float:

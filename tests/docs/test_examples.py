@@ -14,6 +14,7 @@ PAGES = [
     "kademlia", "gossip", "search", "faults", "attacks", "privacy", "contract",
     "textbook", "chord",
 ]  # fmt: skip
+PAPER_SIZES = "range(3, 15)"
 
 
 @pytest.mark.parametrize("page", PAGES)
@@ -23,7 +24,24 @@ def test_the_examples_of_a_page_run(page):
 
     assert examples
     for example in examples:
+        example = example.replace(PAPER_SIZES, "range(3, 4)")
         exec(compile(example, f"{page}.md", "exec"), {"__name__": "example"})
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("bits", [9, pytest.param(14, marks=pytest.mark.thorough)])
+def test_the_textbook_chord_agrees_with_its_paper(bits):
+    text = (tree.ROOT / "docs/textbook.md").read_text("utf-8")
+    _, example = re.findall(r"```python\n(.*?)```", text, re.S)
+    assert PAPER_SIZES in example
+    scope = {}
+
+    exec(example.replace(PAPER_SIZES, f"[{bits}]"), scope)
+
+    assert scope["hops"] == pytest.approx(bits / 2, abs=0.3)
+    # The standard error of this percentile is about 10 / sqrt(nodes); allow three.
+    assert scope["p99"] == pytest.approx(4.6, abs=30 / 2 ** (bits / 2))
 
 
 @pytest.mark.slow
@@ -39,6 +57,6 @@ def test_the_experiment_runs_at_a_small_size(tmp_path, monkeypatch):
 
     pyplot.close("all")
     summary = scope["intervals"](scope["table"])
-    assert list(summary.latency_ms_seeds) == [2] * 8
+    assert list(summary.latency_ms_seeds) == [2] * 6
     assert summary.bytes_per_node_s[:3].is_monotonic_decreasing
     assert (tmp_path / "li2005.png").stat().st_size > 0
