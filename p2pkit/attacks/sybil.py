@@ -114,12 +114,15 @@ class SybilConfig(KademliaConfig, frozen=True, kw_only=True):
 class Lurking(Maintenance):
     """Routing table maintenance that makes an attacker known only near one key."""
 
-    def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
+    async def refresh_buckets(self, near: bool = True) -> None:
         """Look up our own id again, so that the nodes near the key learn of us."""
         if near:
-            self.find(self.node.ctx.me.id, lambda _: on_end())
-        else:
-            on_end()
+            await self.find(self.node.ctx.me.id)
+
+    def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
+        """Run `refresh_buckets`, and then call `on_end`."""
+        refreshing = self.node._async_tasks.spawn(self.refresh_buckets(near))
+        refreshing.then(lambda _: on_end())
 
 
 class Sybil(Kademlia):

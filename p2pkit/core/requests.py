@@ -44,7 +44,7 @@ _BURST_S = 0.01  # requests that are sent within this time queue behind each oth
 _QUERY_BYTES = 200  # a request up to this size carries no value
 _MAX_FIRST_BURST_S = 4.5  # that uplink sends the first queries of 70 lookups in this
 _MAX_QUEUE_S = 10.0  # that uplink empties a buffer of 64 KiB in this time
-_MAX_PEERS = 256  # whose shortest round trip is remembered
+_MAX_PEERS = 1024  # whose shortest round trip is remembered
 _MAX_LATE = 64  # ended requests for which a further reply is recognized
 
 
@@ -83,7 +83,7 @@ class _Window:
         self._slow_bytes = 0  # of those whose first retransmission was due
         self._late_s: Recent[bytes, float] = Recent(_MAX_LATE)  # times taken, by id
         self._delay_s = self._congested_until_s = 0.0
-        self._base_s: Recent[Address, float] = Recent(_MAX_PEERS)  # least round trips
+        self._base_s: dict[Address, float] = {}  # the shortest round trip to each peer
         self._queue_s = 0.0  # the latest queueing delay
         self._shortest_s = inf  # to any peer
         self._prompt_s = 0.0  # when a reply last showed a short queue
@@ -121,8 +121,9 @@ class _Window:
 
     def is_roomy(self) -> bool:
         """Return whether the window has grown far beyond what is in flight."""
+        quarter_bytes = self._limit_bytes / 4
         used_bytes = self._fresh_bytes + self._slow_bytes
-        return self._limit_bytes > 4 * max(used_bytes, _MIN_WINDOW_BYTES)
+        return quarter_bytes > _MIN_WINDOW_BYTES and quarter_bytes > used_bytes
 
     def is_nearly_empty(self) -> bool:
         """Return whether so little is in flight that it hardly delays a request."""
@@ -170,14 +171,16 @@ class _Window:
         if took_s > self._resend_s and not request.resends:
             self.on_delayed(tid, now)
         was_lost = request.resends and request.number < self._answered
-        self._answered = max(self._answered, request.number)
+        if request.number > self._answered:
+            self._answered = request.number
         self._answered_s = now
         if request.flight_bytes >= _MIN_WINDOW_BYTES or is_full:
             self._is_untested = False
         queue_s = self._measure_queue_s(request.to, took_s)
         if queue_s < _TARGET_S:
             self._prompt_s = now
-            self._grow(request, now, is_full=is_full)
+            if is_full or request.burst_bytes >= _MIN_WINDOW_BYTES:
+                self._grow(request, now, is_full=is_full)
         elif queue_s > 2 * _TARGET_S and (self.delay_s(now) or not was_lost):
             self._shrink(request, now)
         # A lasting delay may be a longer path. Only an empty window can tell.
@@ -227,12 +230,15 @@ class _Window:
 
         The first reply of a peer is taken to have queued as long as the one before.
         """
-        self._shortest_s = min(self._shortest_s, took_s)
+        if took_s < self._shortest_s:
+            self._shortest_s = took_s
         base_s = self._base_s.get(peer)
         if base_s is None:
             base_s = max(self._shortest_s, took_s - self._queue_s)
-        base_s = min(base_s, took_s)
-        self._base_s.put(peer, base_s)
+            if len(self._base_s) < _MAX_PEERS:
+                self._base_s[peer] = base_s
+        elif took_s < base_s:
+            base_s = self._base_s[peer] = took_s
         self._queue_s = took_s - base_s
         return self._queue_s
 

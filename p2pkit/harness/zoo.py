@@ -252,6 +252,10 @@ def _check_rtt_error(run: Any) -> Verdict:
 _RTT_S = 0.04
 
 
+async def _skip_sequence() -> None:
+    """Stand in for an ``async`` method, and do nothing."""
+
+
 def _write_at_time_zero(old: Any, value: bytes | None, writer: bytes, _: float) -> Any:
     return LastWriter().write(old, value, writer, 0.0)
 
@@ -516,7 +520,7 @@ BUGS: dict[str, dict[str, Removal]] = {
     "chord": {
         "has several successors": {"successors": 1},
         "re-replicates values": disable(
-            "positions.0.replication.run_round", lambda end: end()
+            "positions.0.replication.run_round", _skip_sequence
         ),
         "handles notify": disable("positions.0.rectifier.on_notify"),
         "removes failed peers": disable("positions.0.forget"),

@@ -63,7 +63,7 @@ def unknown_names(docstring: str) -> list[str]:
 
 def defined_parts(scope: ast.AST, prefix: str = "") -> Iterator[str]:
     for node in ast.iter_child_nodes(scope):
-        if isinstance(node, ast.ClassDef | ast.FunctionDef):
+        if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):
             yield prefix + node.name
             yield from defined_parts(node, f"{prefix}{node.name}.")
 

@@ -15,10 +15,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Contact
-from p2pkit.protocols.chord.lookup import Found, OnFound
-from p2pkit.protocols.chord.messages import GetLinks, Links
-from p2pkit.protocols.chord.peers import Call
+from p2pkit.protocols.chord.lookup import Found
 from p2pkit.protocols.chord.ring import Ring
+from p2pkit.protocols.sequences import result_of
 
 if TYPE_CHECKING:
     from p2pkit.protocols.chord.node import Position
@@ -92,59 +91,40 @@ class FingerFixer:
         self.position = position
         self._next = 0  # index of the next finger to refresh
 
-    def fix_all(self, on_end: Call) -> None:
+    async def fix_all(self) -> None:
         """Look up every distinct finger, from near to far."""
-
-        def fix_remaining(left: int) -> None:
-            # Bound the work: at most one lookup per table entry.
-            if left and (self._next or left == bits):
-                self.fix_next(lambda: fix_remaining(left - 1))
-            else:
-                on_end()
-
-        bits = self.position.ring.id_bits
         self._next = 0
-        fix_remaining(bits)
+        for _ in range(self.position.ring.id_bits):  # at most one lookup per entry
+            await self.fix_next()
+            if not self._next:
+                return
 
-    def fix_next(self, on_end: Call) -> None:
+    async def fix_next(self) -> None:
         """Refresh the next finger and advance to the one after it."""
         position = self.position
         if not position.successors:
             self._next = 0
-            on_end()
             return
         if self._next == 0:
             self._next = position.set_finger(0, position.successors[0])
         index = self._next % position.ring.id_bits
-
-        def found(end: Found) -> None:
-            after = index + 1
-            if end.owner is not None and position.joined:
-                after = position.set_finger(index, end.owner)
-            self._next = after % position.ring.id_bits
-            on_end()
-
-        if index:
-            self._check(index, found)
-        else:
+        if not index:
             self._next = 0
-            on_end()
+            return
+        owner = await self._find_finger(index)
+        after = index + 1
+        if owner is not None and position.joined:
+            after = position.set_finger(index, owner)
+        self._next = after % position.ring.id_bits
 
-    def _check(self, index: int, on_found: OnFound) -> None:
+    async def _find_finger(self, index: int) -> Contact | None:
         """Verify a finger by asking for its predecessor; look it up if it is stale."""
         position = self.position
-        start = self.position.fingers.start(index)
+        start = position.fingers.start(index)
         finger = position.fingers.entries[index]
-        look_up = partial(position.find, start, on_found)
-        if finger is None or finger == position.me:
-            look_up()
-            return
-
-        def on_reply(reply: Links) -> None:
-            before, _ = position.parse_links(finger, reply)
+        if finger is not None and finger != position.me:
+            before = await position.ask_for_predecessor(finger)
             if before is not None and position.ring.within(start, before.id, finger.id):
-                on_found(Found(finger))
-            else:
-                look_up()
-
-        position.ask(finger, GetLinks, on_reply, look_up)
+                return finger
+        found: Found = await result_of(partial(position.find, start))
+        return found.owner

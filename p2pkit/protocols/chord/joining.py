@@ -10,7 +10,8 @@ Read next: ``merging.py``, ``values.py``.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -27,12 +28,14 @@ from p2pkit.core import (
     format_address,
     short,
 )
+from p2pkit.core.tasks import Tasks
 from p2pkit.protocols.chord.lookup import Found, find_successor_via
 from p2pkit.protocols.chord.merging import RingMerger
-from p2pkit.protocols.chord.messages import GetLinks, Leave, Links, Ping
+from p2pkit.protocols.chord.messages import Leave, Ping
 from p2pkit.protocols.chord.node import Position
 from p2pkit.protocols.chord.peers import Call
 from p2pkit.protocols.chord.ring import ChordConfig
+from p2pkit.protocols.sequences import end_of, result_of, run_as
 
 if TYPE_CHECKING:
     from p2pkit.protocols.chord.member import Chord
@@ -58,6 +61,7 @@ class Membership:
 
     def __init__(self, chord: Chord) -> None:
         self.chord = chord
+        self._tasks = chord._async_tasks
         self.positions = chord.positions
         self.known: list[Address] = []  # the addresses to join through
         self.saved: list[Address] = []  # our peers before a restart
@@ -92,96 +96,84 @@ class Membership:
         restarted node creates a ring instead, since all its peers may be waiting too,
         and merges it with theirs when they respond.
         """
+        run_as(operation, self._tasks, self._join(addresses, operation))
+
+    async def _join(
+        self, addresses: Sequence[Address], operation: Operation[int]
+    ) -> int:
         self.known = list(addresses)
         self.merger.start(addresses, self.saved)
         first = self.positions[0]
         saved = self.saved[:MAX_SAVED_TRIED]
+        for address in dict.fromkeys([*addresses, *saved]):
+            if await self._join_one(first, address):
+                return await self._join_others()
+        if addresses:
+            where = ", ".join(map(format_address, addresses))
+            reason = (
+                f"no member of a ring answers at {where}: check that one runs there"
+            )
+            self._tasks.outside(operation.fail, PeerUnreachable(reason))
+            if not saved:
+                self._retry_later(addresses)
+                return 0
+        first.joined = True
+        self.lost_all = bool(saved)
+        return await self._join_others()
 
-        def try_next(left: Sequence[Address]) -> None:
-            if operation.done:
-                return
-            if left:
-                proceed = partial(try_next, left[1:])
-                self._join_one(first, left[0], in_place, proceed, operation)
-                return
-            if addresses:
-                where = ", ".join(map(format_address, addresses))
-                reason = f"no member of a ring answers at {where}"
-                operation.fail(PeerUnreachable(f"{reason}: check that one runs there"))
-            if saved or not addresses:
-                first.joined = True
-                self.lost_all = bool(saved)
-                in_place()
-            else:
-                again = partial(self.join, addresses, Operation[int]("bootstrap"))
-                if pending := self.chord.timers.active.get("join"):
-                    pending.cancel()  # or each failed join adds a chain of retries
-                self.chord.timers.schedule_once("join", RETRY_S, again)
+    def _retry_later(self, addresses: Sequence[Address]) -> None:
+        again = partial(self.join, addresses, Operation[int]("bootstrap"))
+        if pending := self.chord.timers.active.get("join"):
+            pending.cancel()  # or each failed join adds a chain of retries
+        self.chord.timers.schedule_once("join", RETRY_S, again)
 
-        in_place = partial(self._join_others, operation)
-        try_next(list(dict.fromkeys([*addresses, *saved])))
+    async def run_round(self) -> int:
+        """Run each maintenance task once, or retry a failed join; return our links.
 
-    def run_round(self, on_end: Call) -> None:
-        """Run each maintenance task once, or retry the join if it had failed."""
+        Fingers are fixed only once the successor lists have stopped changing.
+        """
         if (self.known or self.saved) and not self.positions[0].joined:
             again: Operation[int] = Operation("maintain")
-            again.then(lambda _: on_end())
             self.join(self.known, again)
-            return
+            with suppress(PeerUnreachable, LocalProtocolError):  # as bootstrap reported
+                await again
+            return self._count_links()
         self.merger.retry()
         for position in self.positions:
             position.storage.may_have_moved = True
-        then = partial(self._fix_if_stable, on_end)
-        run_tasks((stabilize, replicate), self.positions, then)
-
-    def _fix_if_stable(self, on_end: Call) -> None:
-        """Fix all fingers, but only once the successor lists have stopped changing."""
+        await run_tasks((stabilize, replicate), self.positions)
         before = self._last_lists
         self._last_lists = [one.successors for one in self.positions]
-        tasks = (fix_all,) if self._last_lists == before else ()
-        run_tasks(tasks, self.positions, on_end)
+        if self._last_lists == before:
+            await run_for_each(self.positions, fix_all)
+        return self._count_links()
 
-    def _join_one(
-        self,
-        position: Position,
-        via: Address,
-        on_end: Call,
-        on_failure: Call,
-        operation: Operation[int],
-    ) -> None:
-        """Join one position by looking up its successor through the node at `via`."""
+    def _count_links(self) -> int:
+        return len(list(self.chord.neighbors()))
 
-        def found(end: Found) -> None:
-            if end.owner is None:
-                on_failure()
-            elif end.owner.id == position.me.id:
-                self._on_id_clash(position, end.owner, operation, on_end)
-            else:
-                position.stabilizer.enter(end.owner, on_end)
+    async def _join_one(self, position: Position, via: Address) -> bool:
+        """Look up a position's successor through `via`; return whether it was found."""
+        found = await result_of(partial(find_successor_via, position, via))
+        if found.owner is None:
+            return False
+        if found.owner.id == position.me.id:
+            self._on_id_clash(position, found.owner)
+        else:
+            await end_of(partial(position.stabilizer.enter, found.owner))
+        return True
 
-        find_successor_via(position, via, found)
-
-    def _join_others(self, operation: Operation[int]) -> None:
+    async def _join_others(self) -> int:
         """Join the other virtual nodes through the first, then look up all fingers.
 
         A virtual node whose id collides, as happens with few id_bits, is dropped.
         """
-        own_address = self.chord.ctx.me.address
-
-        def enter(one: Position, on_end: Call) -> None:
-            self._join_one(one, own_address, on_end, on_end, operation)
-
-        def fixed() -> None:
-            known = len(list(self.chord.neighbors()))
-            self.start_maintenance()
-            self.chord.ctx.emit(Joined(known))
-            operation.finish(known)
-
-        def confirm(one: Position, on_end: Call) -> None:
-            self.check_id_clash(one, operation, on_end)
-
-        then = partial(run_tasks, (fix_all, confirm), self.positions, fixed)
-        run_for_each(self.positions[1:], enter, then)
+        for position in self.positions[1:]:
+            await self._join_one(position, self.chord.ctx.me.address)
+        await run_tasks((fix_all, self.check_id_clash), self.positions)
+        links = self._count_links()
+        self.start_maintenance()
+        self.chord.ctx.emit(Joined(links))
+        return links
 
     def start_maintenance(self) -> None:
         """Start the periodic tasks of a node that is on a ring."""
@@ -213,28 +205,17 @@ class Membership:
             if not one.joined:
                 find_successor_via(one, own, partial(found, one))
 
-    def check_id_clash(
-        self, one: Position, operation: Operation[int], on_end: Call
-    ) -> None:
+    async def check_id_clash(self, one: Position) -> None:
         """Drop a new position if its successor knows a live node with the same id."""
         if not one.successors:
-            on_end()
             return
-        head = one.successors[0]
+        twin = await one.ask_for_predecessor(one.successors[0])
+        if twin is None or twin.id != one.me.id or twin == one.me:
+            return
+        if await one.request(twin, Ping) is not None:
+            self._on_id_clash(one, twin)
 
-        def on_reply(reply: Links) -> None:
-            twin, _ = one.parse_links(head, reply)
-            if twin is None or twin.id != one.me.id or twin == one.me:
-                on_end()
-            else:
-                taken = partial(self._on_id_clash, one, twin, operation, on_end)
-                one.ask(twin, Ping, lambda _: taken(), on_end)
-
-        one.ask(head, GetLinks, on_reply, on_end)
-
-    def _on_id_clash(
-        self, one: Position, other: Contact, operation: Operation[int], on_end: Call
-    ) -> None:
+    def _on_id_clash(self, one: Position, other: Contact) -> None:
         """Drop a position whose id belongs to another node.
 
         If it is the node's first position, the whole join fails.
@@ -242,7 +223,6 @@ class Membership:
         if one is not self.positions[0]:
             self.announce_leave(one)
             self.positions.remove(one)
-            on_end()
             return
         for each in self.positions:
             self.announce_leave(each)
@@ -252,56 +232,57 @@ class Membership:
             f"{format_address(other.address)}: use more than {bits} id_bits, or "
             "another address"
         )
-        operation.fail(LocalProtocolError(reason))
+        raise LocalProtocolError(reason)
 
-    def leave(self, operation: Operation[int]) -> None:
+    async def leave(self) -> int:
         """Transfer our values to our successors, then leave; stay if none takes them.
 
         Meanwhile we serve reads but refuse writes, which the transfer would miss.
+        Returns the number of values that we owned and handed over.
         """
         members = [one for one in self.positions if one.joined]
         owned = sum(one.owns(key) for one in members for key in one.storage.items)
-        left = [one for one in members if one.storage.items]
-
-        def hand_over(tries: int) -> None:
-            if not left or not (self.lost_all or self.successors()):
-                if left:
-                    self.chord.ctx.emit(LAST_MEMBER_LEFT)
-                else:
-                    for one in members:  # or a later join would serve stale values
-                        one.storage.items.clear()
-                self.chord.timers.stop()
-                self.saved = [one.address for one in self.successors()]
-                self.merger.stop()
-                end = partial(operation.finish, 0 if left else owned)
-                run_for_each(members, self.announce_leave, end)
-            elif tries:
-                again = partial(hand_over, tries - 1)
-                run_tasks((transfer, stabilize), list(left), again)
+        holders = [one for one in members if one.storage.items]
+        for one in members:
+            one.storage.is_closed = True
+        try:
+            await run_for_each(members, stabilize)
+            is_handed_over = await self._hand_over(holders)
+            if is_handed_over:
+                for one in members:  # or a later join would serve stale values
+                    one.storage.items.clear()
             else:
+                self.chord.ctx.emit(LAST_MEMBER_LEFT)
+            self.chord.timers.stop()
+            self.saved = [one.address for one in self.successors()]
+            self.merger.stop()
+            for one in members:
+                await end_of(partial(self.announce_leave, one))
+        finally:
+            for one in members:
+                one.storage.is_closed = False
+        return owned if is_handed_over else 0
+
+    async def _hand_over(self, holders: list[Position]) -> bool:
+        """Transfer the values of these positions; return False if we have no peers."""
+        tries = 0
+        while holders and (self.lost_all or self.successors()):
+            if tries == MAX_LEAVE_TRIES:
                 reason = (
                     "no successor took this node's values, so it stays on the ring: "
                     "leave again later, raise max_keys if they are full, or stop it"
                 )
-                operation.fail(PeerUnreachable(reason))
+                raise PeerUnreachable(reason)
+            tries += 1
+            failed = [one for one in holders if not await self._transfer(one)]
+            await run_for_each(holders, stabilize)
+            holders = failed
+        return not holders
 
-        def transfer(one: Position, on_end: Call) -> None:
-            def done(ok: bool) -> None:
-                if ok:
-                    left.remove(one)
-                on_end()
-
-            peers = self.successors()
-            heirs = sorted(set(peers), key=lambda to: one.ring.gap(one.me.id, to.id))
-            one.replication.hand_over(heirs, done)
-
-        def set_closed(is_closed: bool) -> None:
-            for one in members:
-                one.storage.is_closed = is_closed
-
-        set_closed(True)
-        operation.then(lambda _: set_closed(False))
-        run_for_each(members, stabilize, partial(hand_over, MAX_LEAVE_TRIES))
+    async def _transfer(self, one: Position) -> bool:
+        peers = set(self.successors())
+        heirs = sorted(peers, key=lambda to: one.ring.gap(one.me.id, to.id))
+        return await one.replication.hand_over(heirs)
 
     def announce_leave(self, one: Position, on_end: Call = lambda: None) -> None:
         """Remove a position from the ring and notify its predecessor and successor."""
@@ -323,66 +304,71 @@ class Membership:
 
 # Periodic maintenance tasks, run for one position at a time.
 
-PositionTask = Callable[[Position, Call], None]
+PositionTask = Callable[[Position], Awaitable[None]]
 
 
-def stabilize(one: Position, on_end: Call) -> None:
+async def stabilize(one: Position) -> None:
     """Run stabilize, then check_predecessor, for one ring position."""
-    one.stabilizer.stabilize(partial(one.rectifier.check_predecessor, on_end))
+    await _start_stabilizing(one)
 
 
-def stabilize_and_repair(one: Position, on_end: Call) -> None:
-    """Stabilize, and repair replicas early if keys may have a new owner."""
-    stabilize(one, on_end)
+async def stabilize_and_repair(one: Position) -> None:
+    """Stabilize, and meanwhile repair replicas early if keys may have a new owner."""
+    stabilized = _start_stabilizing(one)
     one.replication.repair_if_moved()
+    await stabilized
 
 
-def check_predecessor(one: Position, on_end: Call) -> None:
+def _start_stabilizing(one: Position) -> Operation[None]:
+    """Chain both steps by a callback, since this is most of an idle node's work."""
+    ended: Operation[None] = Operation("stabilize")
+    check = partial(one.rectifier.check_predecessor, partial(ended.finish, None))
+    one.stabilizer.stabilize(check)
+    return ended
+
+
+async def check_predecessor(one: Position) -> None:
     """Check whether the predecessor of a ring position is alive."""
-    one.rectifier.check_predecessor(on_end)
+    await end_of(one.rectifier.check_predecessor)
 
 
-def fix_next(one: Position, on_end: Call) -> None:
+async def fix_next(one: Position) -> None:
     """Refresh the next finger table entry of one ring position (virtual node)."""
-    one.fixer.fix_next(on_end)
+    await one.fixer.fix_next()
 
 
-def fix_all(one: Position, on_end: Call) -> None:
+async def fix_all(one: Position) -> None:
     """Refresh the whole finger table of one ring position (virtual node)."""
-    one.fixer.fix_all(on_end)
+    await one.fixer.fix_all()
 
 
-def replicate(one: Position, on_end: Call) -> None:
+async def replicate(one: Position) -> None:
     """Run one round of replica maintenance for one ring position."""
-    one.replication.run_round(on_end)
+    await one.replication.run_round()
 
 
-def run_for_each(
-    positions: Sequence[Position], work: PositionTask, on_end: Call
-) -> None:
+async def run_for_each(positions: Sequence[Position], work: PositionTask) -> None:
     """Run a task for each of a node's ring positions, one after another."""
-    if positions:
-        work(positions[0], partial(run_for_each, positions[1:], work, on_end))
-    else:
-        on_end()
+    for position in list(positions):  # a task may drop its position
+        await work(position)
 
 
-def run_tasks(
-    tasks: Sequence[PositionTask], positions: Sequence[Position], on_end: Call
+async def run_tasks(
+    tasks: Sequence[PositionTask], positions: Sequence[Position]
 ) -> None:
     """Run several tasks in order, each for all positions before the next starts."""
-    if tasks:
-        proceed = partial(run_tasks, tasks[1:], positions, on_end)
-        run_for_each(positions, tasks[0], proceed)
-    else:
-        on_end()
+    for work in tasks:
+        await run_for_each(positions, work)
 
 
 class Timers:
     """The timers that repeat the maintenance tasks until stopped."""
 
-    def __init__(self, ctx: Context, positions: Sequence[Position]) -> None:
+    def __init__(
+        self, ctx: Context, positions: Sequence[Position], tasks: Tasks
+    ) -> None:
         self.ctx = ctx
+        self._tasks = tasks
         self.positions = positions
         self.active: dict[str, Timer] = {}
 
@@ -405,9 +391,12 @@ class Timers:
         self.active.clear()
 
     def _repeat(self, work: PositionTask, mean_s: float) -> None:
-        def again() -> None:
-            if work.__name__ in self.active:  # unless stopped in the meantime
-                self._repeat(work, mean_s)
+        self.schedule_once(work.__name__, mean_s, partial(self._start, work, mean_s))
 
-        ring = partial(run_for_each, self.positions, work, again)
-        self.schedule_once(work.__name__, mean_s, ring)
+    def _start(self, work: PositionTask, mean_s: float) -> None:
+        self._tasks.start(self._run(work, mean_s))
+
+    async def _run(self, work: PositionTask, mean_s: float) -> None:
+        await run_for_each(self.positions, work)
+        if work.__name__ in self.active:  # unless stopped in the meantime
+            self._repeat(work, mean_s)

@@ -12,7 +12,6 @@ Read first: ``node.py``. Read next: ``joining.py``, ``values.py``.
 """
 
 from collections.abc import Sequence
-from functools import partial
 from itertools import cycle
 from typing import Any
 
@@ -47,6 +46,7 @@ from p2pkit.protocols.chord.node import Position
 from p2pkit.protocols.chord.peers import RingNode
 from p2pkit.protocols.chord.ring import ChordConfig, own_ids
 from p2pkit.protocols.chord.values import MAX_PUT_TRIES, Item, Values
+from p2pkit.protocols.sequences import run_as
 
 
 class Chord(RingNode):
@@ -57,11 +57,12 @@ class Chord(RingNode):
 
     def __init__(self, ctx: Context, config: ChordConfig | None = None) -> None:
         super().__init__(ctx, config)
+        tasks = self._async_tasks
         self.positions = [
-            Position(Contact(one, ctx.me.address), ctx, self.config, self.peers)
+            Position(Contact(one, ctx.me.address), ctx, self.config, self.peers, tasks)
             for one in own_ids(ctx.me, ctx.rng, self.config)
         ]
-        self.timers = Timers(ctx, self.positions)
+        self.timers = Timers(ctx, self.positions, tasks)
         self._operations = 0
         self.members = Membership(self)  # joining, maintenance, leaving
         self.values = Values(self)
@@ -125,14 +126,12 @@ class Chord(RingNode):
         with a warning and resolves to 0; it keeps its values for its next join.
         """
         operation: Operation[int] = self._begin("leave", self.ctx.me.id)
-        self.members.leave(operation)
-        return operation
+        return run_as(operation, self._async_tasks, self.members.leave())
 
     def maintain(self) -> Operation[int]:
         """Run all maintenance once; resolves to the number of our overlay links."""
         operation: Operation[int] = Operation("maintain")
-        self.members.run_round(lambda: operation.finish(len(list(self.neighbors()))))
-        return operation
+        return run_as(operation, self._async_tasks, self.members.run_round())
 
     def stabilize(self) -> Operation[int]:
         """Ask our successors for their predecessors, and adopt the closest."""
@@ -260,10 +259,11 @@ class Chord(RingNode):
         return operation
 
     def _run_for_all(self, verb: str, work: PositionTask) -> Operation[int]:
-        operation: Operation[int] = self._begin(verb)
-        end = partial(operation.finish, len(self.positions))
-        run_for_each(self.positions, work, end)
-        return operation
+        async def run() -> int:
+            await run_for_each(self.positions, work)
+            return len(self.positions)
+
+        return run_as(self._begin(verb), self._async_tasks, run())
 
 
 class SavedState(msgspec.Struct, array_like=True):

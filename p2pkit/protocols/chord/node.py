@@ -11,12 +11,14 @@ Read next: ``stabilize.py``, ``rectify.py``, then ``joining.py``, ``values.py``.
 
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
-from p2pkit.core import Contact, Context
+from p2pkit.core import Contact, Context, Operation
+from p2pkit.core.tasks import Tasks
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.fingers import FingerFixer, Fingers, Routes
 from p2pkit.protocols.chord.lookup import Found, OnFound, RecursiveLookups, Walk
-from p2pkit.protocols.chord.peers import Peers
+from p2pkit.protocols.chord.peers import MakeRequest, Peers
 from p2pkit.protocols.chord.rectify import Rectifier
 from p2pkit.protocols.chord.ring import ChordConfig, require_order
 from p2pkit.protocols.chord.stabilize import Stabilizer
@@ -27,12 +29,13 @@ class Position:
     """One identifier on the ring; a node has one, or several with virtual nodes."""
 
     def __init__(
-        self, me: Contact, ctx: Context, config: ChordConfig, peers: Peers
+        self, me: Contact, ctx: Context, config: ChordConfig, peers: Peers, tasks: Tasks
     ) -> None:
         self.me = me
         self.ctx = ctx
         self.config = config
         self.peers = peers
+        self.tasks = tasks
         self.ring = peers.ring
         self._raw = peers.ring.pack(me.id)
         self.ask = partial(peers.ask, me.id)  # sends a request from this position
@@ -111,6 +114,22 @@ class Position:
             case m.Leave():
                 self.rectifier.on_leave(sender)
         return m.Done(*head)
+
+    def request(self, peer: Contact, make: MakeRequest) -> Operation[Any]:
+        """Send a request, for a sequence to await; the result is None if it fails."""
+        reply: Operation[Any] = Operation("request")
+        self.ask(peer, make, reply.finish, partial(reply.finish, None))
+        return reply
+
+    def ask_for_predecessor(self, peer: Contact) -> Operation[Contact | None]:
+        """Ask a peer for its predecessor; None if it has none, or the request fails."""
+        before: Operation[Contact | None] = Operation("request")
+
+        def on_reply(reply: m.Links) -> None:
+            before.finish(self.parse_links(peer, reply)[0])
+
+        self.ask(peer, m.GetLinks, on_reply, partial(before.finish, None))
+        return before
 
     def parse_links(
         self, peer: Contact, reply: m.Links

@@ -8,7 +8,7 @@ Read next: ``member.py``.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -17,8 +17,8 @@ import msgspec
 from p2pkit.core import Contact, Id, Operation, P2PError, short
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.lookup import Found, LookupFailed
-from p2pkit.protocols.chord.peers import Call
 from p2pkit.protocols.chord.ring import ChordConfig, Ring
+from p2pkit.protocols.sequences import delay, result_of
 
 if TYPE_CHECKING:
     from p2pkit.protocols.chord.member import Chord
@@ -272,7 +272,7 @@ class Storage:
 # succession outrun the second rule, so after a change all replicas are offered to their
 # owners, which are looked up.
 
-Job = Callable[[Call], None]
+Job = Callable[[], Awaitable[object]]
 
 STALE_ROUNDS = 3
 """Rounds without an offer from its owner after which a replica counts as stale."""
@@ -284,11 +284,11 @@ class Replication:
     def __init__(self, position: Position) -> None:
         self.position = position
         self.storage = position.storage
-        self._jobs: deque[Job] = deque()  # run one at a time to avoid bursts
+        self._jobs: deque[tuple[Job, Operation[None]]] = deque()  # one at a time
         self.offers = ReplicaSender(position)
         self._busy = False
 
-    def run_round(self, on_end: Call) -> None:
+    async def run_round(self) -> None:
         """Offer our keys to the replica holders, and return stale replicas."""
         position = self.position
         storage = self.storage
@@ -298,14 +298,21 @@ class Replication:
         due = [key for key in replicas if has_moved or self._is_stale(key)]
         due.sort(key=lambda key: position.ring.gap(position.me.id, key))
         after = position.successors
-        for one in replica_holders(position.me, after, position.config.replicas):
-            self._enqueue(partial(self._offer_job, one, owned))
-        self._enqueue(partial(self._return, due, on_end))
+        holders = replica_holders(position.me, after, position.config.replicas)
+        await self._enqueue(partial(self._offer_and_return, holders, owned, due))
+
+    async def _offer_and_return(
+        self, holders: list[Contact], owned: list[int], due: list[int]
+    ) -> None:
+        for holder in holders:
+            await self.offers.offer(holder, owned)
+            await delay(self.position.ctx, 0.0)  # lets other work take its turn
+        await self._return(due)
 
     def repair_if_moved(self) -> None:
         """Run a round ahead of time if keys may have a new owner."""
         if self.storage.may_have_moved and not self._busy:
-            self.run_round(lambda: None)
+            self.position.tasks.spawn(self.run_round())
 
     def on_predecessor(self, before: Contact | None, new: Contact) -> None:
         """Transfer to a new predecessor the keys that it now owns."""
@@ -315,21 +322,17 @@ class Replication:
         keys = [key for key in self.storage.items if ring.within(key, start, new.id)]
         self.storage.may_have_moved |= bool(self.storage.items)
         if keys:
-            self._enqueue(partial(self._offer_job, new, keys))
+            self._enqueue(partial(self.offers.offer, new, keys))
 
-    def hand_over(
-        self, heirs: Sequence[Contact], on_end: Callable[[bool], None]
-    ) -> None:
-        """Transfer all keys to the first heir that takes them; call `on_end(ok)`.
+    async def hand_over(self, heirs: Sequence[Contact]) -> bool:
+        """Transfer all keys to the first heir that takes them; return whether one did.
 
         Replicas too: we may hold the last one, or own it without knowing yet.
         """
-        if not heirs:
-            on_end(False)
-            return
-        proceed = partial(self.hand_over, heirs[1:], on_end)
-        keys = list(self.storage.items)
-        self.offers.offer(heirs[0], keys, lambda ok: on_end(True) if ok else proceed())
+        for heir in heirs:
+            if await self.offers.offer(heir, list(self.storage.items)):
+                return True
+        return False
 
     def _is_stale(self, key: int) -> bool:
         position = self.position
@@ -337,57 +340,44 @@ class Replication:
         old_s = position.ctx.now() - STALE_ROUNDS * position.config.replicate_s
         return item is not None and item.heard_s <= old_s
 
-    def _return(self, keys: Sequence[int], on_end: Call, proceed: Call) -> None:
+    async def _return(self, keys: Sequence[int]) -> None:
         """Offer replicas, sorted clockwise, to their owners: one lookup per owner.
 
         A stale one is then deleted, unless we should hold it.
         """
         position = self.position
-        gap = self.position.ring.gap
-
-        def found(end: Found) -> None:
-            owner = end.owner or position.me
+        gap = position.ring.gap
+        while keys:
+            found = await result_of(partial(position.find, keys[0]))
+            owner = found.owner or position.me
             reach = gap(keys[0], owner.id)
             batch = [key for key in keys if gap(keys[0], key) <= reach]
-            holders = replica_holders(owner, end.followers, position.config.replicas)
-            done = partial(on_offered, batch, position.me in holders)
-            if owner == position.me:
-                done(False)
-            else:
-                self.offers.offer(owner, batch, done)
+            holders = replica_holders(owner, found.followers, position.config.replicas)
+            if owner != position.me and await self.offers.offer(owner, batch):
+                for key in filter(self._is_stale, batch):
+                    if position.me in holders:
+                        self.storage.items[key].heard_s = position.ctx.now()
+                    elif not position.owns(key):
+                        del self.storage.items[key]
+            keys = keys[len(batch) :]
+            await delay(position.ctx, 0.0)
 
-        def on_offered(batch: list[int], keep: bool, ok: bool) -> None:
-            for key in filter(self._is_stale, batch if ok else ()):
-                if keep:
-                    self.storage.items[key].heard_s = position.ctx.now()
-                elif not position.owns(key):
-                    del self.storage.items[key]
-            self._jobs.appendleft(partial(self._return, keys[len(batch) :], on_end))
-            proceed()
-
-        if keys:
-            position.find(keys[0], found)
-        else:
-            on_end()
-            proceed()
-
-    def _offer_job(self, to: Contact, keys: Sequence[int], proceed: Call) -> None:
-        self.offers.offer(to, keys, lambda _: proceed())
-
-    def _enqueue(self, job: Job) -> None:
-        self._jobs.append(job)
+    def _enqueue(self, job: Job) -> Operation[None]:
+        """Run a job after the earlier ones; return its end."""
+        ended: Operation[None] = Operation("replicate")
+        self._jobs.append((job, ended))
         if not self._busy:
             self._busy = True
-            self._run_next()
+            self.position.tasks.spawn(self._run_jobs())
+        return ended
 
-    def _run_next(self) -> None:
-        if self._jobs:
-            self._jobs.popleft()(self._schedule_next)
-        else:
-            self._busy = False
-
-    def _schedule_next(self) -> None:
-        self.position.ctx.after(0.0, self._run_next)
+    async def _run_jobs(self) -> None:
+        while self._jobs:
+            job, ended = self._jobs.popleft()
+            await job()
+            ended.finish(None)
+            await delay(self.position.ctx, 0.0)
+        self._busy = False
 
 
 # Offers: keys and versions are sent first, and values only where they are missing.
@@ -410,36 +400,27 @@ class ReplicaSender:
         self.position = position
         self.storage = position.storage
 
-    def offer(
-        self, to: Contact, keys: Sequence[int], on_end: Callable[[bool], None]
-    ) -> None:
-        """Offer keys to a peer, send the values it lacks, and call `on_end(ok)`."""
-        ring = self.position.ring
+    async def offer(self, to: Contact, keys: Sequence[int]) -> bool:
+        """Offer keys to a peer and send the values it lacks; return if it took all."""
+        position = self.position
+        pack = position.ring.pack
         items = self.storage.items
-        batch = keys[: m.MAX_OFFERED]
-        left = keys[m.MAX_OFFERED :]
-        held = {ring.pack(key): items[key].version for key in batch if key in items}
+        for first in range(0, len(keys), m.MAX_OFFERED):
+            batch = keys[first : first + m.MAX_OFFERED]
+            held = {pack(key): items[key].version for key in batch if key in items}
+            offer = partial(m.Offer, held=tuple(held.items()))
+            missing: m.Missing | None = await position.request(to, offer)
+            if missing is None:
+                return False
+            for raw in missing.keys:
+                if raw in held and not await self._store(to, raw):
+                    return False
+        return True
 
-        def store(missing: m.Missing) -> None:
-            wanted = [ring.unpack(raw) for raw in missing.keys if raw in held]
-            proceed = partial(self.offer, to, left, on_end)
-            self._store_all(to, wanted, lambda ok: proceed() if ok else on_end(False))
-
-        if keys:
-            make = partial(m.Offer, held=tuple(held.items()))
-            self.position.ask(to, make, store, partial(on_end, False))
-        else:
-            on_end(True)
-
-    def _store_all(
-        self, to: Contact, keys: list[int], on_end: Callable[[bool], None]
-    ) -> None:
-        keys = [key for key in keys if key in self.storage.items]  # deleted meanwhile
-        if not keys:
-            on_end(True)
-            return
-        item = self.storage.items[keys[0]]
-        key = self.position.ring.pack(keys[0])
-        make = partial(m.Store, key=key, value=item.value, version=item.version)
-        proceed = partial(self._store_all, to, keys[1:], on_end)
-        self.position.ask(to, make, lambda _: proceed(), partial(on_end, False))
+    async def _store(self, to: Contact, raw: bytes) -> bool:
+        """Send one value, unless it was deleted meanwhile; return False on failure."""
+        item = self.storage.items.get(self.position.ring.unpack(raw))
+        if item is None:
+            return True
+        store = partial(m.Store, key=raw, value=item.value, version=item.version)
+        return await self.position.request(to, store) is not None

@@ -11,7 +11,7 @@ Source: "Kademlia", IPTPS 2002, section 2.3; BEP 5 for the 15-minute refresh.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -20,14 +20,16 @@ from p2pkit.core import (
     Joined,
     Operation,
     PeerUnreachable,
+    Protocol,
     Timer,
     format_address,
 )
 from p2pkit.protocols.kademlia.bucket import KBucket
 from p2pkit.protocols.kademlia.distance import random_id
 from p2pkit.protocols.kademlia.messages import FindNode, Query, Reply
-from p2pkit.protocols.kademlia.walk import Walk
+from p2pkit.protocols.kademlia.walk import Walk, start_walk
 from p2pkit.protocols.rejoining import Rejoiner
+from p2pkit.protocols.sequences import end_of, run_as
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
@@ -49,55 +51,56 @@ class Maintenance:
         self.has_joined = self.is_stopped = False
         self.rejoiner = Rejoiner(
             node.ctx,
-            self._retry,
+            self._start_retry,
             self._reachable,
             is_on=self.config.rejoin,
             backs_off=True,
         )
 
-    def join(self, addresses: Sequence[Address], operation: Operation[int]) -> None:
+    async def join(self, addresses: Sequence[Address]) -> int:
         """Query the addresses; after the first response, look up our id and refresh.
 
-        If no node responds, the operation fails and the `rejoiner` retries.
+        Returns the size of the routing table. If no node responds, this fails and the
+        `rejoiner` retries.
         """
-        left = len(addresses)
-        has_reply = False
-        self.node.peers.is_alone &= not addresses
+        node = self.node
+        node.peers.is_alone &= not addresses
         self.is_stopped = False
+        if addresses:
+            await self._reach_any(addresses)
+            await self.find(node.ctx.me.id)
+            await self.refresh_buckets(near=False)
+        self.has_joined = True
+        self.size = len(node.peers.table)
+        self._schedule()
+        node.ctx.emit(Joined(self.size))
+        return self.size
 
-        def answered(_: Reply) -> None:
-            nonlocal has_reply
-            if not has_reply:
-                has_reply = True
-                self.find(self.node.ctx.me.id, looked_up)
+    async def _reach_any(self, addresses: Sequence[Address]) -> None:
+        """Query all addresses at once, and wait for the first response."""
+        try:  # not the node's own attribute, which a subclass may use for a number
+            await Protocol.quorum(self.node, map(self._reach, addresses), 1)
+        except PeerUnreachable:
+            if self.timer is None:  # others may join through us
+                self._schedule()
+            where = ", ".join(map(format_address, addresses))
+            reason = f"no node answers at {where}: check that it runs there"
+            raise PeerUnreachable(reason) from None
 
-        def looked_up(_: Walk) -> None:
-            self.refresh(settled, near=False)
-
-        def failed(address: Address) -> None:
-            nonlocal left
-            left -= 1
+    async def _reach(self, address: Address) -> None:
+        if await self._ask_for_neighbors(address) is None:
             self.rejoiner.on_lost(address)
-            if not left and not has_reply:
-                where = ", ".join(map(format_address, addresses))
-                reason = f"no node answers at {where}: check that it runs there"
-                if self.timer is None:  # others may join through us
-                    self._schedule()
-                operation.fail(PeerUnreachable(reason))
+            raise PeerUnreachable(format_address(address))
 
-        def settled() -> None:
-            self.has_joined = True
-            self.size = len(self.node.peers.table)
-            self._schedule()
-            self.node.ctx.emit(Joined(len(self.node.peers.table)))
-            operation.finish(len(self.node.peers.table))
-
-        if not addresses:
-            settled()
+    def _ask_for_neighbors(
+        self, address: Address, sends: int | None = None
+    ) -> Operation[Reply | None]:
+        """Ask a node for the contacts closest to our id; None if it fails."""
+        reply: Operation[Reply | None] = Operation("find_node")
         query = partial(self.find_node, self.node.ctx.me.id)
-        for address in addresses:
-            on_failure = partial(failed, address)
-            self.node.peers.ask_address(address, query, answered, on_failure)
+        failed = partial(reply.finish, None)
+        self.node.peers.ask_address(address, query, reply.finish, failed, sends)
+        return reply
 
     def start_settled(self) -> None:
         """Begin like a node that joined long ago: anywhere in its longest interval."""
@@ -106,57 +109,49 @@ class Maintenance:
         self.interval_s = self.config.refresh_s
         self._schedule(self.node.ctx.rng.uniform(0, self.interval_s))
 
-    def _retry(self, address: Address) -> None:
+    async def _retry(self, address: Address) -> None:
         """Ask a lost peer for our neighbors; if it responds, ping them and refresh."""
-        peers = self.node.peers
+        reply = await self._ask_for_neighbors(address, self.config.check_sends)
+        if reply is None or self.is_stopped:
+            return
+        self.rejoiner.forget(address)
+        for contact in reply.contacts[: self.config.k]:
+            self.node.peers.checks.on_named(contact)
+        if self.has_joined:
+            self._schedule(MERGE_DELAY_S)
+        else:
+            run_as(Operation("bootstrap"), self.node._async_tasks, self.join([address]))
+        self.rejoiner.retry()  # the others may be back too
 
-        def answered(reply: Reply) -> None:
-            if self.is_stopped:
-                return
-            self.rejoiner.forget(address)
-            for contact in reply.contacts[: self.config.k]:
-                peers.checks.on_named(contact)
-            if self.has_joined:
-                self._schedule(MERGE_DELAY_S)
-            else:
-                self.join([address], Operation("bootstrap"))
-            self.rejoiner.retry()  # the others may be back too
-
-        query = partial(self.find_node, self.node.ctx.me.id)
-        sends = self.config.check_sends
-        peers.ask_address(address, query, answered, lambda: None, sends)
+    def _start_retry(self, address: Address) -> None:
+        self.node._async_tasks.spawn(self._retry(address))
 
     def _reachable(self) -> set[Address]:
         return {one.contact.address for one in self.node.peers.table if not one.misses}
 
-    def round(self, on_end: Callable[[], None]) -> None:
-        """Ping questionable and long-idle contacts, then refresh the buckets."""
-        then = partial(self.refresh, on_end)
-        self.node.peers.checks.check_idle(self.config.questionable_s, then)
+    async def round(self) -> int:
+        """Ping questionable and idle contacts, refresh, and return the table's size."""
+        peers = self.node.peers
+        await end_of(partial(peers.checks.check_idle, self.config.questionable_s))
+        await self.refresh_buckets()
+        return len(peers.table)
 
-    def refresh(self, on_end: Callable[[], None], near: bool = True) -> None:
+    async def refresh_buckets(self, near: bool = True) -> None:
         """Look up a random id in each bucket that is not full, questionable or idle.
 
         Buckets go one at a time, near to far, since one lookup also fills others. With
         `near` false, our own bucket is skipped, as after a lookup of our own id.
         """
         table = self.node.peers.table
-        todo = list(range(len(table.buckets) - (not near)))
+        for index in reversed(range(len(table.buckets) - (not near))):
+            is_done = not self._needs_refresh(table.buckets[index])
+            while not is_done:
+                is_done = await self._fill(index)
 
-        def refresh_next(_: Walk | None = None) -> None:
-            while todo:
-                index = todo.pop()
-                if self._needs_refresh(table.buckets[index]):
-                    self._fill(index, refresh_next)
-                    return
-            on_end()
-
-        refresh_next()
-
-    def find(self, target: int, on_end: Callable[[Walk], None]) -> None:
+    def find(self, target: int) -> Operation[Walk]:
         """Run a lookup for `target` with find_node queries."""
         self.node.peers.table.bucket(target).touched_s = self.node.ctx.now()
-        Walk(self.node, target, partial(self.find_node, target), on_end).start()
+        return start_walk(self.node, target, partial(self.find_node, target))
 
     def find_node(self, target: int, tid: bytes) -> Query:
         """Return a find_node query."""
@@ -175,8 +170,8 @@ class Maintenance:
         idle_s = self.node.ctx.now() - bucket.touched_s
         return lacking or idle_s >= self.config.refresh_s
 
-    def _fill(self, index: int, on_end: Callable[[Walk], None]) -> None:
-        """Look up random ids in a bucket's range until it is full or a lookup ends.
+    async def _fill(self, index: int) -> bool:
+        """Look up a random id in a bucket's range; return whether no more are needed.
 
         A lookup is stopped once it has added half a bucket: peers near one id return
         each other, and contacts spread over the range make lookups shorter.
@@ -192,15 +187,10 @@ class Maintenance:
         def has_enough(_: Reply) -> bool:
             return can_fill and (bucket.full or len(bucket.entries) >= enough)
 
-        def ended(walk: Walk) -> None:
-            if walk.lookup.done or bucket.full:
-                on_end(walk)
-            else:
-                self._fill(index, on_end)
-
         query = partial(self.find_node, target)
         alpha = self.config.refresh_alpha
-        Walk(self.node, target, query, ended, has_enough, alpha).start()
+        walk = await start_walk(self.node, target, query, has_enough, alpha)
+        return walk.lookup.done or bucket.full
 
     def _schedule(self, delay_s: float | None = None) -> None:
         """Schedule the next bucket refresh, up to 10 % early to desynchronize nodes."""
@@ -212,10 +202,14 @@ class Maintenance:
             self.timer = self.node.ctx.after(delay_s, self._on_timer)
 
     def _on_timer(self) -> None:
+        self.node._async_tasks.spawn(self._run_periodic_round())
+
+    async def _run_periodic_round(self) -> None:
         size = len(self.node.peers.table)
         if size > FAST_GROWTH * self.size:
             self.interval_s = self.config.look_around_s
         else:
             self.interval_s = min(BACKOFF * self.interval_s, self.config.refresh_s)
         self.size = size
-        self.round(self._schedule)
+        await self.round()
+        self._schedule()

@@ -42,6 +42,7 @@ from p2pkit.protocols.kademlia.messages import Item, KademliaConfig, key_of
 from p2pkit.protocols.kademlia.peers import Peers
 from p2pkit.protocols.kademlia.responder import AnyQuery, Responder
 from p2pkit.protocols.kademlia.walk import Walk
+from p2pkit.protocols.sequences import run_as
 
 Value = bytes | int | list[Any] | dict[Any, Any]  # `encode_value` checks the items
 
@@ -92,17 +93,18 @@ class Kademlia(Protocol):
             self.has_left = False
             self.replication.start()
         self.maintenance.rejoiner.start(contacts)
-        self.maintenance.join(list(addresses), operation)
-        return operation
+        joining = self.maintenance.join(list(addresses))
+        return run_as(operation, self._async_tasks, joining)
 
     def lookup(self, key: Id) -> Operation[list[Contact]]:
         """Find the k nodes closest to `key`, closest first, excluding this node."""
         operation: Operation[list[Contact]] = self._begin("lookup", key_of(key))
 
-        def end(walk: Walk) -> None:
+        def end(found: Operation[Walk]) -> None:
+            walk = found.result
             walk.finish(operation, [peer.contact for peer in walk.lookup.closest()])
 
-        self.maintenance.find(operation.target, end)
+        self.maintenance.find(operation.target).then(end)
         return operation
 
     def put(self, value: Value) -> Operation[Id]:
@@ -210,15 +212,13 @@ class Kademlia(Protocol):
         If a value reaches no peer, the operation fails and the node stays.
         """
         operation: Operation[int] = self._begin("leave")
-        self.replication.leave(operation)
-        return operation
+        return run_as(operation, self._async_tasks, self.replication.leave())
 
     def maintain(self) -> Operation[int]:
         """Check contacts and refresh buckets; resolves to the routing table's size."""
         operation: Operation[int] = Operation("maintain")
         self.maintenance.rejoiner.retry()
-        self.maintenance.round(lambda: operation.finish(len(self.peers.table)))
-        return operation
+        return run_as(operation, self._async_tasks, self.maintenance.round())
 
     def receive(self, sender: Address, message: AnyQuery | m.Reply | m.Error) -> None:
         """Handle one message; calls never overlap."""

@@ -86,8 +86,8 @@ class RoutingTable:
                 found += bucket.good(but)
                 if len(found) >= count:
                     break
-        found.sort(key=lambda contact: contact.id ^ target)
-        return found[:count]
+        by_distance = {contact.id ^ target: contact for contact in found}
+        return [by_distance[gap] for gap in sorted(by_distance)[:count]]
 
     def _other_buckets(self, target: int) -> Iterator[KBucket]:
         """Yield the buckets that do not cover `target`, the nearest to it first.

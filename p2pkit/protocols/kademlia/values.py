@@ -18,9 +18,9 @@ two-hour expiry; BEP 5 and BEP 51 for torrents.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
@@ -32,15 +32,19 @@ from p2pkit.core import (
     LocalProtocolError,
     Operation,
     PeerUnreachable,
+    Protocol,
     RemoteProtocolError,
     Timer,
 )
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.hardened import net_of
-from p2pkit.protocols.kademlia.walk import NotStored, Walk
+from p2pkit.protocols.kademlia.walk import NotStored, Walk, start_walk
+from p2pkit.protocols.sequences import delay, result_of
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
+
+_T = TypeVar("_T")
 
 
 # Storage is bounded, and replication among holders does not extend an item's lifetime.
@@ -399,7 +403,8 @@ class Replication:
         self.due: dict[int, None] = {}  # targets to republish once a peer responds
         self.timers: dict[str | int, Timer] = {}  # by name, or by an item's target
         self._arrivals: dict[int, list[Contact]] = {}  # by target; they may lack it
-        self._checks = _JobQueue(node, MAX_CONCURRENT_CHECKS)
+        self._checks: deque[int] = deque()  # targets whose check is due
+        self._checkers = 0
 
     def start(self) -> None:
         """Start the timers that replicate and republish items, hourly by default."""
@@ -426,8 +431,11 @@ class Replication:
             del self.published[next(iter(self.published))]
             self.node.ctx.emit(PUBLISHED_DROPPED)
 
-    def leave(self, operation: Operation[int]) -> None:
-        """Stop answering, and store each held item at the k closest other nodes."""
+    async def leave(self) -> int:
+        """Stop answering, and store each held item at the k closest other nodes.
+
+        Returns the number of items. If one reaches no peer, it fails and we stay.
+        """
         node = self.node
         failed = list[int]()
         node.storage.expire(node.ctx.now())
@@ -435,17 +443,17 @@ class Replication:
         node.has_left = True
         self.stop()
 
-        def end() -> None:
-            if failed:
-                node.has_left = False
-                self.start()
-                operation.fail(NotStored(failed[0]))
-            else:
-                node.maintenance.stop()
-                operation.finish(len(items))
+        async def hand_over(held: StoredItem) -> None:
+            if not await self._replicate(held):
+                failed.append(held.item.target)
 
-        hand_over = partial(self._replicate, on_failure=failed.append)
-        self._run_limited(items, hand_over, end, MAX_CONCURRENT_LEAVING)
+        await self._run_limited(hand_over, items, MAX_CONCURRENT_LEAVING)
+        if failed:
+            node.has_left = False
+            self.start()
+            raise NotStored(failed[0])
+        node.maintenance.stop()
+        return len(items)
 
     def on_new_contact(self, contact: Contact) -> None:
         """Schedule a check of each item for which an arrival is among the k closest.
@@ -471,44 +479,51 @@ class Replication:
                 self._arrivals[target] = list(dict.fromkeys([*arrivals, contact]))
                 if target not in self.timers:
                     turn = len([one for one in closer if one != contact])
-                    check = partial(self._checks.add, partial(self._check, target))
+                    check = partial(self._queue_check, target)
                     self._schedule(target, REPAIR_DELAY_S + turn * TURN_S, check)
 
-    def _check(self, target: int, on_end: Callable[[], None]) -> None:
+    async def _queue_check(self, target: int) -> None:
+        """Check an item now, or once one of the running checks has ended."""
+        self._checks.append(target)
+        if self._checkers < MAX_CONCURRENT_CHECKS:
+            self._checkers += 1
+            await self._work_off(self._check, self._checks)
+            self._checkers -= 1
+
+    async def _check(self, target: int) -> None:
         """Replicate an item, unless the arrivals have it and we should keep it too."""
         self.timers.pop(target, None)
         arrivals = self._arrivals.pop(target, [])
         held = self.node.storage.item(target, self.node.ctx.now())
         if held is None:
-            on_end()
             return
-        replicate = partial(self._replicate, held, on_end)
-        me = self.node.ctx.me
         k = self.config.k
         near = self.node.peers.table.closest(target, k)
+        own = self.node.ctx.me.id
+        is_displaced = len(near) == k and near[-1].id ^ target < own ^ target
+        if is_displaced or await self._does_any_lack(arrivals, held.item):
+            await self._replicate(held)
 
-        def answered(have_it: bool | None) -> None:
-            # After silence, more requests could only add to congestion.
-            replicate() if have_it is False else on_end()
+    async def _does_any_lack(self, peers: Sequence[Contact], item: m.Item) -> bool:
+        """Ask peers in turn whether they hold an item.
 
-        if len(near) == k and near[-1].id ^ target < me.id ^ target:
-            replicate()
-        else:
-            query = partial(self.values.holds_query, held.item)
-            self._ask_each(arrivals, query, partial(_claims, item=held.item), answered)
+        A silent one does not count, since more requests could only add to congestion.
+        """
+        for peer in peers:
+            reply = await self._ask(peer, partial(self.values.holds_query, item))
+            if reply is not None and not _claims(reply, item):
+                return True
+        return False
 
-    def _replicate(
-        self,
-        held: StoredItem,
-        on_end: Callable[[], None],
-        on_failure: Callable[[int], None] = lambda _: None,
-    ) -> None:
+    async def _replicate(self, held: StoredItem) -> bool:
         """Store a held item at the k closest nodes; drop it if we are not one of them.
 
         A copy is dropped only after all k have returned the item, since a node may
         acknowledge a store and keep nothing. They must also be in several subnets, or
         one machine's Sybils could take every copy and then leave.
+        Returns whether any peer has the item now.
         """
+        node = self.node
         item = held.item
         have = set[int]()
 
@@ -517,35 +532,21 @@ class Replication:
                 have.add(reply.sender_id)
             return False
 
-        def end(walk: Walk) -> None:
-            near, we_hold = walk.holders()
-            lacking = [one for one in near if one.contact.id not in have]
-            age_s = int(self.node.ctx.now() - held.put_s)
-            query = partial(self.values.put_query, item=item, age_s=age_s)
-            peers = [one.contact for one in near]
-            if we_hold or self.node.has_left or not self._can_replace_us(peers):
-                walk.store(lacking, query, stored)
-                return
-            # All are sent our copy, because theirs may expire sooner.
-            get = partial(self.values.get_query, item.target)
-            verify = partial(
-                self._ask_each, peers, get, partial(_returns, item=item), drop
-            )
-            walk.store(near, query, lambda _: verify())
-
-        def stored(taken: int) -> None:
-            if not (taken or have):
-                on_failure(item.target)
-            on_end()
-
-        def drop(have_it: bool | None) -> None:
-            items = self.node.storage.items
-            if have_it and items.get(item.target) is held:  # and not stored again
+        holds = partial(self.values.holds_query, item)
+        walk = await start_walk(node, item.target, holds, take)
+        near, we_hold = walk.holders()
+        peers = [one.contact for one in near]
+        age_s = int(node.ctx.now() - held.put_s)
+        put = partial(self.values.put_query, item=item, age_s=age_s)
+        we_keep = we_hold or node.has_left or not self._can_replace_us(peers)
+        lacking = [one for one in near if one.contact.id not in have]
+        # Before we drop our copy all are sent it, because theirs may expire sooner.
+        taken = await result_of(partial(walk.store, lacking if we_keep else near, put))
+        if not we_keep and await self._do_all_return(peers, item):
+            items = node.storage.items
+            if items.get(item.target) is held:  # and not stored again
                 del items[item.target]
-            on_end()
-
-        query = partial(self.values.holds_query, item)
-        Walk(self.node, item.target, query, end, take).start()
+        return bool(taken or have)
 
     def _can_replace_us(self, peers: Sequence[Contact]) -> bool:
         """Return whether these closer peers are k, in more than k / 2 subnets.
@@ -558,89 +559,90 @@ class Replication:
         subnets = {net_of(one.address[0]) for one in peers}
         return len(peers) >= k and len(subnets) > min(k, len(all_subnets)) / 2
 
-    def _ask_each(
-        self,
-        peers: Sequence[Contact],
-        query: Callable[[bytes], m.Query],
-        has_it: Callable[[m.Reply], bool],
-        on_end: Callable[[bool | None], None],
-    ) -> None:
-        """Ask peers in turn; report whether all have it, or None if one is silent."""
-        if not peers:
-            on_end(True)
-            return
+    async def _do_all_return(self, peers: Sequence[Contact], item: m.Item) -> bool:
+        """Ask peers in turn for an item; return whether each sends it."""
+        all_replied = True
+        for peer in peers:
+            reply = await self._ask(peer, partial(self.values.get_query, item.target))
+            if reply is None:
+                all_replied = False
+            elif not _returns(reply, item):
+                return False
+        return all_replied
 
-        def answered(reply: m.Reply) -> None:
-            if has_it(reply):
-                self._ask_each(peers[1:], query, has_it, on_end)
-            else:
-                on_end(False)
+    def _ask(
+        self, peer: Contact, query: Callable[[bytes], m.Query]
+    ) -> Operation[m.Reply | None]:
+        """Send a query; the result is None if it fails."""
+        reply: Operation[m.Reply | None] = Operation("get")
+        self.node.peers.ask(peer, query, reply.finish, partial(reply.finish, None))
+        return reply
 
-        def failed() -> None:
-            self._ask_each(peers[1:], query, has_it, after_silence)
-
-        def after_silence(others_have_it: bool | None) -> None:
-            on_end(False if others_have_it is False else None)
-
-        self.node.peers.ask(peers[0], query, answered, failed)
-
-    def _republish_due(self) -> None:
+    async def _republish_due(self) -> None:
         due = [self.published[one] for one in self.due if one in self.published]
         self.due.clear()
-        self._run_limited(due, self._republish, partial(self.timers.pop, "due", None))
+        await self._run_limited(self._republish, due, MAX_CONCURRENT)
+        self.timers.pop("due", None)
 
-    def _republish(self, item: m.Item, on_end: Callable[[], None]) -> None:
-        def end(put: Operation[Id]) -> None:
-            if isinstance(put.error, _Superseded):  # or it returns once that expires
-                if self.published.get(item.target) is item:
-                    del self.published[item.target]
-            elif put.error is not None:
-                self.due[item.target] = None
-            on_end()
-
-        operation: Operation[Id] = Operation("republish", item.target)
-        operation.then(end)
-        self.values.put(item, operation)
+    async def _republish(self, item: m.Item) -> None:
+        put: Operation[Id] = Operation("republish", item.target)
+        self.values.put(item, put)
+        try:
+            await put
+        except _Superseded:  # give it up, or it returns once the newer one expires
+            if self.published.get(item.target) is item:
+                del self.published[item.target]
+        except NotStored:
+            self.due[item.target] = None
 
     def _schedule(
-        self, name: str | int, delay_s: float, call: Callable[[], None]
+        self, name: str | int, delay_s: float, work: Callable[[], Awaitable[None]]
     ) -> None:
         """Set a timer, up to 10 % early to desynchronize nodes."""
         delay_s *= 1.0 - 0.1 * self.node.ctx.rng.random()
         if name in self.timers:
             self.timers[name].cancel()
         if not self.node.has_left:
-            self.timers[name] = self.node.ctx.after(delay_s, call)
+            self.timers[name] = self.node.ctx.after(delay_s, partial(self._start, work))
 
-    def _on_replicate(self) -> None:
+    def _start(self, work: Callable[[], Awaitable[None]]) -> None:
+        self.node._async_tasks.spawn(work())
+
+    async def _on_replicate(self) -> None:
         now = self.node.ctx.now()
         storage = self.node.storage
         storage.expire(now)
         # Whoever stored it recently has checked the other holders too (paper 2.5).
         recent_s = now - self.config.replicate_s / 2
         due = [held for held in storage.items.values() if held.stored_s <= recent_s]
-        delay_s = self.config.replicate_s
-        end = partial(self._schedule, "replicate", delay_s, self._on_replicate)
-        self._run_limited(due, self._replicate, end, MAX_CONCURRENT_CHECKS)
+        await self._run_limited(self._replicate, due, MAX_CONCURRENT_CHECKS)
+        self._schedule("replicate", self.config.replicate_s, self._on_replicate)
 
-    def _on_republish(self) -> None:
-        delay_s = self.config.republish_s
-        end = partial(self._schedule, "republish", delay_s, self._on_republish)
-        self._run_limited(list(self.published.values()), self._republish, end)
+    async def _on_republish(self) -> None:
+        due = list(self.published.values())
+        await self._run_limited(self._republish, due, MAX_CONCURRENT)
+        self._schedule("republish", self.config.republish_s, self._on_republish)
 
-    def _run_limited(
-        self,
-        due: list[Any],
-        act: Callable[[Any, Callable[[], None]], None],
-        on_end: Callable[[], object],
-        limit: int = MAX_CONCURRENT,
+    async def _run_limited(
+        self, act: Callable[[_T], Awaitable[object]], due: list[_T], limit: int
     ) -> None:
-        """Run `act` on all items, a few at a time, and then call `on_end`."""
-        if not due:
-            on_end()
-        jobs = _JobQueue(self.node, limit, on_end)
-        for one in due:
-            jobs.add(partial(act, one))
+        """Run `act` on all items, `limit` at a time."""
+        waiting = deque(due)
+        workers = [self._work_off(act, waiting) for _ in range(min(limit, len(due)))]
+        await Protocol.gather(self.node, workers)
+
+    async def _work_off(
+        self, act: Callable[[_T], Awaitable[object]], waiting: deque[_T]
+    ) -> None:
+        """Run `act` on one waiting item after another, as fast as peers accept."""
+        node = self.node
+        while waiting:
+            wait_s = node.peers.pacer.wait_s()
+            if wait_s > 1e-3 and not node.has_left:  # a caller waits for a leave
+                await delay(node.ctx, wait_s)
+            else:
+                await act(waiting.popleft())
+                await delay(node.ctx, 0.0)  # lets other work take its turn
 
 
 def _claims(reply: m.Reply, item: m.Item) -> bool:
@@ -657,44 +659,3 @@ def _returns(reply: m.Reply, item: m.Item) -> bool:
     if theirs == item:
         return True
     return theirs.target == item.target and theirs.seq >= item.seq and theirs.is_valid()
-
-
-class _JobQueue:
-    """Runs jobs in order, `limit` at a time; each is passed a callback for its end."""
-
-    def __init__(
-        self, node: Kademlia, limit: int, on_idle: Callable[[], object] = lambda: None
-    ) -> None:
-        self._node = node
-        self._limit = limit
-        self._on_idle = on_idle
-        self._waiting: deque[Callable[[Callable[[], None]], None]] = deque()
-        self._running = 0
-
-    def add(self, job: Callable[[Callable[[], None]], None]) -> None:
-        """Start a job, now or when another has ended."""
-        self._waiting.append(job)
-        if self._running < self._limit:
-            self._running += 1
-            self._run_next()
-
-    def clear(self) -> None:
-        """Discard the jobs that have not started."""
-        self._waiting.clear()
-
-    def _run_next(self) -> None:
-        if self._waiting:
-            wait_s = self._node.peers.pacer.wait_s()
-            if wait_s > 1e-3 and not self._node.has_left:  # a caller waits for a leave
-                self._node.ctx.after(wait_s, self._run_next)
-            else:
-                self._waiting.popleft()(self._on_end)
-            return
-        self._running -= 1
-        if not self._running:
-            self._on_idle()
-
-    def _on_end(self) -> None:
-        self._node.ctx.after(
-            0.0, self._run_next
-        )  # not a call, which could recurse deeply

@@ -266,6 +266,19 @@ class Walk:
             on_end(0)
 
 
+def start_walk(
+    node: Kademlia,
+    target: int,
+    query: Callable[[bytes], Query],
+    take: Callable[[Reply], bool] | None = None,
+    alpha: int | None = None,
+) -> Operation[Walk]:
+    """Start a `Walk`, for a sequence to await."""
+    ended: Operation[Walk] = Operation("walk", target)
+    Walk(node, target, query, ended.finish, take, alpha).start()
+    return ended
+
+
 class NotStored(PeerUnreachable):
     """No node accepted a put or an announcement."""
 

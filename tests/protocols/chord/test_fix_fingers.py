@@ -18,7 +18,7 @@ def one(recorders):
 
 def fix(one):
     ended = []
-    one.position.fixer.fix_next(lambda: ended.append(True))
+    one.node.spawn(one.position.fixer.fix_next()).then(lambda _: ended.append(True))
     return ended
 
 

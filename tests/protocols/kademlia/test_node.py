@@ -180,7 +180,7 @@ def test_a_full_bucket_is_refreshed_when_idle_and_not_again_soon_after(one):
     walks = []
 
     for _ in range(2):
-        one.node.maintenance.refresh(lambda: None, near=False)
+        one.node.spawn(one.node.maintenance.refresh_buckets(near=False))
         walks.append(any(q.target in far for _, q in one.ctx.take_all(m.FindNode)))
     one.ctx.take_all()
 
