@@ -85,9 +85,7 @@ def check_contract(
             found = _before(cell)
             if all(found.values()):
                 DISTURBANCES[disturbance](cell)
-                found = _after(cell, excuses)
-                if disturbance == "long-links" and contract.write is not None:
-                    found["time"] = cell.judge_time()
+                found = _after(cell, disturbance, excuses)
         except P2PError as error:
             found = {"error": Verdict("the run completes", 0, 1, str(error))}
         if not (running := no_crash(cluster)):
@@ -122,7 +120,7 @@ def _before(cell: Cell) -> dict[str, Verdict]:
     }
 
 
-def _after(cell: Cell, excused: Container[str]) -> dict[str, Verdict]:
+def _after(cell: Cell, disturbance: str, excused: Container[str]) -> dict[str, Verdict]:
     """Check what the overlay delivers after the disturbance, and then what it costs."""
     contract = cell.contract
     found = cell.judge_within(contract.within_s, excused)
@@ -130,6 +128,8 @@ def _after(cell: Cell, excused: Container[str]) -> dict[str, Verdict]:
         found["copies"] = cell.judge_copies()
     if contract.max_idle_ratio is not None and cell.cluster.run.is_virtual:
         found["idle"] = cell.judge_idle_traffic(contract.max_idle_ratio)
+    if disturbance == "long-links" and contract.write is not None:
+        found["time"] = cell.judge_time()
     return found
 
 
