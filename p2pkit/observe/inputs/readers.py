@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
-from xml.etree.ElementTree import ParseError, fromstring, tostring
+from xml.etree.ElementTree import ParseError, fromstring
 
 import networkx as nx
 
@@ -281,14 +281,22 @@ def _edges_in_file(
 
 
 def _parse_gexf(data: bytes) -> Any:
-    # Writers spell the namespace in many ways, and networkx knows one for each version.
-    root = fromstring(data)
-    declared = root.tag.removesuffix("gexf")
-    for element in root.iter():
-        name = element.tag.rpartition("}")[2]
-        if element.tag == declared + name:
-            element.tag = "{http://www.gexf.net/1.2draft}" + name
-    return nx.read_gexf(io.BytesIO(tostring(root)))
+    # networkx rejects many namespaces, attribute types, times and colors, and a mix of
+    # directed and undirected edges. None of these matters to a topology.
+    content = fromstring(data).find("{*}graph")
+    if content is None:
+        raise FormatError("it has no <graph> element: export the graph again")
+    declared = content.iterfind("{*}attributes[@class='node']/{*}attribute")
+    titles = {one.get("id"): one.get("title") for one in declared}
+    graph = Graph()
+    for node in content.iterfind(".//{*}node"):
+        values = node.iterfind("{*}attvalues/{*}attvalue")
+        named = {titles.get(one.get("for")): one.get("value") for one in values}
+        label = node.get("label", "")
+        graph.add_node(node.attrib["id"], name=named.get("name", ""), label=label)
+    for edge in content.iterfind(".//{*}edge"):
+        graph.add_edge(edge.attrib["source"], edge.attrib["target"])
+    return graph
 
 
 def _parse_gml(text: str) -> Any:

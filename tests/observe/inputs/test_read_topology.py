@@ -277,3 +277,37 @@ def test_gexf_is_read_under_any_namespace(namespace, tmp_path):
     )
 
     assert list(read_topology(path).edges) == [("ann", "bob")]
+
+
+@pytest.mark.parametrize(
+    ("graph", "node", "edge"),
+    [
+        ("", '<attvalues><attvalue for="0" value="[1, 2]"/></attvalues>', ""),
+        ("", '<viz:color hex="#ff0000"/>', ""),
+        ('mode="dynamic"', '<spells><spell timestamp="1.0"/></spells>', ""),
+        ('mode="dynamic" timeformat="dateTime"', "", 'start="2020-01-01T00:00:00"'),
+        ('defaultedgetype="directed"', "", 'type="undirected"'),
+    ],
+    ids=["list", "color", "timestamp", "date", "mixed"],
+)
+def test_gexf_is_read_whatever_else_it_describes(graph, node, edge, tmp_path):
+    path = tmp_path / "overlay.gexf"
+    path.write_text(
+        '<gexf xmlns="http://gexf.net/1.3"'
+        f' xmlns:viz="http://www.gexf.net/1.2draft/viz"><graph {graph}>'
+        '<attributes class="node"><attribute id="0" title="ports" type="listinteger"/>'
+        f'</attributes><nodes><node id="0" label="ann">{node}</node>'
+        '<node id="1" label="bob"/><node id="2" label="cid"/></nodes><edges>'
+        f'<edge source="0" target="1" {edge}/><edge source="1" target="2"/>'
+        "</edges></graph></gexf>"
+    )
+
+    assert list(read_topology(path).edges) == [("ann", "bob"), ("bob", "cid")]
+
+
+def test_gexf_nodes_are_named_by_their_name_attribute(tmp_path):
+    graph = nx.path_graph(2)
+    nx.set_node_attributes(graph, {0: "ann", 1: "bob"}, "name")
+    nx.write_gexf(graph, tmp_path / "overlay.gexf")
+
+    assert list(read_topology(tmp_path / "overlay.gexf").edges) == [("ann", "bob")]
