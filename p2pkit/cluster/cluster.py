@@ -375,6 +375,7 @@ class Cluster:
             reason = "a cluster with a topology does not grow: make one with more nodes"
             if not self._options.is_given:
                 reason += f" ({self.protocol_class.__name__} has a topology by default)"
+                reason += ", set topology = None in the class so that nodes join"
                 reason += ", or give a gossip protocol peer_sampling=True"
             raise ClusterError(reason)
         if require_int("nodes", nodes) < 0:

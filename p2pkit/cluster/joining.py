@@ -287,11 +287,17 @@ def _repair(run: ClusterRun, records: Sequence[NodeRecord], timeout_s: float) ->
 def _contacts_advice(kind: type[Any]) -> str:
     """Return advice for a class that joins in its own way but reports its contacts."""
     reports_contacts = kind.neighbors is Protocol.neighbors and not observer_of(kind)
-    if kind.bootstrap is Protocol.bootstrap or not reports_contacts:
+    name = kind.__name__
+    duties = []
+    if kind.bootstrap is not Protocol.bootstrap:
+        duties.append(f"{name}.bootstrap must call super().bootstrap(contacts)")
+    if hasattr(kind, "start_converged"):
+        duties.append(f"{name}.start_converged must set node.contacts")
+    if not (duties and reports_contacts):
         return ""
     return (
-        f". The neighbors of a node are its contacts, so {kind.__name__}.bootstrap "
-        "must call super().bootstrap(contacts), unless you also override neighbors"
+        f". The neighbors of a node are its contacts, so {' and '.join(duties)}, "
+        "unless you also override neighbors"
     )
 
 

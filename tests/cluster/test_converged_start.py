@@ -132,6 +132,29 @@ def test_a_users_hook_gets_the_nodes_in_order_of_id():
         assert not hasattr(cluster[0], "start_converged")
 
 
+def test_wait_ready_explains_a_hook_that_sets_no_contacts():
+    class Hidden(Circle):
+        @staticmethod
+        def start_converged(nodes):
+            for index, node in enumerate(nodes):
+                node.predecessor = nodes[index - 1].ctx.me
+
+    advice = r"Hidden\.start_converged must set node\.contacts"
+    with converged(Hidden, 3) as cluster, pytest.raises(ClusterError, match=advice):
+        cluster.wait_ready(1)
+
+
+def test_a_class_with_the_default_topology_is_told_how_to_grow():
+    class Fixed(Circle):
+        topology = Protocol.topology
+
+    advice = "set topology = None in the class"
+    with converged(Fixed, 3) as cluster, pytest.raises(ClusterError, match=advice):
+        cluster.add()
+    with converged(Circle, 3) as cluster:
+        assert len(cluster.add()[0].neighbors()) > 0
+
+
 def test_a_hook_that_is_not_static_is_reported():
     class Mistaken(Circle):
         def start_converged(self, nodes):
