@@ -118,6 +118,7 @@ def crash_interrupted(simulation: Simulation, error: BaseException) -> None:
     deferral = _Deferral.current
     if deferral is None or error is not deferral.forced:
         return
+    simulation._cut_short_s = min(simulation._cut_short_s, simulation.now())
     cause = KeyboardInterrupt("interrupted twice").with_traceback(error.__traceback__)
     for node in _nodes_in_traceback(simulation, error):
         if node.state is not NodeState.DEAD:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from heapq import heapify, heappop, heappush
+from math import inf
 from typing import Any, TypeVar
 from zlib import crc32
 
@@ -118,6 +119,7 @@ class Simulation:
         self._past_kinds: set[str] = set()
         self.is_running = False
         self._storms = StormGuard()
+        self._cut_short_s = inf  # when a second Ctrl-C first ended a node's code
 
     def add(
         self,

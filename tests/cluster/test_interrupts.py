@@ -14,7 +14,7 @@ import pytest
 from p2pkit import Cluster, textbook
 from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import Message, MsgpackCodec, Protocol
-from p2pkit.core.errors import CrashWarning
+from p2pkit.core.errors import ClusterError, CrashWarning
 from p2pkit.protocols import describe
 from p2pkit.protocols.registry import BUILT_IN, PROTOCOLS
 from p2pkit.sim import Simulation
@@ -155,6 +155,34 @@ def test_a_second_interrupt_crashes_the_node_that_it_hits_and_names_it(cluster, 
     assert [one.progress() for one in cluster.alive] == [(0, 3), (0, 3)]
     cluster.restart(1)
     assert len(cluster.alive) == 3
+
+
+@pytest.mark.parametrize(
+    ("place", "presses"), [("in_task", 1), *((place, 2) for place in PLACES)]
+)
+@pytest.mark.filterwarnings("ignore::p2pkit.core.errors.CrashWarning")
+def test_a_rewind_does_not_run_again_what_an_interrupt_ended(cluster, place, presses):
+    cluster.advance(2)
+    with pytest.raises(KeyboardInterrupt):
+        press_in(cluster, place, presses)
+    cluster.advance(10)
+
+    with pytest.raises(ClusterError, match=r"at 2\.\d+ s an interrupt ended a call"):
+        cluster.rewind(11)
+    cluster.rewind(1.5)
+
+    assert [one.progress() for one in cluster] == [(0, 1)] * 3
+
+
+def test_a_rewind_passes_an_interrupted_advance(cluster):
+    with interrupted_at(60):
+        cluster.advance(1e6)
+    end_s = int(cluster.now()) + 5
+    cluster.advance(10)
+
+    cluster.rewind(end_s + 0.5)
+
+    assert cluster[0].progress() == (0, end_s)
 
 
 @pytest.mark.parametrize(

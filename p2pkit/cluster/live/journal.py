@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar, cast
 from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.error_reports import fold_traceback
-from p2pkit.sim import _interrupts
+from p2pkit.sim import Simulation, _interrupts
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -287,7 +287,23 @@ def why_not_repeatable(cluster: _Replayable, until_s: float) -> str:
             f"at {unrecorded_s:.3f} s the run was changed through cluster.run, which "
             "the journal does not record"
         )
+    interrupted_s = _interrupted_s(cluster)
+    if interrupted_s <= until_s:
+        return (
+            f"at {interrupted_s:.3f} s an interrupt ended a call, which a replay "
+            "would run to its end; only the time before that can be repeated"
+        )
     return ""
+
+
+def _interrupted_s(cluster: _Replayable) -> float:
+    """Return when Ctrl-C first cut short a recorded call or a node's code."""
+    if not cluster.run.is_virtual:
+        return math.inf
+    entries = cluster.journal.entries
+    times_s = [one.after.at_s for one in entries if one.error is KeyboardInterrupt]
+    simulation: Simulation = cast("Any", cluster.run.carrier).simulation
+    return min([simulation._cut_short_s, *times_s])
 
 
 def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> None:
@@ -367,7 +383,7 @@ def _require_same(twin: _Replayable, wanted: State) -> None:
     if fingerprint_of(twin.run) != wanted:
         reason = (
             "cannot rewind: a replay from the seed differs from this run at "
-            f"{wanted.at_s:.3f} s. A call was interrupted, or the protocol uses "
+            f"{wanted.at_s:.3f} s. The protocol may use "
             "randomness or state outside its Context. The cluster is unchanged; "
             "choose an earlier time"
         )
