@@ -26,7 +26,7 @@ from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import OnRecord, seeded
 from p2pkit.faults import Plan
 from p2pkit.net import streams
-from p2pkit.net._clocks import wall_offset_s
+from p2pkit.net._clocks import Epoch, wall_offset_s
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
 from p2pkit.net.node import (
     NetContext,
@@ -127,6 +127,7 @@ class Network:
         self._began_s = time.perf_counter() if _began_s is None else _began_s
         if epoch_s is not None:
             self._began_s = epoch_s - wall_offset_s(time.perf_counter)
+        self._epoch = Epoch(self.now)
         self.loop = asyncio.get_running_loop()
         selector = getattr(self.loop, "_selector", None)  # uvloop has none
         self._uses_select = isinstance(selector, selectors.SelectSelector)

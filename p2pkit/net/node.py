@@ -127,7 +127,7 @@ class NetContext:
     @property
     def epoch_s(self) -> float:
         """The Unix time at which the run began."""
-        return time.time() - self._network.now()
+        return self._network._epoch.read_s()
 
     def now(self) -> float:
         """Return the seconds since the run began, according to the node's clock."""

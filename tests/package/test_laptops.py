@@ -109,6 +109,22 @@ with Cluster(Telling, 2, processes=2) as cluster:
     assert cluster.now() < cluster[1].time_s() < cluster.now()
 """
 
+LAST_WRITER = """
+from p2pkit import Cluster
+from p2pkit.protocols import AntiEntropy
+
+keys = [b"%d" % number for number in range(40)]
+with Cluster(AntiEntropy, 2, processes=2, addresses="shared") as cluster:
+    cluster.wait_ready()
+    for number, key in enumerate(keys):
+        cluster[number % 2].put(key, b"old")
+        cluster[1 - number % 2].put(key, b"new")
+    one, other = cluster
+    cluster.wait_until(lambda _: all(one.get(key) == other.get(key) for key in keys))
+    lost = [key for key in keys if cluster[0].get(key) != (b"new",)]
+    assert not lost, f"{len(lost)} of {len(keys)} later writes have lost"
+"""
+
 
 def run_script(code, rules, folder):
     variables = {"EMULATED_RULES": rules if sys.platform == "linux" else ""}
@@ -156,6 +172,11 @@ def test_captures_keep_the_time_of_the_run_across_sleep(tmp_path):
 @pytest.mark.slow
 def test_a_host_that_starts_after_sleep_has_the_time_of_the_run(tmp_path):
     run_script(NEW_HOST_AFTER_SLEEP, "sleep", tmp_path)
+
+
+@pytest.mark.slow
+def test_the_later_write_wins_within_one_tick_of_the_wall_clock(tmp_path):
+    run_script(LAST_WRITER, "coarse_clocks", tmp_path)
 
 
 def test_a_kernel_behind_a_launcher_counts_as_running():
