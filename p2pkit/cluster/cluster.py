@@ -259,7 +259,7 @@ class Cluster:
         )
         task = make_task(protocol_class, seed, config, settings, faults, link, options)
         task = task._replace(network_model=network_model, peer_sampling=sampling)
-        if converged_start.is_requested(given, options.nodes):
+        if converged_start.is_requested(given, options.nodes, task.config):
             options = replace(options, converged=True)
         _warn_of_hidden_methods(protocol_class)
         wrap_async_methods(protocol_class)

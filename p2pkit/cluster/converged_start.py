@@ -27,11 +27,13 @@ def hook_of(protocol_class: type[Any]) -> Callable[[Sequence[Any]], None] | None
     return own or getattr(observer_of(protocol_class), "start_converged", None)
 
 
-def is_requested(given: dict[str, Any], nodes: int) -> bool:
+def is_requested(given: dict[str, Any], nodes: int, config: Any) -> bool:
     """Validate ``converged`` among a cluster's arguments, or suggest it."""
     value = given["converged"]
     is_valid = value in (None, True, False)
     validate(is_valid, "converged is True or False", value, ClusterError)
+    if value is None and _asks_for_quick_join(given["protocol_class"], config):
+        return not _obstacle(given)
     if value is None and nodes >= MIN_NODES_FOR_ADVICE and not _obstacle(given):
         logging.getLogger("p2pkit").warning(
             "simulating the joins of %d nodes is slow: pass converged=True to compute "
@@ -42,6 +44,13 @@ def is_requested(given: dict[str, Any], nodes: int) -> bool:
         reason = f"cannot start converged: {obstacle}; or leave out converged="
         raise ClusterError(reason)
     return bool(value)
+
+
+def _asks_for_quick_join(kind: type[Any], config: Any) -> bool:
+    """Return whether the setting that this start replaces is on, for our own join."""
+    if getattr(config, "quick_join", False) is not True:
+        return False
+    return bool(kind.bootstrap.__module__.startswith("p2pkit.protocols."))
 
 
 def _obstacle(given: dict[str, Any]) -> str:

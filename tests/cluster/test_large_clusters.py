@@ -40,6 +40,7 @@ def test_members_are_the_live_joined_nodes_under_any_fault() -> None:
     assert len(sizes) > 2
 
 
-def test_quick_join_is_still_accepted() -> None:
+def test_quick_join_selects_the_converged_start() -> None:
     with Cluster(Kademlia, 4, carrier="virtual", seed=1, quick_join=True) as dht:
+        assert not dht.counters.sent
         assert dht[3].get(dht[0].put(b"hello")) == b"hello"

@@ -109,7 +109,7 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
         Maximum ratio of response to query size for an unverified address; 0 means no
         limit, as in BEP 5.
     quick_join : bool
-        Has no effect; ``Cluster(..., converged=True)`` replaces it.
+        An older way to write ``Cluster(..., converged=True)``, where that is possible.
     """
 
     k: Annotated[int, Meta(ge=1, le=100)] = 8
