@@ -179,7 +179,7 @@ class Rpc:
         def on_late_answer(ended: Operation[Any]) -> None:
             if ended.error is None:
                 on_answer(ended.result)
-            else:
+            elif not isinstance(ended.error, Canceled):  # that times out, as for a peer
                 call.fail(ended.error)
 
         try:

@@ -48,7 +48,7 @@ class Gathering:
 
     def _cancel_calls(self, _: object) -> None:
         self._left = -1  # their ends do not end the whole
-        _cancel_all(self._calls)
+        _cancel_all(self._whole.tasks, self._calls)
 
     def _on_end(self, call: Operation[Any]) -> None:
         self._left -= 1
@@ -77,6 +77,7 @@ class Quorum:
         self._size = size
         self._spare = len(calls) - size
         self._results: list[Any] = []
+        self._is_canceled = False
         whole.on_cancel = self._cancel_calls
         if not size:
             whole.finish([])
@@ -88,7 +89,7 @@ class Quorum:
             _pass_on(call, self._whole)
             return
         outcome = _outcome_of(call)
-        if self._whole.done:
+        if self._whole.done or self._is_canceled:
             return
         if call.error is None:
             self._results.append(outcome)
@@ -100,14 +101,19 @@ class Quorum:
                 self._whole.throw(call.error)
 
     def _cancel_calls(self, _: object) -> None:
-        self._spare = len(self._calls)  # their ends do not end the whole
-        _cancel_all(self._calls)
+        self._is_canceled = True  # their ends do not end the whole
+        _cancel_all(self._whole.tasks, self._calls)
 
 
-def _cancel_all(calls: list[Operation[Any]]) -> None:
-    for call in calls:
-        if isinstance(call, AsyncCall):
-            call.cancel()
+def _cancel_all(tasks: Tasks, calls: list[Operation[Any]]) -> None:
+    """Cancel all calls before any continues, or one would pass a lock to the next."""
+
+    def cancel() -> None:
+        for call in calls:
+            if isinstance(call, AsyncCall):
+                call.cancel()
+
+    tasks.outside(cancel)
 
 
 def _is_unexpected(error: object) -> bool:

@@ -180,6 +180,19 @@ async def timeout_of_a_gather(api, _, note):
     await api.sleep(1)
 
 
+async def timeout_of_calls_that_queue_for_a_lock(api, make_lock, note):
+    lock = make_lock()
+
+    async def hold(name):
+        async with lock:
+            note(name)
+            await api.sleep(2)
+
+    with suppress(TimeoutError):
+        await api.wait_for(api.gather(*[hold(name) for name in "abc"]), 1)
+    note(lock.locked())
+
+
 async def gather_exceptions(api, _, note):
     errors = ValueError("a"), KeyError("b"), None
     calls = [work(api, note, 3 - at, error) for at, error in enumerate(errors)]
@@ -231,6 +244,7 @@ async def await_a_failure_later(api, _, note):
         nested_timeouts,
         retry_with_wait_for,
         timeout_of_a_gather,
+        timeout_of_calls_that_queue_for_a_lock,
         gather_exceptions,
         race_and_cancel_the_loser,
         set_of_tasks,
@@ -267,6 +281,33 @@ def test_a_timeout_cancels_the_calls_of_a_quorum():
         return [one.cancelled() for one in calls]
 
     assert result_of(run) == ([False, True, True], 3)
+
+
+def test_a_quorum_times_out_even_if_its_calls_return_when_canceled():
+    async def stubborn(self):
+        with suppress(CancelledError):
+            await self.sleep(9)
+
+    async def run(self):
+        await self.wait_for(self.quorum([stubborn(self) for _ in range(3)], 2), 1)
+
+    with pytest.raises(RequestTimeout, match="within 1 s"):
+        result_of(run)
+
+
+def test_a_canceled_answer_times_out_also_for_the_node_that_asks_itself():
+    class Slow(Base):
+        def receive(self, sender, message):
+            self._answer = self._tick_forever()
+            return self._answer
+
+        async def run(self):
+            call = self.ask(self.ctx.me.address, Get())
+            self._answer.cancel()
+            await call
+
+    with started(Slow) as cluster, pytest.raises(RequestTimeout, match="within 2 s"):
+        cluster[0].run()
 
 
 def test_a_quorum_larger_than_its_calls_is_refused():
