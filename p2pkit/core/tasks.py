@@ -211,6 +211,8 @@ class AsyncTask(AsyncCall[T]):
         outer = tasks.current
         tasks.current = self
         loop = _hide_running_loop() if outer is None else None
+        if loop is not None:
+            tasks.hidden_loop = loop
         try:
             if self._must_cancel:
                 self._must_cancel = False
@@ -219,7 +221,7 @@ class AsyncTask(AsyncCall[T]):
         finally:
             tasks.current = outer
             if loop is not None:
-                sys.modules["asyncio"]._set_running_loop(loop)
+                tasks.show_loop()
 
     def _suspend(self, awaited: object) -> None:
         if self.tasks.is_closed:  # the node was killed during this step
@@ -276,6 +278,7 @@ class Tasks:
         self.running: dict[AsyncTask[Any], None] = {}
         self.unread: dict[AsyncCall[Any], None] = {}  # failed calls
         self.is_closed = False
+        self.hidden_loop: object = None  # asyncio's, while the code of a task runs
         self._ready: deque[AsyncTask[Any]] = deque()
         self._is_resuming = False
         self._public_calls = 0
@@ -364,13 +367,23 @@ class Tasks:
         was_resuming = self._is_resuming
         self.current = None
         self._is_resuming = True
+        was_hidden = self.hidden_loop is not None
+        if was_hidden:
+            self.show_loop()
         try:
             return handler(*args)
         finally:
+            if was_hidden:
+                self.hidden_loop = _hide_running_loop()
             self.current = task
             self._is_resuming = was_resuming
             if self._ready:
                 self._run_ready()
+
+    def show_loop(self) -> None:
+        """Make `hidden_loop` the running loop of asyncio again."""
+        sys.modules["asyncio"]._set_running_loop(self.hidden_loop)
+        self.hidden_loop = None
 
     def resume(self, task: AsyncTask[Any]) -> None:
         """Continue a task, but never in the middle of another task's code."""

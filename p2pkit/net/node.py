@@ -147,7 +147,13 @@ class NetContext:
         return timer
 
     def emit(self, event: Event) -> None:
-        self._node.emit(event)
+        # An ``async`` method hides the running loop, which `on_record` may need.
+        running = asyncio._get_running_loop()
+        asyncio._set_running_loop(self._network.loop)
+        try:
+            self._node.emit(event)
+        finally:
+            asyncio._set_running_loop(running)
 
     def bind(self, listen: Address, hear: Callable[[Address, bytes], None]) -> Socket:
         return self._node.bind(listen, hear)

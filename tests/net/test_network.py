@@ -9,10 +9,11 @@ import time
 
 import pytest
 
-from p2pkit.core import NoSocketLeft, TransportError
+from p2pkit.core import Joined, NoSocketLeft, TransportError
 from p2pkit.faults import Constant, Link
 from p2pkit.net import Network
 from p2pkit.net.network import TrafficFilter
+from p2pkit.protocols.kademlia import Kademlia
 from tests.support.contract_protocols import Speaker, Talker
 
 pytestmark = pytest.mark.sockets
@@ -43,6 +44,25 @@ def pair(network, kind):
         network.add("n00", kind, ("127.0.0.1", 0)),
         network.add("n01", kind, ("127.0.0.2", 0)),
     )
+
+
+def test_callbacks_may_use_asyncio_although_a_protocol_has_async_methods(runner):
+    loops = []
+
+    def on_record(record):
+        if isinstance(record.event, Joined):
+            loops.append(asyncio.get_running_loop())
+
+    async def main():
+        async with Network(seed=7, on_record=on_record) as network:
+            first, second = pair(network, Kademlia)
+            joined = second.protocol.bootstrap([first.me.address])
+            joined.then(lambda _: loops.append(asyncio.get_running_loop()))
+            await network.run(joined, 5)
+
+    runner.run(main())
+
+    assert loops == [runner.get_loop()] * 2
 
 
 def test_datagrams_work_on_every_event_loop(runner):
