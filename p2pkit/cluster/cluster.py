@@ -148,8 +148,9 @@ class Cluster:
         One address in 127.0.0.0/8 per node (Linux only, and the default there), or
         ports of 127.0.0.1.
     port : int, optional
-        The port of every node; with shared addresses, of the first node. Without it, a
-        virtual DHT whose ids are hashes of addresses gets its addresses from the seed.
+        The port of every node; with shared addresses, of the first node. Without it,
+        the seed chooses the addresses of a virtual DHT whose ids are their hashes, if
+        it has a converged start.
     config : Settings, optional
         The protocol's settings.
     link : Link, optional
@@ -898,12 +899,20 @@ class Cluster:
             return
         for disk in disks:
             node = run.by_name.get(disk.node)
-            if node is None or (in_place and node.address != disk.address):
-                where = f" at {format_address(disk.address)}" if in_place else ""
+            if node is None:
                 reason = (
-                    f"{folder} has the disk of {disk.node}{where}, which is "
+                    f"{folder} has the disk of {disk.node}, which is "
                     "not a node of this cluster: restore it into a cluster "
                     "like the one that was saved"
+                )
+                raise ClusterError(reason)
+            if in_place and node.address != disk.address:
+                reason = (
+                    f"{folder} has the disk of {disk.node} at "
+                    f"{format_address(disk.address)}, but here that node is at "
+                    f"{format_address(node.address)}: start this cluster with "
+                    f"port={disk.address[1]}, or with the seed and addresses= of the "
+                    "one that was saved"
                 )
                 raise ClusterError(reason)
         if run.is_virtual:  # runs share a start date, so the disks may be dated later
