@@ -84,6 +84,7 @@ class AsyncCall(Operation[T]):
         """Stop waiting, as in asyncio; return False if the call has ended already."""
         if self.done:
             return False
+        self.tasks.hold()
         if self.on_cancel is not None:
             self.on_cancel(self)
         self._end_canceled()
@@ -167,6 +168,7 @@ class AsyncTask(AsyncCall[T]):
         """Raise ``CancelledError`` where the task waits, as asyncio does."""
         if self.done:
             return False
+        self.tasks.hold()
         self.cancel_requests += 1
         awaited = self._awaited
         if isinstance(awaited, AsyncCall) and awaited.cancel():
@@ -379,6 +381,20 @@ class Tasks:
             self._is_resuming = was_resuming
             if self._ready:
                 self._run_ready()
+
+    def hold(self) -> None:
+        """Continue no task until the current handler has returned.
+
+        A handler may cancel several calls, and the first must not pass a lock to the
+        second in between.
+        """
+        if self.current is None and not self._is_resuming:
+            self._is_resuming = True
+            self.protocol.ctx.after(0.0, self._end_hold)
+
+    def _end_hold(self) -> None:
+        self._is_resuming = False
+        self._run_ready()
 
     def show_loop(self) -> None:
         """Make `hidden_loop` the running loop of asyncio again."""

@@ -163,7 +163,7 @@ class Timeout:
 
     def _expire(self) -> None:
         self._has_expired = True
-        self._task.cancel()
+        self._tasks.outside(self._task.cancel)  # it continues without another timer
 
     async def __aexit__(
         self,

@@ -351,6 +351,27 @@ def test_a_handler_cancels_a_loop_and_a_public_call():
         assert not cluster.trace.of(Finished)[-1].event.ok
 
 
+def test_calls_that_a_handler_cancels_do_not_get_the_lock():
+    class Locking(Base):
+        async def _hold(self, lock, number):
+            async with lock:
+                self.holders.append(number)
+                await self.sleep(2)
+
+        def run(self):
+            self.holders = []
+            lock = Lock()
+            calls = [self._hold(lock, number) for number in range(4)]
+            for call in calls[:3]:
+                call.cancel()
+
+    with started(Locking) as cluster:
+        cluster[0].run()
+        cluster.advance(10)
+
+        assert cluster[0].inspect() == {"holders": [0, 3]}
+
+
 def test_a_node_dies_while_tasks_hold_and_await_a_lock_under_a_timeout():
     async def run(self):
         lock = Lock()
