@@ -118,11 +118,8 @@ class VirtualCarrier:
         with _interrupts.deferred(self.simulation), self.lock:
             if command in MUTATING_COMMANDS:
                 self._mark_changed()
-            try:
+            with _interrupts.NodeCode(self.simulation):
                 operation = self._population.do(command, *args)
-            except BaseException as error:
-                _interrupts.crash_interrupted(self.simulation, error)
-                raise
             if command in ("watch", "flush"):
                 self._publish(rest=True)
         return OperationFuture(operation, self.lock)

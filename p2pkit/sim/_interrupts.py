@@ -4,6 +4,7 @@ Python raises `KeyboardInterrupt` at whatever line is running. Inside a node, th
 lose a message or end a background task, and the node would still count as alive. So the
 first SIGINT only stops the scheduler, and its handler runs once the event has ended. A
 second one is handled at once, to end an endless loop, and crashes the node that it hit.
+It also reaches a loop in a thread that the main thread waits for, such as a view's.
 """
 
 from __future__ import annotations
@@ -14,12 +15,13 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from inspect import currentframe
 from signal import SIGINT
-from threading import get_ident, main_thread
+from threading import RLock, get_ident, main_thread
 from traceback import walk_tb
 from types import FrameType
 from typing import TYPE_CHECKING, ClassVar
 
-from p2pkit.core import Crashed, Node, NodeState
+from p2pkit.core import ClusterError, Crashed, Node, NodeState
+from p2pkit.core._waits import SIGNAL_CHECK_S
 
 if TYPE_CHECKING:
     from p2pkit.sim.simulation import Simulation
@@ -27,6 +29,32 @@ if TYPE_CHECKING:
 Handler = Callable[[int, FrameType | None], object]
 
 _NO_DEFERRAL = nullcontext()
+
+
+class _Forwarded(KeyboardInterrupt):
+    """A second Ctrl-C, in a thread other than the main one."""
+
+
+class NodeCode:
+    """A block that runs the code of nodes, and crashes those that Ctrl-C cuts short."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self.thread = get_ident()
+
+    def __enter__(self) -> None:
+        if self._simulation._node_code is None:
+            self._simulation._node_code = self
+
+    def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
+        is_outermost = self._simulation._node_code is self
+        if is_outermost:
+            self._simulation._node_code = None
+        if error is not None:
+            _crash_interrupted(self._simulation, error)
+        if is_outermost and isinstance(error, _Forwarded):  # threads expect no Ctrl-C
+            reason = "\n".join(getattr(error, "__notes__", ["interrupted twice"]))
+            raise ClusterError(reason) from error
 
 
 class _Deferral:
@@ -38,6 +66,7 @@ class _Deferral:
     is_pending = False
     has_ended = False  # a debugger may keep this handler, and install it again later
     forced: BaseException | None = None  # what the handler raised at a second SIGINT
+    _awaited: NodeCode | None = None  # what was running at the first SIGINT
 
     def __init__(self, simulation: Simulation, handler: Handler) -> None:
         self.simulation = simulation
@@ -62,18 +91,40 @@ class _Deferral:
     def __call__(self, number: int, frame: FrameType | None) -> None:
         if not (self.is_pending or self.has_ended):
             self.is_pending = True
+            self._awaited = self.simulation._node_code
             self.simulation.scheduler.stop()
             return
         try:
             self._handler(number, frame)
         except BaseException as error:
             self.forced = error
+            if (thread := self.stuck_thread()) is not None:
+                self._awaited = None
+                _interrupt_thread(thread)
+                error.add_note(
+                    "The second interrupt also stopped a node in another thread; "
+                    "the cluster's next call names it."
+                )
             raise
+
+    def stuck_thread(self) -> int | None:
+        """Return the other thread, if it is still in the event of the first SIGINT."""
+        code = self._awaited
+        if code and code is self.simulation._node_code and code.thread != get_ident():
+            return code.thread
+        return None
 
     def deliver(self) -> None:
         """Call the handler for the SIGINT that was deferred."""
         self.is_pending = False
         self._handler(SIGINT, currentframe())
+
+
+def _interrupt_thread(thread: int) -> None:
+    import ctypes
+
+    error = ctypes.py_object(_Forwarded)
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), error)
 
 
 def _is_main_thread() -> bool:
@@ -88,6 +139,20 @@ def deferred(simulation: Simulation) -> AbstractContextManager[None]:
     if not callable(handler):  # SIGINT is ignored, or ends the process
         return _NO_DEFERRAL
     return _Deferral(simulation, handler)
+
+
+@contextmanager
+def deferred_with(lock: RLock, simulation: Simulation) -> Iterator[None]:
+    """Defer Ctrl-C and hold `lock`; the wait for it ends between its owner's events."""
+    with deferred(simulation):
+        while not lock.acquire(timeout=SIGNAL_CHECK_S):
+            deferral = _Deferral.current
+            if deferral and deferral.is_pending and deferral.stuck_thread() is None:
+                checkpoint(simulation)
+        try:
+            yield
+        finally:
+            lock.release()
 
 
 @contextmanager
@@ -113,10 +178,11 @@ def checkpoint(simulation: Simulation) -> None:
         deferral.deliver()
 
 
-def crash_interrupted(simulation: Simulation, error: BaseException) -> None:
+def _crash_interrupted(simulation: Simulation, error: BaseException) -> None:
     """If `error` is a second Ctrl-C, crash the nodes whose code it has cut short."""
     deferral = _Deferral.current
-    if deferral is None or error is not deferral.forced:
+    is_forced = deferral is not None and error is deferral.forced
+    if not (is_forced or isinstance(error, _Forwarded)):
         return
     simulation._cut_short_s = min(simulation._cut_short_s, simulation.now())
     cause = KeyboardInterrupt("interrupted twice").with_traceback(error.__traceback__)

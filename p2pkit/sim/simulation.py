@@ -120,6 +120,7 @@ class Simulation:
         self.is_running = False
         self._storms = StormGuard()
         self._cut_short_s = inf  # when a second Ctrl-C first ended a node's code
+        self._node_code: _interrupts.NodeCode | None = None  # while it runs
 
     def add(
         self,
@@ -263,10 +264,8 @@ class Simulation:
             _interrupts.checkpoint(self)
             self.is_running = True
             try:
-                events = scheduler.run(until_s, most)
-            except BaseException as error:
-                _interrupts.crash_interrupted(self, error)
-                raise
+                with _interrupts.NodeCode(self):
+                    events = scheduler.run(until_s, most)
             finally:
                 self.is_running = False
             if events or not scheduler.is_stopping:

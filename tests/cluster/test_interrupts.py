@@ -17,7 +17,8 @@ from p2pkit.core import Message, MsgpackCodec, Protocol
 from p2pkit.core.errors import ClusterError, CrashWarning
 from p2pkit.protocols import describe
 from p2pkit.protocols.registry import BUILT_IN, PROTOCOLS
-from p2pkit.sim import Simulation
+from p2pkit.sim import Simulation, _interrupts
+from p2pkit.view.controller import Clock
 
 KIT = {name: PROTOCOLS[name] for name in BUILT_IN} | {
     f"textbook {name}": getattr(textbook, name) for name in textbook.__all__
@@ -277,6 +278,96 @@ def test_an_interrupt_does_not_disturb_a_thread_that_advances_time(cluster):
 
     assert cluster.now() == 3.5
     assert cluster[1].progress() == (0, 3)
+
+
+class Spinner(Presser):
+    """Loops where `Presser` would press, until a test releases it."""
+
+    has_begun = threading.Event()
+    is_released = threading.Event()
+
+    def in_call(self, presses):
+        self.has_begun.set()
+        while not self.is_released.is_set():
+            pass
+        self.finished += 1
+
+
+@pytest.fixture
+def spinning():
+    Spinner.has_begun.clear()
+    Spinner.is_released.clear()
+    with Cluster(Spinner, 3, carrier="virtual") as cluster:
+        yield cluster
+        Spinner.is_released.set()
+
+
+def press_while_waiting(cluster, presses):
+    """Call the cluster while another thread is in a `Spinner`, and press stop."""
+
+    def profile(frame, event, argument):
+        is_waiting = frame.f_code is _interrupts.deferred_with.__wrapped__.__code__
+        if is_waiting and event == "c_call" and argument.__name__ == "acquire":
+            sys.setprofile(None)
+            for _ in range(presses):
+                press_stop()
+            Spinner.is_released.set()
+
+    assert Spinner.has_begun.wait(30)
+    sys.setprofile(profile)
+    try:
+        cluster.advance(0)
+    finally:
+        sys.setprofile(None)
+
+
+@pytest.mark.parametrize("place", ["in_timer", "in_handler", "in_task"])
+def test_a_second_interrupt_ends_a_loop_that_the_play_button_reached(spinning, place):
+    spinning.begin(1, place, 0)
+    clock = Clock(spinning, speed=20)
+    clock.run()
+
+    with pytest.raises(KeyboardInterrupt, match="a node in another thread"):
+        press_while_waiting(spinning, 2)
+    clock._thread.join(30)
+
+    assert "The second interrupt stopped n01 in in_call at line" in clock.error
+    with pytest.warns(CrashWarning, match="n01 crashed: .* interrupted twice"):
+        spinning.advance(3)
+    assert [one.name for one in spinning.alive] == ["n00", "n02"]
+    with pytest.raises(ClusterError, match="an interrupt ended a call"):
+        spinning.rewind(2)
+
+
+def test_a_second_interrupt_ends_a_loop_in_another_threads_call(spinning):
+    with ThreadPoolExecutor(1) as thread:
+        call = thread.submit(spinning.call, 1, "in_call", (0,))
+        with pytest.raises(KeyboardInterrupt):
+            press_while_waiting(spinning, 2)
+
+        with pytest.raises(ClusterError, match="stopped n01 in in_call"):
+            call.result(30)
+    with pytest.warns(CrashWarning, match="n01 crashed"):
+        spinning.advance(1)
+
+
+def test_one_interrupt_ends_the_wait_for_another_thread_and_harms_no_node(spinning):
+    spinning[1].in_timer(0)
+    has_stopped_waiting = threading.Event()
+
+    def advance_and_keep_the_lock():
+        with spinning.journal.lock:
+            spinning.advance(3)
+            return has_stopped_waiting.wait(30)
+
+    with ThreadPoolExecutor(1) as thread:
+        other = thread.submit(advance_and_keep_the_lock)
+        with pytest.raises(KeyboardInterrupt):
+            press_while_waiting(spinning, 1)
+        has_stopped_waiting.set()
+
+        assert other.result()
+    assert spinning[1].progress() == (1, 3)
 
 
 @pytest.mark.slow

@@ -122,8 +122,7 @@ class Journal:
             return call(first, *args, **kwargs)
         args = tuple(map(_materialize, args))
         kwargs = {name: _materialize(value) for name, value in kwargs.items()}
-        lock = self.lock if run.is_virtual else nullcontext()
-        with lock, _interrupts_deferred(run):
+        with self._undisturbed(run):
             before = fingerprint_of(run)
             result = None
             error = None
@@ -157,6 +156,12 @@ class Journal:
                     )
                     self._append(entry, run, result)
         return result
+
+    def _undisturbed(self, run: Any) -> AbstractContextManager[None]:
+        """Keep threads and Ctrl-C from separating a virtual change from its entry."""
+        if run.is_virtual:
+            return _interrupts.deferred_with(self.lock, run.carrier.simulation)
+        return nullcontext()
 
     def _append(self, entry: Entry, run: Any, result: Any) -> None:
         kind: Any = type(result)
@@ -213,13 +218,6 @@ def record_calls(function: F) -> F:
 def _is_handle(kind: type) -> bool:
     members = (one for base in kind.__mro__ for one in vars(base).values())
     return any(getattr(one, "is_recorded", None) is True for one in members)
-
-
-def _interrupts_deferred(run: Any) -> AbstractContextManager[None]:
-    """Keep Ctrl-C from separating a change of a virtual run from its bookkeeping."""
-    if run.is_virtual:
-        return _interrupts.deferred(run.carrier.simulation)
-    return nullcontext()
 
 
 def fingerprint_of(run: Any) -> State:
