@@ -1,9 +1,11 @@
 """The extra `student` resolves to binary wheels on the platforms of docs/install.md."""
 
+import re
 import tomllib
 
 import pytest
 from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
 from tests.package.environments import CONSTRAINTS
 from tests.repository import tree
@@ -19,6 +21,10 @@ PLATFORMS = {
 }
 
 
+def pinned_names(requirements):
+    return set(map(canonicalize_name, re.findall(r"^([\w.-]+)==", requirements, re.M)))
+
+
 @pytest.mark.installs
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("pins", [["-c", CONSTRAINTS], []], ids=["pinned", "newest"])
@@ -30,6 +36,8 @@ def test_student_resolves_to_binary_wheels(uv, platform, pins):
     resolved = uv("pip", "compile", *wanted, *target, MACOSX_DEPLOYMENT_TARGET="12.0")
 
     assert "\njupyterlab==" in resolved
+    if pins:
+        assert pinned_names(resolved) <= pinned_names(CONSTRAINTS.read_text("utf-8"))
 
 
 @pytest.mark.parametrize(
