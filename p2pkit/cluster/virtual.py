@@ -276,6 +276,9 @@ class OperationFuture(Future[Any]):
         self._operation = operation
         self._fair_lock = turns
 
+    def __repr__(self) -> str:
+        return f"<Future, {'finished' if self.done() else 'pending'}>"
+
     def done(self) -> bool:
         return self._operation.done
 

@@ -103,3 +103,11 @@ def test_gossipsub_scoring_tolerates_nodes_on_a_shared_host() -> None:
         cluster.advance(5)
 
         assert sum(isinstance(one.event, Delivered) for one in cluster.trace) == 30
+
+
+def test_the_future_of_a_call_can_be_printed() -> None:
+    with Cluster(Kademlia, 3, carrier="virtual", seed=7) as cluster:
+        future = cluster.wait_ready().begin(0, "lookup", 1)
+        assert repr(future) == "<Future, pending>"
+        cluster.advance(5)
+        assert repr(future) == "<Future, finished>"
