@@ -385,8 +385,8 @@ def test_waits_on_sockets_end_at_an_interrupt_that_wakes_no_thread():
         for wait in waits:
             deadline_s = time.monotonic() + 20
             # As ipykernel interrupts a cell on Windows.
-            threading.Timer(0.1, _thread.interrupt_main).start()
-            with pytest.raises(KeyboardInterrupt):
+            with pytest.raises(KeyboardInterrupt):  # noqa: PT012
+                threading.Timer(0.1, _thread.interrupt_main).start()
                 wait()
 
             assert time.monotonic() < deadline_s
