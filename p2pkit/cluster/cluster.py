@@ -28,7 +28,12 @@ from p2pkit.cluster.external import is_external
 from p2pkit.cluster.installed_rules import InstalledRules
 from p2pkit.cluster.joining import join, settle, start_converged, topology_mismatch
 from p2pkit.cluster.keywords import resolves_keywords
-from p2pkit.cluster.launch import make_run, require_server_options, shut_down
+from p2pkit.cluster.launch import (
+    has_seeded_addresses,
+    make_run,
+    require_server_options,
+    shut_down,
+)
 from p2pkit.cluster.live import in_flight, journal
 from p2pkit.cluster.live.frames import MARKS_HZ, Feed
 from p2pkit.cluster.live.journal import Journal, record_calls
@@ -73,7 +78,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.async_methods import wrap_async_methods
 from p2pkit.core.context import is_public_method, observer_of
-from p2pkit.core.driver import infrequent_gc
+from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.core.error_reports import folds_traceback
 from p2pkit.core.errors import close_on_error
 from p2pkit.core.trace import DEFAULT_LIMIT as TRACE_LIMIT
@@ -897,6 +902,7 @@ class Cluster:
                 reason = f"a disk in {folder} is damaged ({error}): use another backup"
                 raise ClusterError(reason) from error
             return
+        moves = in_place and len(disks) == len(self) and self._has_seeded_addresses()
         for disk in disks:
             node = run.by_name.get(disk.node)
             if node is None:
@@ -906,7 +912,7 @@ class Cluster:
                     "like the one that was saved"
                 )
                 raise ClusterError(reason)
-            if in_place and node.address != disk.address:
+            if in_place and not moves and node.address != disk.address:
                 reason = (
                     f"{folder} has the disk of {disk.node} at "
                     f"{format_address(disk.address)}, but here that node is at "
@@ -919,10 +925,26 @@ class Cluster:
             simulation = cast("Any", run.carrier).simulation
             epoch_s = backup_date_s(Path(folder)) - run.carrier.now()
             simulation.epoch_s = max(simulation.epoch_s, epoch_s)
+        self._restart_from(disks, moves=moves)
+
+    def _has_seeded_addresses(self) -> bool:
+        """Return whether the seed chose the addresses, so that a backup may do so."""
+        is_free = self._options.port is None and self._layout is None
+        return self.run.is_virtual and is_free and has_seeded_addresses(self._task)
+
+    def _restart_from(self, disks: Sequence[Any], *, moves: bool) -> None:
+        """Restart nodes from saved disks; with `moves`, at the saved addresses."""
+        run = self.run
         for disk in disks:
-            if run.by_name[disk.node].state != "dead":
+            node = run.by_name[disk.node]
+            if node.state != "dead":
                 self.kill(disk.node)
-            run.by_name[disk.node].disk = disk.data
+            node.disk = disk.data
+            if moves and node.address != disk.address:
+                rng = seeded(self.seed)  # such an id depends on the address alone
+                config = self._task.config
+                node_id = self.protocol_class.choose_id(rng, disk.address, config)
+                run.move(node, node_id, disk.address)
         self.restart([one.node for one in disks])
 
     # Observation.

@@ -92,14 +92,19 @@ def _make_run(
     return run, folder
 
 
-def _address_seed(task: HostConfig) -> int:
-    """Return the seed if only other addresses can give a DHT other ids; else 0."""
+def has_seeded_addresses(task: HostConfig) -> bool:
+    """Return whether only other addresses can give a DHT other ids."""
     kind = task.protocol_class
     if hook_of(kind) is None:  # its tables are not a function of the ids
-        return 0
+        return False
     address = "127.1.0.1", PORT
     ids = {kind.choose_id(Random(one), address, task.config) for one in range(4)}
-    if len(ids) > 1:
+    return len(ids) == 1
+
+
+def _address_seed(task: HostConfig) -> int:
+    """Return the seed of the addresses; 0 if they are the same for every seed."""
+    if not has_seeded_addresses(task):
         return 0
     seed: object = task.seed
     return int(seed) if isinstance(seed, Integral) else crc32(str(seed).encode())

@@ -437,14 +437,18 @@ class ClusterRun:
 
     def _register_arrival(self, node: NodeRecord, node_id: int, at: Address) -> None:
         """Give a record to a new node, which inherits its place in the network."""
-        self.departed[node.address] = node
-        self.departed.pop(at, None)  # the system reuses ports eventually
-        node.id = node_id
-        node.address = at
         node.generation = node.generation + 1
         node.disk = None
         node.crash = None
         node.joined = False
+        self.move(node, node_id, at)
+
+    def move(self, node: NodeRecord, node_id: int, at: Address) -> None:
+        """Record another id and address for a node."""
+        self.departed[node.address] = node
+        self.departed.pop(at, None)  # the system reuses ports eventually
+        node.id = node_id
+        node.address = at
         self.frame_builder.add_node(node.name, node_id, at, node.is_attacker)
         self.place_nodes([node])
         if self.rules:

@@ -97,20 +97,22 @@ def test_other_protocols_restore_their_disks_node_by_node(tmp_path):
             small.restore(tmp_path)
 
 
-def test_ring_of_another_seed_is_told_the_port_that_restores_it_in_place(tmp_path):
+def test_ring_of_another_seed_is_restored_in_place(tmp_path):
     def ring(**options):
         return Cluster(Chord, 3, carrier="virtual", converged=True, **options)
 
     with ring(seed=1) as saved:
         key = saved[0].put(b"hello")
         port = saved[0].address[1]
+        ids = [node.id for node in saved]
         saved.backup(tmp_path)
 
-    with ring(seed=2) as other, pytest.raises(P2PError, match=f"with port={port},"):
+    with ring(port=9) as other, pytest.raises(P2PError, match=f"with port={port},"):
         other.restore(tmp_path, in_place=True)
-    with ring(seed=2, port=port) as other:
+    with ring(seed=2) as other:
         other.restore(tmp_path, in_place=True)
         assert other.wait_ready()[1].get(key) == b"hello"
+        assert [node.id for node in other] == ids
 
 
 def test_single_fragment_can_only_be_restored_in_place(tmp_path):
