@@ -16,6 +16,7 @@ retransmission, and every limit and defense.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import cache
 from hashlib import sha1
 
 from p2pkit.core import (
@@ -76,6 +77,7 @@ def hash_of(data: bytes) -> Id:
     return Id.parse(sha1(data).digest())
 
 
+@cache
 def contact_at(address: Address) -> Contact:
     """Return the id and the address of a node."""
     return Contact(hash_of(format_address(address).encode()), address)
