@@ -139,7 +139,15 @@ print(*{x.split(".")[2] for x in sys.modules if x.startswith("p2pkit.protocols."
 """
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True)
 
-    shared = {"lookup_drawing", "recovery", "registry", "rejoining", "scripts"}
+    shared = {
+        "lookup_drawing",
+        "recovery",
+        "registry",
+        "rejoining",
+        "scripts",
+        "sequences",
+        "sorted_ids",
+    }
     assert set(loaded.split()) == {"kademlia", *shared}
 
 
