@@ -73,7 +73,10 @@ from p2pkit.core.tasks import cancelled_error
 from p2pkit.core.waiting import Lock
 
 if TYPE_CHECKING:
-    from asyncio import CancelledError as CancelledError
+    import asyncio
+
+    CancelledError = asyncio.CancelledError
+    """Raised where a canceled call waits; it is asyncio's own class."""
 
 __all__ = [
     "Address",
