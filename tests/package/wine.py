@@ -23,8 +23,9 @@ SETTINGS = {
     "LANG": "C.UTF-8",
     "WINEDEBUG": "-all",
     "WINEPATH": r"C:\Python;C:\Python\Library\bin",
-    # No Mono, Gecko or menu entries. conda-forge ships Microsoft's own C library.
-    "WINEDLLOVERRIDES": "mscoree=;mshtml=;winemenubuilder.exe=;ucrtbase=n,b",
+    # No Mono, Gecko or menu entries. conda-forge ships Microsoft's own C and C++
+    # libraries; with Wine's, libtorrent misses the notifications of its threads.
+    "WINEDLLOVERRIDES": "mscoree=;mshtml=;winemenubuilder.exe=;ucrtbase,msvcp140=n,b",
 }
 
 # Wheels built with Rust import ProcessPrng, which Wine 8 has under an older name.
