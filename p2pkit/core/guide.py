@@ -25,20 +25,35 @@ class Sent(NamedTuple):
     message: Any
 
 
+class Question(NamedTuple):
+    """What a slide asks: the reader answers by clicking a node."""
+
+    answer: str  # the node's name
+    hint: str = ""  # the rule, shown after a wrong answer
+
+
 class Slide(NamedTuple):
-    """One sentence and its picture; a guide's script yields it."""
+    """One sentence and its picture; a guide's script yields it.
+
+    `messages` are the arrows that the sentence describes: they are marked, and a dot
+    travels along each. `trails` are the other arrows. A click on an arrow opens the
+    message among `sent` that has the same ends.
+    """
 
     text: str
     looks: Mapping[str, Look] = {}  # by name; a badge may have two short lines
     trails: Sequence[Trail] = ()
+    messages: Sequence[Trail] = ()
+    question: Question | None = None
+    sent: Sequence[Sent] = ()
 
 
 @dataclass(frozen=True)
 class Guide:
     """What ``p2pkit demo NAME --guided`` shows; assign it to a description's `guide`.
 
-    Every link of the guide's cluster takes 50 ms. The positions in the first slide's
-    looks replace the layout.
+    Every link of the guide's cluster takes 50 ms. The first position that a slide
+    gives a node replaces the layout's.
 
     Parameters
     ----------
@@ -53,6 +68,10 @@ class Guide:
         Keyword arguments of that `Cluster`, such as settings.
     edges : sequence of str
         The kinds of edges that are drawn; by default none.
+    action : function, optional
+        A script like `script`, which the reader can run after the last slide, with any
+        nodes dead. Its button has the function's name. Its first slide shows the
+        cluster before it acts, and is also the picture after a kill or a restart.
     """
 
     script: Callable[[Stage, list[Sent]], Script]
@@ -60,6 +79,7 @@ class Guide:
     nodes: int = 10
     options: Mapping[str, Any] = field(default_factory=dict)
     edges: Sequence[str] = ()
+    action: Callable[[Stage, list[Sent]], Script] | None = None
 
     def __post_init__(self) -> None:
         if len(self.legend) > MAX_LEGEND_ENTRIES:

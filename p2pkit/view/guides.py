@@ -64,6 +64,18 @@ def _names_with_guides() -> list[str]:
     return names
 
 
+def slide_message(drawn: DrawnSlide) -> dict[str, Any]:
+    """Return a slide as ``static/modules/guide.js`` shows it."""
+    text, scene, slide = drawn
+    carried = next((look.trails for look in scene.living_looks().values()), ())
+    return {
+        "text": text,
+        "frame": plain_frame(scene.frame()),
+        "messages": carried[len(carried) - len(slide.messages) :],
+        "question": slide.question and slide.question._asdict(),
+    }
+
+
 class GuidedRun:
     """A guide that has run on a `cluster` of its own, which the caller closes.
 
@@ -89,11 +101,12 @@ class GuidedRun:
             self.message = self._as_message()
 
     def _find_places(self) -> dict[str, Position]:
-        """Return the positions that the first slide gives, or else the layout's."""
-        scene = self.slides[0].scene
+        """Return the first position that a slide gives a node, or else the layout's."""
+        scene = self.slides[-1].scene
         graph = overlay_of(scene)
         graph.graph["looks"] = scene.looks
-        given = {name: x.position for name, x in scene.looks.items() if x.position}
+        looks = [one for x in reversed(self.slides) for one in x.scene.looks.items()]
+        given = {name: look.position for name, look in looks if look.position}
         return places(graph, self._about.layout) | given
 
     def _as_message(self) -> dict[str, Any]:
@@ -108,10 +121,7 @@ class GuidedRun:
             "settings": ", ".join([*changed, f"seed {self.cluster.seed}"]),
             "legend": [(self._mark(name), name) for name in self._guide.legend],
             "places": self.places,
-            "slides": [
-                {"text": text, "frame": plain_frame(scene.frame())}
-                for text, scene in self.slides
-            ],
+            "slides": [slide_message(one) for one in self.slides],
         }
 
     def _mark(self, category: str) -> str:
@@ -127,7 +137,7 @@ class GuidedRun:
 
     def still_html(self) -> str:
         """Return the fullest slide of the normal case, and all sentences, as HTML."""
-        text, scene = max(self.slides, key=self._fullness)
+        text, scene, _ = max(self.slides, key=self._fullness)
         scene = scene.copy()
         # The nodes of a still are too small to hold badges.
         scene.looks = {name: replace(x, badge="") for name, x in scene.looks.items()}

@@ -55,7 +55,7 @@ def test_a_guide_has_short_sentences_and_one_crash_after_the_normal_case(name, s
         assert dead == sorted(dead)
         assert (dead[3], dead[-3], dead[-1]) == (0, 1, 1), seed
         assert len(slides) <= 22, seed
-        for text, scene in slides:
+        for text, scene, _ in slides:
             assert re.fullmatch(r"[^.]{20,180}\.", text), seed
             assert set(re.findall(r"\bn\d+", text)) <= set(scene.nodes)
     assert len(stories) > 1

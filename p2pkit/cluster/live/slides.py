@@ -25,6 +25,7 @@ class DrawnSlide(NamedTuple):
 
     text: str
     scene: Scene
+    slide: Slide  # as the script yielded it
 
 
 def run_slides(
@@ -46,7 +47,8 @@ def run_slides(
         if len(slides) == MAX_SLIDES:
             reason = f"the guide has more than {MAX_SLIDES} slides: let its script end"
             raise LocalProtocolError(reason)
-        slides.append(DrawnSlide(str(found[0].text), _draw(run, guide, found[0])))
+        [slide] = found
+        slides.append(DrawnSlide(str(slide.text), _draw(run, guide, slide), slide))
     if not slides:
         reason = "the guide's script ended without a slide: yield a Slide in it"
         raise LocalProtocolError(reason)
@@ -97,9 +99,10 @@ def _draw(run: ClusterRun, guide: Guide, slide: Slide) -> Scene:
 
     _check_names(slide, scene.nodes)
     looks = dict.fromkeys(scene.nodes, Look()) | dict(slide.looks)
-    # Any living node can carry the trails.
+    # Any living node can carry the trails. A view expects the messages last.
     for name in [name for name, x in scene.nodes.items() if x.state != "dead"][:1]:
-        looks[name] = looks[name]._replace(trails=[*looks[name].trails, *slide.trails])
+        trails = [*looks[name].trails, *slide.trails, *slide.messages]
+        looks[name] = looks[name]._replace(trails=trails)
     bits = getattr(run.task.config, "id_bits", 160)
     tracker = LookTracker(bits, run.frame_builder.names)
     for name, look in looks.items():
@@ -122,7 +125,11 @@ def _check_names(slide: Slide, names: Container[str]) -> None:
         if name not in names:
             reason = f"{which} has a look for {name!r}: use node names"
             raise LocalProtocolError(reason)
-    for peer in (peer for trail in slide.trails for peer in trail.peers):
+    if slide.question is not None and slide.question.answer not in names:
+        reason = f"{which} has the answer {slide.question.answer!r}: use a node name"
+        raise LocalProtocolError(reason)
+    trails = [*slide.trails, *slide.messages]
+    for peer in (peer for trail in trails for peer in trail.peers):
         if isinstance(peer, (str, Actor)) and peer not in names:
             reason = f"{which} has a trail through {peer!r}: use node names"
             raise LocalProtocolError(reason)
