@@ -4,14 +4,11 @@ import ast
 import linecache
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dis import get_instructions
 from functools import lru_cache
-from inspect import isfunction, ismethod
-from itertools import pairwise, takewhile
 from pathlib import Path
 from textwrap import dedent
 from traceback import walk_tb
-from types import CodeType, FrameType
+from types import FrameType
 from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Record
@@ -36,53 +33,6 @@ class Failure(NamedTuple):
     def __str__(self) -> str:
         lines = [*self.source.splitlines(), *(f"  {a} = {b}" for a, b in self.values)]
         return "\n    ".join([f"{self.place}:", *lines])
-
-
-@lru_cache(maxsize=64)  # an invariant is judged after every event
-def only_returns_none(code: CodeType) -> bool:
-    """Return whether a function's code has no ``return`` with a value but None."""
-    return all(
-        "_CONST" in load.opname and load.argval is None and not step.is_jump_target
-        for load, step in pairwise(get_instructions(code))
-        if step.opname.startswith("RETURN_") and step.argrepr != "None"
-    )
-
-
-def sole_callee(function: Any) -> Any:
-    """Return the Python function `f` if a function's body is ``return f(...)``."""
-    code = function.__code__
-    found = None
-    match _path_of_sole_callee(code):
-        case [name, *attributes]:
-            if name in code.co_freevars:
-                found = function.__closure__[code.co_freevars.index(name)].cell_contents
-            else:
-                found = function.__globals__.get(name)
-            for attribute in attributes:
-                found = getattr(found, attribute, None)
-    return found if isfunction(found) or ismethod(found) else None
-
-
-@lru_cache(maxsize=64)
-def _path_of_sole_callee(code: CodeType) -> tuple[str, ...]:
-    """Return ``("a", "b")`` for the body ``return a.b(...)``, and () for any other."""
-    steps = list(get_instructions(code))
-    names = [step.opname for step in steps]
-    returns = [at for at, name in enumerate(names) if name.startswith("RETURN_")]
-    has_several_statements = any(
-        first.startswith("CALL") and second.startswith(("POP_TOP", "STORE_"))
-        for first, second in pairwise(names)
-    )
-    if len(returns) != 1 or has_several_statements:
-        return ()
-    if steps[returns[0]].is_jump_target or not names[returns[0] - 1].startswith("CALL"):
-        return ()
-    first, *rest = (step for step in steps if step.opname.startswith("LOAD_"))
-    is_local = first.argval in code.co_cellvars
-    if is_local or first.opname not in ("LOAD_GLOBAL", "LOAD_DEREF"):
-        return ()
-    attributes = takewhile(lambda x: x.opname in ("LOAD_ATTR", "LOAD_METHOD"), rest)
-    return first.argval, *(step.argval for step in attributes)
 
 
 def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | None:

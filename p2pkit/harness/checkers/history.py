@@ -18,9 +18,9 @@ from operator import attrgetter, length_hint
 from typing import Any, cast
 
 from p2pkit.core import LabError, RequestTimeout
-from p2pkit.harness.checkers.failed_assertions import only_returns_none
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
+from p2pkit.harness.checkers.none_results import only_returns_none
 from p2pkit.harness.support.validation import require
 from p2pkit.observe.calls import Call, History, Operations, brief, shown
 from p2pkit.observe.snapshot import require_running

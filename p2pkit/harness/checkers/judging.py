@@ -3,8 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence, Sized
 from dataclasses import replace
-from functools import partial
-from inspect import iscoroutine, unwrap
+from inspect import iscoroutine
 from numbers import Number
 from typing import Any
 
@@ -12,11 +11,8 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.carrier import NodeCrashed
 from p2pkit.core import Crashed, LabError, P2PError, brief
 from p2pkit.core.trace import kept
-from p2pkit.harness.checkers.failed_assertions import (
-    failure_of,
-    only_returns_none,
-    sole_callee,
-)
+from p2pkit.harness.checkers.failed_assertions import failure_of
+from p2pkit.harness.checkers.none_results import meaning_of_none
 from p2pkit.harness.scenarios import findings as scenarios
 from p2pkit.observe.calls import Call
 from p2pkit.observe.verdict import Verdict
@@ -28,10 +24,7 @@ NO_STORM_CLAIM = "no message storm or timer loop"
 NOT_STUCK_CLAIM = "every handler returns"
 RESPONSIVE_CLAIM = "the system answers its clients"
 
-NONE_DETAIL = (
-    "It returned None in place of True. If it only asserts, define it with def and "
-    "return no value."
-)
+NONE_DETAIL = "It returned None in place of True, and has no assert."
 
 MIN_ATTEMPTS = 10
 """Minimum calls of one method, all unsuccessful, that count as unresponsive."""
@@ -49,9 +42,8 @@ Attempts = Counter[tuple[str, str]]
 def judge(claim: Claim, cluster: Cluster) -> Verdict:
     """Evaluate a property; a failed assertion or a `P2PError` means that it fails.
 
-    A property either only asserts, or returns its result: if it has any ``return``
-    with a value, None is false. One that only calls another function counts as that
-    one. Raises `LabError` if it returns something that is not clearly true or false.
+    Raises `LabError` if it returns something that is not clearly true or false;
+    `meaning_of_none` has the rule for None.
     """
     function = getattr(claim, "func", claim)  # of a partial
     name = getattr(function, "__name__", "property").replace("_", " ").strip()
@@ -66,9 +58,9 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
         return Verdict(name, 0, 1, str(error), evidence)
     if isinstance(found, Verdict):
         return found
-    if found is None and _returns_a_value(claim):
-        return Verdict(name, 0, 1, NONE_DETAIL)
-    if found is None or found is cluster:  # `wait_until` returns the cluster
+    if found is None:
+        return _judge_none(name, claim)
+    if found is cluster:  # `wait_until` returns the cluster
         return Verdict(name, 1, 1)
     if isinstance(found, scenarios.Verdict):
         found = found.passed
@@ -85,17 +77,15 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
     raise LabError(reason)
 
 
-def _returns_a_value(claim: Any) -> bool:
-    """Return whether a property, or the function that it only calls, has a result."""
-    function = unwrap(claim)
-    while isinstance(function, partial):
-        function = unwrap(function.func)
-    if not hasattr(function, "__code__"):
-        function = unwrap(function.__call__)
-    if not hasattr(function, "__code__") or only_returns_none(function.__code__):
-        return False
-    callee = sole_callee(function)
-    return callee is None or _returns_a_value(callee)
+def _judge_none(name: str, claim: Claim) -> Verdict:
+    meaning = meaning_of_none(claim)
+    if meaning == "holds":
+        return Verdict(name, 1, 1)
+    if meaning == "fails":
+        return Verdict(name, 0, 1, NONE_DETAIL)
+    reason = f"the property {name!r} returned None, which may mean that it holds or "
+    reason += "that it fails: return True or False on every path, or only assert"
+    raise LabError(reason)
 
 
 def judge_at_end(claim: Claim, cluster: Cluster) -> Verdict:

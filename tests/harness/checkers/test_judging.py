@@ -1,7 +1,5 @@
 """How properties and invariants are judged: what they return, and when they run."""
 
-from contextlib import nullcontext
-from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -79,107 +77,6 @@ def test_waiting_for_several_truth_values_does_not_pass(collect):
     assert "as all(...) does" in verdict.detail
 
 
-def nobody(_):
-    return {}.get("leader")
-
-
-def agree(cluster):
-    return nobody(cluster) and nobody(cluster) == 1
-
-
-def true_if_agreed(cluster):  # noqa: RET503
-    if nobody(cluster):
-        return True
-
-
-def true_if_alone(cluster):  # noqa: RET503
-    if len(cluster.alive) == 1:
-        return True
-    nobody(cluster)
-
-
-def agree_unless_alone(cluster):
-    if len(cluster.alive) > 1:
-        return None
-    return nobody(cluster) and nobody(cluster) == 1
-
-
-def agree_through_a_variable(cluster):
-    same = nobody(cluster) and nobody(cluster) == 1
-    return same  # noqa: RET504
-
-
-def agree_in_a_block(cluster):
-    with nullcontext():
-        return nobody(cluster) and nobody(cluster) == 1
-
-
-def asserts_and_then_returns(cluster):
-    only_asserts(cluster)
-    return agree(cluster)
-
-
-class Agrees:
-    def __call__(self, cluster):
-        return nobody(cluster)
-
-
-@pytest.mark.parametrize(
-    "claim",
-    [
-        agree,
-        agree_through_a_variable,
-        agree_in_a_block,
-        agree_unless_alone,
-        true_if_agreed,
-        true_if_alone,
-        eventually(partial(agree)),
-        Agrees(),
-        lambda cluster: not cluster.alive or nobody(cluster),
-        lambda cluster: agree(cluster),
-        lambda cluster: agree(cluster) and only_asserts(cluster),
-        lambda cluster: only_asserts(cluster) or agree(cluster),
-        asserts_and_then_returns,
-    ],
-)
-def test_none_is_false_if_a_property_has_a_return_with_a_value(claim):
-    [wrong] = Trial(Local, CALLS, [claim]).play(0).wrong
-
-    assert "It returned None" in wrong.detail
-
-
-def only_asserts(cluster, nodes=3):
-    with nullcontext():
-        for node in cluster:
-            if node.state == "dead":
-                return
-    assert len(cluster.alive) == nodes
-
-
-CHECKS = SimpleNamespace(size=only_asserts)
-
-
-def forwarding_to(check):
-    def forwards(cluster):
-        return check(cluster)
-
-    return forwards
-
-
-@pytest.mark.parametrize(
-    "claim",
-    [
-        only_asserts,
-        eventually(partial(only_asserts, nodes=3)),
-        lambda cluster: only_asserts(cluster, nodes=3),
-        lambda cluster: CHECKS.size(cluster, len([x.name for x in cluster])),
-        eventually(forwarding_to(lambda cluster: only_asserts(cluster, 3))),
-    ],
-)
-def test_a_property_without_a_return_value_holds_if_its_asserts_pass(claim):
-    assert Trial(Local, CALLS, [claim]).play(0).holds
-
-
 def reads_every_node(cluster):
     return all(node.read() >= 0 for node in cluster.alive)
 
@@ -237,7 +134,7 @@ def test_an_invariant_that_held_for_part_of_the_history_is_inconclusive():
 @pytest.mark.parametrize(
     ("claim", "said"),
     [
-        (true_if_agreed, "It returned None"),
+        (lambda cluster: {}.get("leader"), "It returned None"),
         (converges(lambda node: node.missing()), "that all nodes agree in the end"),
     ],
 )

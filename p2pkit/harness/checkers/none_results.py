@@ -1,0 +1,219 @@
+"""What it means that a property returned None: success, failure, or neither.
+
+This reads bytecode, since a worker process may lack the source of a notebook's cell.
+"""
+
+from collections import ChainMap
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dis import Instruction, get_instructions
+from functools import lru_cache, partial
+from inspect import getattr_static, iscode, isfunction, ismethod
+from itertools import pairwise, takewhile
+from types import CodeType
+from typing import Any, Literal, NamedTuple
+
+from p2pkit.core.error_reports import LIBRARY_DIRS
+
+Meaning = Literal["holds", "fails", "unclear"]
+
+Name = tuple[str, ...]
+"""A dotted name, split at its dots."""
+
+COMPUTED = object()
+"""The value of a ``return`` that is not a constant."""
+
+VARIABLE_LOADS = "LOAD_GLOBAL", "LOAD_DEREF", "LOAD_FAST", "LOAD_FAST_BORROW"
+ATTRIBUTE_LOADS = "LOAD_ATTR", "LOAD_METHOD"
+CALL_STATEMENTS = ["CALL", "POP_TOP"], ["CALL_KW", "POP_TOP"]
+SUPPRESSED_BY_WITH = ["POP_EXCEPT", "POP_TOP", "POP_TOP"]
+
+
+class _Return(NamedTuple):
+    value: Any  # a constant, or COMPUTED
+    callee: Name  # of ``return callee(...)``
+    last_line: int  # of the statement, or of the loops around it
+    follows_a_call: bool  # the statement before it is a call, which may be a check
+
+
+class _Function(NamedTuple):
+    code: CodeType
+    variables: Mapping[str, Any]  # those that are known before it runs
+
+    def value_of(self, name: Name) -> Any:
+        """Return the value of a name, or None, without running any user code."""
+        found = self.variables.get(name[0]) if name else None
+        for attribute in name[1:]:
+            found = getattr_static(found, attribute, None)
+        return found
+
+
+def meaning_of_none(claim: Any, callers: tuple[CodeType, ...] = ()) -> Meaning:
+    """Return what None from a property means; `callers` ends a recursion.
+
+    It holds if no result of the property could mean success, or if an assert follows
+    them all. It fails if the property has such results, and nothing else that None
+    could stand for. ``return helper(...)`` is judged by the helper.
+    """
+    if isfunction(claim) and only_returns_none(claim.__code__):
+        return "holds"  # the usual invariant, which is judged after every event
+    function = _function_of(claim)
+    if function is None or function.code in callers:
+        return "fails"
+    meanings = {
+        one: meaning_of_none(function.value_of(one.callee), (*callers, function.code))
+        for one in _returns(function.code)
+        if one.value is not None and one.value is not False
+    }
+    results = [one for one, meaning in meanings.items() if meaning != "holds"]
+    if not results:
+        return "holds"
+    asserts = [one.last_line for one in meanings if one not in results]
+    asserts += _lines_that_assert(function, {function.code})
+    if asserts and max(asserts) > max(one.last_line for one in results):
+        return "holds"
+    if asserts or "unclear" in meanings.values() or _may_end_in_success(function.code):
+        return "unclear"
+    return "fails"
+
+
+def _may_end_in_success(code: CodeType) -> bool:
+    """Return whether a literal None may mean success in code that has no assert.
+
+    It may beside a result that could be a failed verdict, or after a call of a check.
+    """
+    has_computed = any(one.value is COMPUTED for one in _returns(code))
+    nones = [one for one in _returns(code) if one.value is None]
+    return any(has_computed or one.follows_a_call for one in nones)
+
+
+@lru_cache(maxsize=256)
+def only_returns_none(code: CodeType) -> bool:
+    """Return whether a function's code has no ``return`` with a value but None."""
+    return all(one.value is None for one in _returns(code))
+
+
+def _function_of(value: Any, *args: Any, **keywords: Any) -> _Function | None:
+    """Return the Python function that a call of a value runs, if there is one."""
+    if not callable(value) or isinstance(value, type):
+        return None
+    if isinstance(value, partial):
+        return _function_of(value.func, *value.args, *args, **value.keywords | keywords)
+    if ismethod(value):
+        return _function_of(value.__func__, value.__self__, *args, **keywords)
+    if wrapped := getattr_static(value, "__wrapped__", None):
+        return _function_of(wrapped, *args, **keywords)
+    if not isfunction(value):
+        call = type(value).__call__
+        return _function_of(call, value, *args) if isfunction(call) else None
+    code = value.__code__
+    parameters = code.co_varnames[: code.co_argcount]
+    known = dict.fromkeys(code.co_varnames + code.co_cellvars)
+    known.update(zip(parameters[::-1], (value.__defaults__ or ())[::-1], strict=False))
+    known.update(value.__kwdefaults__ or {})
+    known.update(zip(parameters, args, strict=False))
+    for name, cell in zip(code.co_freevars, value.__closure__ or (), strict=True):
+        with suppress(ValueError):  # not assigned yet
+            known[name] = cell.cell_contents
+    return _Function(code, ChainMap(keywords, known, value.__globals__))
+
+
+def _lines_that_assert(function: _Function, seen: set[CodeType]) -> Iterator[int]:
+    """Yield the lines that assert, or that name a function of the user's that does."""
+    for line, name in _names(function.code):
+        is_assert = name[-1].startswith(("assert", "AssertionError"))
+        if is_assert or _asserts(function.value_of(name), seen):
+            yield line
+
+
+def _asserts(value: Any, seen: set[CodeType]) -> bool:
+    """Return whether a function asserts, or one in a class, list or dict does."""
+    members = vars(value).copy() if isinstance(value, type) else value
+    if isinstance(members, dict):
+        members = list(members.values())
+    elif not isinstance(members, (list, tuple)):
+        members = [members]
+    for function in filter(None, map(_function_of, members)):
+        code = function.code
+        if code in seen or code.co_filename.startswith(LIBRARY_DIRS):
+            continue
+        if any(_lines_that_assert(function, seen | {code})):
+            return True
+    return False
+
+
+@lru_cache(maxsize=256)
+def _names(code: CodeType) -> list[tuple[int, Name]]:
+    """Return the names that code and its inner functions use, with their lines."""
+    steps = list(get_instructions(code))
+    found = []
+    for at, step in enumerate(steps):
+        if "ASSERTION_ERROR" in step.opname or step.argrepr == "AssertionError":
+            found.append((_line(step), ("AssertionError",)))
+        elif step.opname in VARIABLE_LOADS:
+            found.append((_line(step), _name_at(steps, at)))
+        elif step.opname in ATTRIBUTE_LOADS:
+            found.append((_line(step), ("", step.argval)))
+        elif iscode(step.argval):
+            found += _names(step.argval)
+    return found
+
+
+@lru_cache(maxsize=256)
+def _returns(code: CodeType) -> list[_Return]:
+    """Return the exits of a function, including the implicit one at its end."""
+    steps = [x for x in get_instructions(code) if x.opname != "EXTENDED_ARG"]
+    found = []
+    for at, (before, step) in enumerate(pairwise(steps)):
+        if step.opname == "RETURN_CONST":
+            value = step.argval
+            earlier = steps[: at + 1]
+        elif step.opname != "RETURN_VALUE":
+            continue
+        elif before.opname == "LOAD_CONST" and not step.is_jump_target:
+            value = before.argval
+            earlier = steps[:at]
+        else:  # a jump to it comes from ``and`` or ``or``
+            value = COMPUTED
+            earlier = []
+        if [x.opname for x in earlier[-3:]] == SUPPRESSED_BY_WITH:
+            continue  # every ``with`` has this exit, and hardly any takes it
+        callee = () if step.is_jump_target else _callee(steps, before)
+        follows_a_call = [x.opname for x in earlier[-2:]] in CALL_STATEMENTS
+        found.append(_Return(value, callee, _last_line(steps, step), follows_a_call))
+    return found
+
+
+def _callee(steps: list[Instruction], call: Instruction) -> Name:
+    """Return the name that an instruction calls, or () if it is no call of a name."""
+    # A call begins in the source where its function does, and so does ``f(x).g()``.
+    same = [at for at, step in enumerate(steps) if _start(step) == _start(call)]
+    calls = {steps[at].positions for at in same if steps[at].opname.startswith("CALL")}
+    loads = [at for at in same if steps[at].opname in VARIABLE_LOADS]
+    return _name_at(steps, loads[0]) if loads and calls == {call.positions} else ()
+
+
+def _name_at(steps: list[Instruction], at: int) -> Name:
+    attributes = takewhile(lambda x: x.opname in ATTRIBUTE_LOADS, steps[at + 1 :])
+    return steps[at].argval, *(one.argval for one in attributes)
+
+
+def _last_line(steps: list[Instruction], step: Instruction) -> int:
+    """Return the last line of an instruction's statement, or of the loops around it."""
+    end = step.offset
+    lines = {one.offset: _line(one) for one in steps}
+    for jump in steps:
+        is_back = "BACKWARD" in jump.opname and jump.argval <= step.offset
+        if is_back and lines.get(jump.argval, 0) <= _line(jump):  # not a handler's end
+            end = max(end, jump.offset)
+    spans = [x.positions for x in steps if step.offset <= x.offset <= end]
+    return max((x.end_lineno or 0 for x in spans if x), default=0)
+
+
+def _line(step: Instruction) -> int:
+    return _start(step)[0] or 0
+
+
+def _start(step: Instruction) -> tuple[int | None, int | None]:
+    span = step.positions
+    return (span.lineno, span.col_offset) if span else (None, None)
