@@ -331,6 +331,7 @@ class Trail(NamedTuple):
     label: str = ""
     color: str = "orange"
     dashed: bool = False
+    width: float = 1.0  # of its line, as a multiple of the usual one
 
 
 class Look(NamedTuple):

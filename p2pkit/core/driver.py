@@ -195,12 +195,14 @@ class Node:
         The drivers' fast access to `counters`.
     cause : int
         The call or receipt that the node is handling, see `cluster.live.causes`.
+    is_on_stream : bool
+        Whether the message that a tap is being told of is sent on a stream.
     """
 
     __slots__ = (
         "_counters", "_driver", "_drops", "ahead_s", "cause", "drift_s", "fault_rng",
-        "held_timers", "me", "name", "pace", "protocol", "received", "rng", "sent",
-        "sockets", "state",
+        "held_timers", "is_on_stream", "me", "name", "pace", "protocol", "received",
+        "rng", "sent", "sockets", "state",
     )  # fmt: skip
     _crashes_on: ClassVar[type[BaseException]] = Exception
 
@@ -213,6 +215,7 @@ class Node:
         self.pace = 1.0
         self.ahead_s = self.drift_s = 0.0
         self.cause = 0
+        self.is_on_stream = False
         self.held_timers: list[NodeTimer] = []  # timers that expired during a pause
         self.sockets: tuple[Node, ...] = ()  # see `bind`
         self.rng = seeded(driver.seed, name)  # for its protocol
@@ -331,6 +334,15 @@ class Node:
         """Count and report a message that was malformed or violated the protocol."""
         self._counters.reject(reason)
         self.report_lost(peer, data, reason)
+
+    def _report_stream_send(
+        self, tap: Tap, to: Address, message: Any, data: bytes
+    ) -> None:
+        self.is_on_stream = True
+        try:
+            tap.sent(self, to, message, data)
+        finally:
+            self.is_on_stream = False
 
     def report_lost(self, peer: Address, data: bytes, reason: str) -> None:
         """Report a message lost at this node to the tap, and to `on_unreachable`."""

@@ -23,6 +23,29 @@ class Sent(NamedTuple):
     source: str
     target: str
     message: Any
+    data: bytes = b""  # its payload
+    layers: Mapping[str, int] = {}  # its bytes on the wire, outermost layer first
+    claimed: str = ""  # the node whose address it bears as a forged source
+
+    @property
+    def wire_bytes(self) -> int:
+        """The bytes of its payload and of all headers."""
+        return sum(self.layers.values())
+
+    @property
+    def header_bytes(self) -> int:
+        """The bytes on the wire that are not its payload."""
+        return self.wire_bytes - len(self.data)
+
+
+class Opened(NamedTuple):
+    """What a slide shows under its picture: one packet, or the sum of several."""
+
+    sent: Sequence[Sent]
+    layer: str = ""  # whose fields are listed, such as ``IPv4`` or ``payload``
+    marked: Sequence[str] = ()  # fields of that layer
+    hidden: Sequence[str] = ()  # layers that have not been added yet
+    value: bytes = b""  # the part of the payload that the user wanted
 
 
 class Question(NamedTuple):
@@ -46,6 +69,7 @@ class Slide(NamedTuple):
     messages: Sequence[Trail] = ()
     question: Question | None = None
     sent: Sequence[Sent] = ()
+    opened: Opened | None = None
 
 
 @dataclass(frozen=True)

@@ -304,7 +304,7 @@ class StreamContext(NetContext):
         node.totals.sent_bytes += len(data)
         tap = self._network.tap
         if tap is not None and tap.sends:
-            tap.sent(node, to, message, data)
+            node._report_stream_send(tap, to, message, data)
         stream = node.streams.get(to)
         if stream is None or not stream.is_open:
             node.lose(to, data, "no stream")

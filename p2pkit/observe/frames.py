@@ -66,7 +66,8 @@ class NodeLook(msgspec.Struct, frozen=True, omit_defaults=True):
     rings: tuple[str, ...] = ()
     keys: tuple[tuple[float, str, str], ...] = ()
     ranges: tuple[tuple[float, float, str, str], ...] = ()
-    trails: tuple[tuple[tuple[str, ...], str, str, bool], ...] = ()
+    # Names, label, color and whether it is dashed; then the width, unless that is 1
+    trails: tuple[tuple[Any, ...], ...] = ()
     sees: dict[str, str] | None = None
     is_viewer: bool = False
     values: dict[str, float] = {}
@@ -165,6 +166,7 @@ class Mark(msgspec.Struct, frozen=True, gc=False):
     ok: bool = True  # whether it arrived, or was answered
     data: bytes = b""  # the message's payload, or the first bytes of a long one
     fields: Fields = ()  # of a message that is too long to be decoded from `data`
+    is_stream: bool = False  # whether the message was sent on a stream
 
 
 class Note(msgspec.Struct, frozen=True):

@@ -966,7 +966,7 @@ class SimStreamContext(SimContext):
         tally.payload_bytes += len(data)
         tap = scheduler.tap
         if tap is not None and tap.sends:
-            tap.sent(node, to, message, data)
+            node._report_stream_send(tap, to, message, data)
         end = node.streams.get(to)
         if end is None:
             node.lose(to, data, "no stream")

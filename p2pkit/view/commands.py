@@ -371,6 +371,20 @@ class Message(Command, frozen=True):
         return {"value": panels.mark_content(session.controller, mark)}
 
 
+class HopContent(Command, frozen=True, tag="hop"):
+    """Return the fields and bytes of a message of the latest action, by its number."""
+
+    number: Count
+
+    def execute(self, session: Session) -> Reply:
+        desk = session.controller
+        follower = desk.director.follower if desk.director else None
+        if follower is None or (carried := follower.message(self.number)) is None:
+            reason = f"the latest action has no message {self.number}: run it again"
+            raise LocalProtocolError(reason)
+        return {"value": panels.message_content(desk, carried)}
+
+
 class Python(Command, frozen=True):
     """Return Python code that reproduces the run so far, for a notebook cell."""
 
@@ -441,6 +455,7 @@ COMMANDS: dict[str, type[Command]] = {
         Details,
         Traffic,
         Message,
+        HopContent,
         Python,
         Recording,
         Tidy,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from itertools import pairwise
-from math import ceil, dist, hypot
+from math import ceil, dist, hypot, prod
 from typing import TYPE_CHECKING
 
 from p2pkit.observe.frames import NodeLook, Scene
@@ -81,13 +81,13 @@ def _groups(drawing: Drawing, scene: Scene) -> Iterator[str]:
 def _trails(drawing: Drawing, scene: Scene) -> Iterator[str]:
     labels: dict[Position, str] = {}
     for look in scene.living_looks().values():
-        for names, label, category, is_dashed in look.trails:
+        for names, label, category, is_dashed, *widths in look.trails:
             color = look_color(scene, category) or INK
             style = 'fill="none"' + ' stroke-dasharray="6 5"' * is_dashed
             known = (hop for hop in pairwise(names) if {*hop} <= drawing.points.keys())
             arcs = [drawing.arc(a, b) for a, b in known if a != b]
             for points in arcs:
-                yield polyline(points, color, 2.2, style)
+                yield polyline(points, color, 2.2 * prod(widths), style)
                 yield arrowhead(points, color)
             if label and arcs:
                 middle = arcs[-1][len(arcs[-1]) // 2]

@@ -9,12 +9,14 @@ from msgspec.structs import replace
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.live.slides import DrawnSlide
+from p2pkit.cluster.run import ClusterRun
 from p2pkit.cluster.scenes import SCENES, find_scene
 from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
 from p2pkit.core.guide import Guide
 from p2pkit.faults import Constant
 from p2pkit.protocols.registry import PROTOCOLS, describe, require_protocol
+from p2pkit.view.guide_packets import opened_message
 from p2pkit.view.layout import Position, overlay_of, places
 from p2pkit.view.messages import plain_frame
 from p2pkit.view.stills import Still, still
@@ -64,7 +66,7 @@ def _names_with_guides() -> list[str]:
     return names
 
 
-def slide_message(drawn: DrawnSlide) -> dict[str, Any]:
+def slide_message(run: ClusterRun, drawn: DrawnSlide) -> dict[str, Any]:
     """Return a slide as ``static/modules/guide.js`` shows it."""
     text, scene, slide = drawn
     carried = next((look.trails for look in scene.living_looks().values()), ())
@@ -73,6 +75,7 @@ def slide_message(drawn: DrawnSlide) -> dict[str, Any]:
         "frame": plain_frame(scene.frame()),
         "messages": carried[len(carried) - len(slide.messages) :],
         "question": slide.question and slide.question._asdict(),
+        "opened": slide.opened and opened_message(run, slide.opened),
     }
 
 
@@ -121,7 +124,7 @@ class GuidedRun:
             "settings": ", ".join([*changed, f"seed {self.cluster.seed}"]),
             "legend": [(self._mark(name), name) for name in self._guide.legend],
             "places": self.places,
-            "slides": [slide_message(one) for one in self.slides],
+            "slides": [slide_message(self.cluster.run, one) for one in self.slides],
         }
 
     def _mark(self, category: str) -> str:
@@ -132,7 +135,7 @@ class GuidedRun:
         if any(category in look.rings for look in looks):
             return "ring"
         trails = (trail for look in looks for trail in look.trails)
-        is_dashed = any(dashed for *_, color, dashed in trails if color == category)
+        is_dashed = any(trail[3] for trail in trails if trail[2] == category)
         return "dash" if is_dashed else "line"
 
     def still_html(self) -> str:

@@ -8,7 +8,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from p2pkit.cluster.live.in_flight import in_flight
+from p2pkit.cluster.live.packets import Carried, packet_of
+from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import Contact, Counters, format_address, short
+from p2pkit.observe.capture.encapsulation import field_spans
 from p2pkit.observe.frames import Fields, Mark, fields_of
 from p2pkit.view.controller import Controller
 from p2pkit.view.messages import error_message
@@ -45,7 +48,7 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
         if one.way == "lost" and one.reason in (*counters.rejected, BUFFER_FULL):
             way = f"discarded ({one.reason}), from"
         ends = (peer, name) if way.endswith("from") else (name, peer)
-        decoded = message_content(desk, one.data, len(one.data))
+        decoded = message_content(desk, Carried(*ends, one.data, len(one.data)))
         kind = one.kind or decoded["label"]
         message = {"source": ends[0], "target": ends[1], "at_s": one.at_s}
         message |= {**decoded, "label": kind, "ok": way != "lost:"}
@@ -87,33 +90,54 @@ def _table(
 
 def mark_content(desk: Controller, mark: Mark) -> dict[str, Any]:
     """Return the fields and bytes of a message that was recorded."""
-    content = message_content(desk, mark.data, mark.size_bytes, mark.fields)
+    ends = mark.source, mark.target
+    carried = Carried(*ends, mark.data, mark.size_bytes, mark.is_stream)
+    content = message_content(desk, carried, mark.fields)
     return content | {"label": mark.label}
 
 
 def message_content(
-    desk: Controller, data: bytes, size_bytes: int, fields: Fields = ()
+    desk: Controller, carried: Carried, fields: Fields = ()
 ) -> dict[str, Any]:
-    """Return a message's type, fields and bytes; `data` may be only its beginning."""
-    found: dict[str, Any] = {"label": "bytes", "size_bytes": size_bytes}
-    found |= {"hex": data[:MAX_BYTES_SHOWN].hex(), "fields": fields}
-    if desk.run is None and not hasattr(desk.cluster, "captured"):
-        return found
-    if desk.run is None:
-        return found | {"note": "Select the link to read the packets of a capture."}
-    if len(data) < size_bytes:
+    """Return a message's type, fields, bytes and packet."""
+    if desk.run is not None:
+        return packet_content(desk.run, carried, fields)
+    found = _plain_content(carried, fields)
+    if hasattr(desk.cluster, "captured"):
+        found["note"] = "Select the link to read the packets of a capture."
+    return found
+
+
+def _plain_content(carried: Carried, fields: Fields) -> dict[str, Any]:
+    shown = carried.data[:MAX_BYTES_SHOWN].hex()
+    return {
+        "label": "bytes",
+        "size_bytes": carried.size_bytes,
+        "hex": shown,
+        "fields": fields,
+    }
+
+
+def packet_content(
+    run: ClusterRun, carried: Carried, fields: Fields = ()
+) -> dict[str, Any]:
+    """Return the same for a message of a run, decoded if all its bytes were kept."""
+    data = carried.data
+    found = _plain_content(carried, fields) | {"packet": packet_of(run, carried)}
+    if len(data) < carried.size_bytes:
         return found
     try:
-        message = desk.run.wire_class.codec.decode(data)
+        message = run.wire_class.codec.decode(data)
     except Exception as error:  # noqa: BLE001  # a user's codec may raise anything
         return found | {"note": f"These bytes do not decode: {error_message(error)}"}
-    names = desk.run.frame_builder.names
+    names = run.frame_builder.names
     rows = [
         (name, _format_value(getattr(message, name), names) or text)
         for name, text in fields_of(message)
         if getattr(message, name) is not None  # optional, and not on the wire
     ]
-    return found | {"label": type(message).__name__, "fields": rows}
+    spans = field_spans(message, data)
+    return found | {"label": type(message).__name__, "fields": rows, "spans": spans}
 
 
 def _format_value(value: Any, names: Any) -> str:
@@ -140,14 +164,16 @@ def _format_value(value: Any, names: Any) -> str:
 
 def messages_in_flight(desk: Controller) -> list[dict[str, Any]]:
     """Return the messages in flight in virtual time, each with its content."""
-    return [
-        {
+    found = []
+    for one in in_flight(desk.run)[:MAX_IN_FLIGHT]:
+        payload = one.payload
+        is_stream = one.stream is not None
+        carried = Carried(one.source, one.target, payload, len(payload), is_stream)
+        flight = {
             "id": one.entry[1],
-            "source": one.source,
-            "target": one.target,
             "arrives_s": one.arrives_s,
-            "is_stream": one.stream is not None,
-            **message_content(desk, one.payload, len(one.payload)),
+            "is_stream": is_stream,
         }
-        for one in in_flight(desk.run)[:MAX_IN_FLIGHT]
-    ]
+        ends = {"source": one.source, "target": one.target}
+        found.append(flight | ends | message_content(desk, carried))
+    return found

@@ -8,7 +8,7 @@ from typing import Any
 
 from p2pkit.view.messages import encode_json, error_message
 
-QUERY_COMMANDS = frozenset({"details", "traffic", "message"})
+QUERY_COMMANDS = frozenset({"details", "traffic", "message", "hop"})
 """Read-only commands, run in a separate thread; all others run in order of arrival."""
 
 MAX_QUEUED_COMMANDS = 64

@@ -83,8 +83,8 @@ def test_step_through_an_action_then_inspect_and_drop_a_message(visitor, cluster
     visitor.tab.mouse.click(*visitor.evaluate(ON_PAGE, [dot["x"], dot["y"]]))
     visitor.wait_for(".p2p-panel h2", "Reply")
     reply = in_flight(cluster.run)[-1]
-    visitor.wait_for(".p2p-body td", f"({reply.source})")
-    visitor.wait_for(".p2p-body pre", reply.data[8:16].hex(" "))
+    visitor.wait_for(".p2p-packet-field", f"({reply.source})")
+    visitor.wait_for(".p2p-packet-bytes", reply.data[8:16].hex())
     visitor.click("Drop")
     visitor.wait_for(".p2p-panel", "No longer in flight")
     assert reply not in in_flight(cluster.run)

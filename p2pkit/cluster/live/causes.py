@@ -33,6 +33,7 @@ class LogEntry(NamedTuple):
     kind: str  # the class of the message or event, or the reason for a loss
     what: Any  # a payload's prefix and size, an event, or a look from `read_look`
     peer: Address = ("", 0)
+    is_stream: bool = False  # for ``sent``
 
 
 class CauseLog:
@@ -73,7 +74,8 @@ class CauseLog:
         return taken
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
-        self._log(node.name, "sent", type(message).__name__, _identify(data), to)
+        kind = type(message).__name__
+        self._log(node.name, "sent", kind, _identify(data), to, node.is_on_stream)
         if self.behind.sends:
             self.behind.sent(node, to, message, data)
 

@@ -25,10 +25,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from msgspec.structs import replace
 
 from p2pkit.cluster.live.causes import LogEntry
+from p2pkit.cluster.live.packets import Carried, total_cost
 from p2pkit.cluster.live.steps import Change, mentions
 from p2pkit.cluster.live.telemetry import FLIGHT_TIMEOUT_S
 from p2pkit.core import Address, Finished, Record
 from p2pkit.core.driver import VIA_TIMER
+from p2pkit.observe.capture.encapsulation import WireCost
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
 from p2pkit.observe.matching import EXACT, IMPOSSIBLE, POSSIBLE, Matcher
@@ -75,6 +77,8 @@ class Report(NamedTuple):
     is_complete: bool
     is_lower_bound: bool
     changes: list[Change]  # its events, and the looks of all nodes meanwhile
+    messages: list[Carried]  # one for each hop
+    cost: WireCost  # of them all
 
 
 @dataclass(eq=False)
@@ -125,6 +129,11 @@ class Follower:
         self._lock = threading.Lock()  # several views may show one cluster
         run.watching.request_all("follow", cause)
         self.began_s = run.carrier.now()
+
+    def message(self, number: int) -> Carried | None:
+        """Return the message of the hop with this number in the latest report."""
+        messages = self._last.messages if self._last else []
+        return messages[number - 1] if 1 <= number <= len(messages) else None
 
     def report(self) -> Report:
         """Return what is known so far; once that is complete, the hosts stop."""
@@ -327,6 +336,7 @@ class _Operation:
     def __init__(
         self, run: ClusterRun, log: _JoinedLog, root: int, ended_s: float | None
     ) -> None:
+        self._run = run
         self._log = log.events
         self._receipts = log.receipts
         self._root = root
@@ -472,7 +482,21 @@ class _Operation:
         is_lower_bound = any(self._counts[note] for note in INCOMPLETE)
         notes = self._notes()
         changes = self._changes(log)
-        return Report(hops, notes, last_lookup, is_complete, is_lower_bound, changes)
+        messages = [
+            Carried(one.sent.node, one.target, *one.sent.what, one.sent.is_stream)
+            for one in self._ours
+        ]
+        cost = total_cost(self._run, messages)
+        return Report(
+            hops,
+            notes,
+            last_lookup,
+            is_complete,
+            is_lower_bound,
+            changes,
+            messages,
+            cost,
+        )
 
     def _changes(self, log: list[LogEntry]) -> list[Change]:
         """Return the operation's events and all looks, with the step of each."""

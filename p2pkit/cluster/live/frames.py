@@ -289,7 +289,7 @@ class FrameBuilder:
     def _mark_message(self, mark: telemetry.SampledMessage) -> None:
         target = self._graph.name_or_add(mark.to)
         flight = (mark.at_s, mark.took_s, mark.size_bytes, mark.ok)
-        content = mark.data, mark.fields
+        content = mark.data, mark.fields, mark.is_stream
         self._mark(Mark("message", mark.source, target, mark.kind, *flight, *content))
 
     def _mark_steps(self, name: str, event: Finished) -> None:

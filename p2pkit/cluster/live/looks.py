@@ -241,6 +241,7 @@ class LookTracker:
             ),
             tuple(
                 (tuple(map(name, x.peers)), str(x.label), str(x.color), bool(x.dashed))
+                + (_finite(x.width),) * (x.width != 1)
                 for x in look.trails
             ),
             sees,

@@ -237,14 +237,20 @@ class Names:
     def __init__(self) -> None:
         self._by_id: dict[int, str] = {}
         self._by_address: dict[Address, str] = {}
+        self._addresses: dict[str, Address] = {}
         # Resolves NAT addresses
         self.node_at: Callable[[Address], Address] | None = None
         self._by_host: dict[str, str | None] = {}
 
     def add(self, name: str, node_id: int, address: Address) -> None:
         self._by_id[node_id] = self._by_address[address] = name
+        self._addresses[name] = address
         if self._by_host.setdefault(address[0], name) != name:
             self._by_host[address[0]] = None  # several nodes share this host
+
+    def address_of(self, name: str) -> Address | None:
+        """Return the address of the cluster's node with this name, or None."""
+        return self._addresses.get(name)
 
     def of_id(self, node_id: int) -> str | None:
         """Return the name of the cluster's node with this id, or None."""

@@ -10,7 +10,9 @@ from p2pkit.cluster.live.looks import LookTracker
 from p2pkit.cluster.virtual import ChainedTap
 from p2pkit.core import Address, LocalProtocolError, Node, P2PError
 from p2pkit.core.description import Actor, Look, Script, Stage
+from p2pkit.core.driver import framing_of
 from p2pkit.core.guide import Guide, Sent, Slide
+from p2pkit.observe.capture.encapsulation import wire_cost
 from p2pkit.observe.frames import HUES, Legend, Scene
 
 if TYPE_CHECKING:
@@ -154,4 +156,6 @@ class _SentLog(ChainedTap):
         super().sent(node, to, message, data)
         target = self._run.frame_builder.names.of_address(to)
         now_s = self._run.carrier.now()
-        self.sent_so_far.append(Sent(now_s, node.name, target, message))
+        framing = framing_of(self._run.wire_class) if node.is_on_stream else None
+        layers = wire_cost(data, framing).layers
+        self.sent_so_far.append(Sent(now_s, node.name, target, message, data, layers))

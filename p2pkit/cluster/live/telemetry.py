@@ -57,6 +57,7 @@ class SampledMessage(msgspec.Struct, array_like=True):
     ok: bool = True
     data: bytes = b""
     fields: Fields = ()
+    is_stream: bool = False
 
 
 class HostUpdate(msgspec.Struct, array_like=True):
@@ -505,7 +506,7 @@ class Sampler:
         if self._count_quota <= 0:
             self._update_flags()
         if self._is_sampling:
-            self._sample_sent(node.name, to, message, data)
+            self._sample_sent(node, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Sample a received message."""
@@ -587,7 +588,8 @@ class Sampler:
         self.sends = self._is_sampling or self._count_quota > 0
         self.hears = self._receive_quota > 0 or self._window_left > 0
 
-    def _sample_sent(self, name: str, to: Address, message: Any, data: bytes) -> None:
+    def _sample_sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
+        name = node.name
         kind = message.__class__.__name__
         at_s = self._now()
         self._store_sighting(Sighting(at_s, name, to, "sent", kind, data))
@@ -597,6 +599,7 @@ class Sampler:
             self._send_quota -= 1
             self._sampled += 1
             mark = SampledMessage(name, to, kind, at_s, len(data), data=data)
+            mark.is_stream = node.is_on_stream
             if len(data) > MAX_MARK_BYTES:
                 mark.data = data[:HEAD_BYTES]
                 mark.fields = fields_of(message)

@@ -1,5 +1,7 @@
 // Panel: the selected node, link or message, and what can be done to it.
 
+import { packetBar } from "./modules/packet.js";
+
 const REFRESH_MS = 1000; // between two requests for the tables of a selected node
 const MAX_LISTED = 8; // messages in flight that are listed
 const NODE_COMMANDS = {
@@ -136,20 +138,12 @@ class Panel {
   }
 }
 
-function contentSections({ fields, hex, size_bytes, note }) {
-  const sections = note ? [{ note }] : [];
-  if (hex === undefined) return sections;
-  const bytes = hex.match(/../g) ?? [], lines = [];
-  for (let at = 0; at < bytes.length; at += 8) {
-    const some = bytes.slice(at, at + 8), text = some.map((one) => parseInt(one, 16)).map((code) => (code > 31 && code < 127 ? String.fromCharCode(code) : "·"));
-    lines.push(`${at.toString(16).padStart(3, "0")}  ${some.join(" ").padEnd(23)}  ${text.join("")}`);
-  }
-  if (bytes.length < size_bytes) lines.push(`… and ${(size_bytes - bytes.length).toLocaleString("en")} more bytes`);
-  if (fields.length) sections.push({ title: "Fields", columns: ["field", "value"], rows: fields.map((cells) => ({ cells })) });
-  return [...sections, { title: `${size_bytes.toLocaleString("en")} bytes`, text: lines.join("\n") }];
+function contentSections(content) {
+  const sections = content.note ? [{ note: content.note }] : [];
+  return content.hex === undefined ? sections : [...sections, { title: "Packet", content }];
 }
 
-// Sections of {note}, {title, text} or {title, columns, rows, more}. Pointing at a row
+// Sections of {note}, {title, text}, {title, content} or {title, columns, rows, more}. Pointing at a row
 // highlights its nodes. A section stays as it is while the pointer or the focus is in it.
 class Tables {
   constructor(view) {
@@ -178,8 +172,9 @@ class Tables {
     return element;
   }
 
-  fill(element, { text, columns, rows, more }) {
+  fill(element, { text, content, columns, rows, more }) {
     if (element.querySelector("tbody:hover, tbody:focus-within")) this.view.point([]);
+    if (content) return element.lastChild.replaceChildren(packetBar(content));
     if (text !== undefined) return element.lastChild.replaceChildren(make("pre", { textContent: text }));
     if (!rows.length) return element.lastChild.replaceChildren(make("p", { className: "p2p-note", textContent: "Empty." }));
     const head = make("tr", {}, ...columns.map((textContent) => make(textContent ? "th" : "td", { textContent })));

@@ -3,6 +3,7 @@
 import { costDetails, costText, dimOthers, styleOf } from "./modules/operation.js";
 import { trailCurve } from "./modules/decorations.js";
 import { arrowTip } from "./modules/shapes.js";
+import { closePacket, openPacket } from "./modules/packet.js";
 import { Pictures } from "./modules/pictures.js";
 import { SpaceTime } from "./modules/space_time.js";
 
@@ -27,7 +28,8 @@ class Player {
     const small = (text, title, act) => button(text, title, act, { "aria-label": title, className: "p2p-small" });
     this.element = make("div", { className: "p2p-row p2p-path", role: "group", "aria-label": "Path", hidden: true },
       small("‹", "Previous step of the path", () => this.step(-1)), small("›", "Next step of the path", () => this.step(1)),
-      this.counter, this.caption, this.costLine, this.opener = small("Diagram", "Show the space-time diagram", () => this.openDiagram(this.diagram.element.hidden)),
+      this.counter, this.caption, this.costLine, this.packetButton = small("Packet", "Show the packet of this step", () => this.openHop(this.count || 1)),
+      this.opener = small("Diagram", "Show the space-time diagram", () => this.openDiagram(this.diagram.element.hidden)),
       small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()));
     view.holder.addEventListener("pointermove", (event) => this.point(this.hopAt(event.offsetX, event.offsetY)));
     view.holder.addEventListener("pointerleave", () => this.point(null));
@@ -36,6 +38,8 @@ class Player {
   get isBusy() { return this.path.some((hop) => hop.moving); }
 
   get isFollowing() { return Boolean(this.cost) && this.hops.length > 0; }
+
+  get hasPackets() { return this.isFollowing && this.view.about.can.includes("hop"); }
 
   // Whether each hop has an arrow, since the protocol's drawing does not show the way.
   get hasArrows() { return this.hops.length > 0 && !this.pictures.hasPath; }
@@ -86,6 +90,8 @@ class Player {
     this.involved = new Set(hops.flatMap((hop) => [hop.source, hop.target]));
     this.element.hidden = !hops.length && !cost;
     this.costLine.hidden = !cost;
+    this.packetButton.hidden = !this.hasPackets;
+    if (isNew) closePacket(this.view);
     setText(this.costLine, cost ? costText(cost, is_complete) : "");
     this.costLine.title = cost && is_complete ? costDetails(cost, notes) : "";
     this.view.looks.deepest = hops.reduce((most, hop) => Math.max(most, hop.depth), 1);
@@ -110,13 +116,36 @@ class Player {
     this.view.wake();
   }
 
+  // Goes to a step, and shows its message with the headers if it is one of an action.
+  async openHop(number) {
+    this.show(number);
+    if (!this.hasPackets) return;
+    const { label, source, target } = this.hops[number - 1], answer = await this.view.ask("hop", { number });
+    openPacket(this.view, `${label}: ${source} → ${target}`, answer.ok ? answer.value : { note: answer.error });
+  }
+
+  // The hops that have an arrow; the current one is first, since it is on top.
+  get arrows() {
+    if (this.hasArrows) return this.path;
+    const links = new Set(this.view.drawing.living?.flatMap(([, look]) => look.trails ?? []).flatMap(([names]) => names.slice(1).map((to, i) => `${names[i]} ${to}`)));
+    const others = this.path.filter((hop) => styleOf(hop).isFailed || links.has(`${hop.source} ${hop.target}`));
+    return this.isStepping ? [...this.path.slice(-1), ...others] : others;
+  }
+
+  // The points of a hop's arrow, by their share of its length.
+  curveOf(layer, hop, ends) {
+    if (this.hasArrows) return (share) => this.along(layer, ends, share);
+    return trailCurve({ layer, px: 14, drawing: this.view.drawing }, hop.source, hop.target)?.at;
+  }
+
   hopAt(x, y) {
     const layer = this.view.pulses;
     let found = null, reach = HOVER_PX;
-    for (const hop of layer.half && this.hasArrows && !this.view.stage.hovered ? this.path : []) {
-      const ends = layer.ends(hop.source, hop.target), samples = ends ? Math.hypot(ends[2] - ends[0], ends[3] - ends[1]) / HOVER_PX : 0;
+    for (const hop of layer.half && this.path.length && !this.view.stage.hovered ? this.arrows : []) {
+      const ends = layer.ends(hop.source, hop.target), at = ends && this.curveOf(layer, hop, ends);
+      const samples = at ? 2 * Math.hypot(ends[2] - ends[0], ends[3] - ends[1]) / HOVER_PX : 0;
       for (let sample = 1; sample < samples; sample++) {
-        const [along, over] = this.along(layer, ends, sample / samples), far = Math.hypot(along - x, over - y);
+        const [along, over] = at(sample / samples), far = Math.hypot(along - x, over - y);
         if (far < reach) [found, reach] = [hop.number, far];
       }
     }
@@ -141,6 +170,7 @@ class Player {
   // From the end, a step forward starts over.
   step(by) {
     this.show(this.count + by > this.hops.length ? 1 : Math.max(this.count + by, 0), by > 0);
+    if (this.count && this.view.root.querySelector(".p2p-opened")) this.openHop(this.count);
   }
 
   show(count, moves, isStepping = true) {

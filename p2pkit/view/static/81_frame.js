@@ -97,7 +97,7 @@ Object.assign(View.prototype, {
     leaveWheelToPage(this.place);
     holder.addEventListener("keydown", (event) => this.onKey(event));
     holder.addEventListener("pointermove", ({ offsetX: x, offsetY: y }) => {
-      holder.style.cursor = stage.hovered || this.messageAt({ x, y }) ? "pointer" : "";
+      holder.style.cursor = stage.hovered || this.messageAt({ x, y }) || (this.player.pointed && this.player.hasPackets) ? "pointer" : "";
     });
     const refresh = () => {
       stage.resize();
@@ -127,6 +127,8 @@ Object.assign(View.prototype, {
     }
     const message = nodes.length && timeline.isMoving ? null : this.messageAt(pointer.DOM, nodes.length ? 4 : undefined);
     if (message) return this.selectMessage(message);
+    const hop = !nodes.length && this.player.hasPackets && this.player.hopAt(pointer.DOM.x / this.scale, pointer.DOM.y / this.scale);
+    if (hop) return this.player.openHop(hop);
     return this.select(nodes[0] ?? (scene.pairs.has(edges[0]) ? edges[0].replace(APART, " ") : null));
   },
 

@@ -7,7 +7,7 @@ import struct
 
 from p2pkit.observe.capture.census import Names
 from p2pkit.observe.capture.recording import Spool
-from p2pkit.observe.capture.tap_merge import datagram
+from p2pkit.observe.capture.synthesis import datagram
 from tests.support.capturing import empty_capture
 
 HERE, THERE = ("127.5.0.1", 6881), ("127.5.1.1", 6881)

@@ -6,7 +6,7 @@ import pytest
 
 from p2pkit.observe.capture import census
 from p2pkit.observe.capture.census import FlowTable, Names, endpoints_of
-from p2pkit.observe.capture.tap_merge import ACK, FIN, RST, SYN, Segment, Stream
+from p2pkit.observe.capture.synthesis import ACK, FIN, RST, SYN, Segment, Stream
 from tests.observe.capture.ring_blocks import HERE, THERE, frame
 
 STRANGER = ("127.9.9.9", 4444)

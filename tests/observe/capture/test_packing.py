@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from p2pkit.observe.capture.tap_merge import (
+from p2pkit.observe.capture.synthesis import (
     ACK,
     FIN,
     SEGMENT_BYTES,

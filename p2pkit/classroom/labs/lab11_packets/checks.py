@@ -14,7 +14,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.harness import Finding, OneNode, Run, Subject, Verdict, ask, play_whole
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.observe.capture.ring import validate_crafted
-from p2pkit.observe.capture.tap_merge import datagram
+from p2pkit.observe.capture.synthesis import datagram
 
 # header sizes in bytes
 ETHERNET = 14

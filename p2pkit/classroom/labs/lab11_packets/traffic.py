@@ -11,7 +11,7 @@ from p2pkit.faults import Constant, Link
 from p2pkit.harness import Act, Fate, Run, Scenario, play_whole
 from p2pkit.harness.scenarios.message_journal import Entry
 from p2pkit.harness.scenarios.student_protocol import examined
-from p2pkit.observe.capture.tap_merge import datagram
+from p2pkit.observe.capture.synthesis import datagram
 
 CRAWLER = 1
 RESTARTED = 2

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from p2pkit.core import Address, Id, Rng, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.observe.capture import tap_merge
+from p2pkit.observe.capture import synthesis
 from p2pkit.protocols import Kademlia
 from p2pkit.sim import Simulation
 
@@ -55,7 +55,7 @@ class _FrameTap:
 
     def sent(self, node: Any, to: Address, message: Any, data: bytes) -> None:
         number = len(self.frames)
-        frame = tap_merge.datagram(node.me.address, to, data, number)
+        frame = synthesis.datagram(node.me.address, to, data, number)
         self.frames.append(_build_frame(frame, "udp", node.me.address, to, data))
 
     def heard(self, node: Any, sender: Address, message: Any, data: bytes) -> None:
@@ -105,15 +105,15 @@ def stream_frames(
     source: Address, target: Address, data: bytes
 ) -> Iterator[BuiltFrame]:
     """Yield the segments of a TCP connection that carries `data` in one direction."""
-    stream = tap_merge.Stream(is_begun=False)
+    stream = synthesis.Stream(is_begun=False)
     client: Address = (source[0], CLIENT_PORT)
-    segments = [*tap_merge.handshake(client, target)]
-    for piece in tap_merge.data_segments(client, target, data):
-        segments += [piece, tap_merge.Segment(target, client, tap_merge.ACK)]
+    segments = [*synthesis.handshake(client, target)]
+    for piece in synthesis.data_segments(client, target, data):
+        segments += [piece, synthesis.Segment(target, client, synthesis.ACK)]
     segments += [
-        tap_merge.Segment(client, target, tap_merge.FIN | tap_merge.ACK),
-        tap_merge.Segment(target, client, tap_merge.FIN | tap_merge.ACK),
-        tap_merge.Segment(client, target, tap_merge.ACK),
+        synthesis.Segment(client, target, synthesis.FIN | synthesis.ACK),
+        synthesis.Segment(target, client, synthesis.FIN | synthesis.ACK),
+        synthesis.Segment(client, target, synthesis.ACK),
     ]
     for number, one in enumerate(segments):
         frame = stream.segment(one, number)

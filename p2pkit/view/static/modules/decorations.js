@@ -187,17 +187,17 @@ export function trailCurve({ layer, px, drawing }, from, to) {
 
 export function paintTrails(tools) {
   const { context, inks, px, drawing } = tools, labels = [];
-  for (const [names, label, name, isDashed] of drawing.living.flatMap(([, look]) => look.trails ?? [])) {
+  for (const [names, label, name, isDashed, width = 1] of drawing.living.flatMap(([, look]) => look.trails ?? [])) {
     const color = drawing.color(name) ?? inks.ink;
     let last;
-    Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 0.24 * px });
+    Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 0.24 * px * width });
     context.setLineDash(isDashed ? [6, 5] : []);
     for (let i = 1; i < names.length; i++) {
       const arrow = trailCurve(tools, names[i - 1], names[i]);
       if (!arrow) continue;
       last = arrow;
       context.stroke(last.path);
-      arrowTip(context, last.end, last.angle, px);
+      arrowTip(context, last.end, last.angle, px * Math.max(1, 0.42 * width));
     }
     if (label && last) labels.push([label, LABEL_SHARES.map(last.at), color]);
   }

@@ -1,5 +1,7 @@
 // A followed operation: how its hops look, its cost in words, and the dimming of all else.
 
+import { wireText } from "./packet.js";
+
 const DIMMING = 0.72; // opacity of the background color over what is not involved
 
 // By `Hop.role`; `legend` is the mark and the text of its row in the legend.
@@ -20,16 +22,17 @@ export function duration(span_s) {
 
 const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 
-export function costText({ messages, last_s, is_lower_bound }, isComplete) {
-  const amounts = `${counted(messages, "message")} in ${duration(last_s)}`;
+export function costText({ messages, last_s, is_lower_bound, wire_bytes, header_bytes }, isComplete) {
+  const amounts = `${counted(messages, "message")} in ${duration(last_s)}; ${wireText(wire_bytes, header_bytes)}`;
   const text = messages ? `${is_lower_bound && isComplete ? "at least " : ""}${amounts}` : "no messages of its own";
   return `${isComplete ? "Cost" : "So far"}: ${text}`;
 }
 
 // What qualifies the cost, one line each.
-export function costDetails({ bytes, hops, result_s }, notes) {
+export function costDetails({ bytes, hops, result_s, has_streams }, notes) {
   return [
     `${counted(bytes, "byte")} of payload; the longest chain of causes has ${counted(hops, "hop")}.`,
+    ...(has_streams ? ["TCP's handshakes and acknowledgments are not counted."] : []),
     ...(result_s === null ? [] : [`Its result came after ${duration(result_s)}.`]),
     "Followed until a pause of 1.5 s.", // `QUIET_S` in following.py
     ...notes,

@@ -86,7 +86,7 @@ export class SpaceTime {
     );
     arrow.addEventListener("pointerenter", () => player.point(hop.number));
     arrow.addEventListener("pointerleave", () => player.point(null));
-    arrow.addEventListener("click", () => player.show(hop.number));
+    arrow.addEventListener("click", () => player.openHop(hop.number));
     return arrow;
   }
 
