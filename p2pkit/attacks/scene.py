@@ -5,6 +5,7 @@ and stop an eclipse attack on its key, and switch the defenses of all honest nod
 """
 
 from cmath import rect
+from collections import Counter
 from math import pi, sqrt
 from typing import ClassVar
 
@@ -26,6 +27,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.kademlia import Kademlia, KademliaConfig
 from p2pkit.protocols.kademlia.description import DESCRIPTIONS
+from p2pkit.protocols.kademlia.hardened import net_of
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.switchable import SwitchableKademlia
 from p2pkit.protocols.lookup_drawing import ROUTE, draw_lookup
@@ -48,7 +50,7 @@ READS = 3
 
 HOLDER = "honest, stores the value"
 HONEST = "honest"
-CLOSEST = "closest to the key"
+CLOSEST = "accepted as the closest to the key"
 
 GOLDEN_ANGLE = pi * (3 - sqrt(5))
 """Points that are this far apart fill a spiral evenly."""
@@ -157,17 +159,51 @@ def _apply_defenses(stage: Stage) -> Script:
         defended.update(due)
 
 
+def _look(node: Kademlia) -> Look:
+    """Color a node by its copy; its data are its defenses and its closest contacts."""
+    config = node.config
+    has_copy = node.storage.item(KEY, node.ctx.now()) is not None
+    contacts = [node.ctx.me, *node.peers.table.closest(KEY, config.k)]
+    nets = {f"{one.id:x}": net_of(one.address[0]).hex() for one in contacts}
+    data = {"k": config.k, "max_per_net": config.max_per_net, "nets": nets}
+    return Look(HOLDER if has_copy else HONEST, data=data)
+
+
+def _accepted(overview: Overview, closest_first: list[str]) -> list[str]:
+    """Return where a lookup of the key ends, given the honest nodes' defenses.
+
+    A lookup takes the k closest nodes that some honest routing table has admitted,
+    and at most `max_per_net` from one subnet.
+    """
+    honest = [look.data for look in overview.looks.values() if look.color]
+    if not honest:
+        return []
+    k = honest[0]["k"]
+    max_per_net = honest[0]["max_per_net"] or k
+    nets = {int(id_, 16): net for one in honest for id_, net in one["nets"].items()}
+    taken = Counter[str]()
+    accepted = []
+    for name in closest_first:
+        if net := nets.get(overview.ids[name]):
+            taken[net] += 1
+            accepted += [name] * (taken[net] <= max_per_net)
+    return accepted[:k]
+
+
 def _combine(overview: Overview) -> dict[str, Look]:
-    """Place the nodes around the key in the order of their distance, the dead last."""
+    """Place the accepted nodes at the key, and the others around them by distance."""
     routes = draw_lookup(overview, lambda one, key: (one ^ key) / 2**160, keys=1)
     names = sorted(overview.ids, key=lambda name: overview.ids[name] ^ KEY)
+    accepted = _accepted(overview, names)
+    others = [name for name in names if name not in accepted]
     known = {**overview.looks, **overview.dead}
+    k = len(accepted)
     looks = {}
-    for rank, name in enumerate([*names, *overview.dead]):
+    for rank, name in enumerate([*accepted, *others, *overview.dead]):
         color = known[name].color
-        is_close = rank < min(CONFIG.k, len(names))
-        radius = sqrt(0.5 + (rank - CONFIG.k) / len(known)) if not is_close else 0.33
-        at = rect(radius, rank * (2 * pi / CONFIG.k if is_close else GOLDEN_ANGLE))
+        is_close = rank < k
+        radius = sqrt(0.5 + (rank - k) / len(known)) if not is_close else 0.33
+        at = rect(radius, rank * (2 * pi / k if is_close else GOLDEN_ANGLE))
         trails = routes[name].trails if name in routes else ()
         looks[name] = Look(
             color,
@@ -203,8 +239,8 @@ class EclipseScene(SwitchableKademlia):
             meters=True,
         ),
         drawing=Drawing(
-            lambda node: Look(HOLDER if KEY in node.storage.items else HONEST),
-            Chart("Eclipse: who is closest to the key?", "bars"),
+            _look,
+            Chart("Who is accepted as the closest?", "bars"),
             colors={HOLDER: "green", HONEST: "blue", "Sybils": "red", ROUTE: "orange"},
             edges={"bucket": "selected"},
             combine=_combine,
@@ -212,4 +248,5 @@ class EclipseScene(SwitchableKademlia):
         ),
         tables=DESCRIPTIONS[Kademlia].tables,
         colors=DESCRIPTIONS[Kademlia].colors,
+        guide="eclipse-guide",
     )

@@ -80,7 +80,8 @@ def demo(
 ) -> None:
     """Watch a protocol at work in the browser.
 
-    With --guided: kademlia, chord, rumor, flooding or random-walk, in virtual time.
+    With --guided, in virtual time: kademlia, chord, rumor, flooding, random-walk,
+    packet, eclipse or reflection.
 
     The scene "eclipse" lets you attack a Kademlia network and switch its defenses.
 

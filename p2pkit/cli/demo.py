@@ -12,7 +12,7 @@ from p2pkit.cli.guard import say
 from p2pkit.cli.node import returns_operation
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import SCENES, find_scene, start_scene
+from p2pkit.cluster.scenes import GUIDES, SCENES, find_scene, start_scene
 from p2pkit.core import Address, LocalProtocolError, P2PError, _inspect, format_address
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.description import Description
@@ -46,6 +46,7 @@ def run_demo(
     guided: bool = False,
 ) -> None:
     """Run the demo until `seconds` have passed or a signal arrives."""
+    guided = guided or protocol.lower() in GUIDES
     if guided and nodes is not None:
         reason = f"a guide chooses its own number of nodes: leave out --nodes {nodes}"
         raise LocalProtocolError(reason)

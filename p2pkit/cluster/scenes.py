@@ -15,11 +15,18 @@ SCENES = {
 }
 """Scenes not named after a protocol, mapped to the class of their honest nodes."""
 
+GUIDES = {
+    "packet": "p2pkit.textbook.guides.packet:PacketGuide",
+    "reflection": "p2pkit.attacks.guides.reflection:ReflectionGuide",
+    "eclipse-guide": "p2pkit.attacks.guides.eclipse:EclipseGuide",
+}
+"""Guides that have no scene of their own, mapped to the class of their nodes."""
+
 
 def find_scene(name: str) -> tuple[str, type[Any]]:
     """Return the canonical name and the class for one of `SCENES` or a protocol."""
-    if (plain := name.lower()) in SCENES:
-        return plain, load(SCENES[plain], f"the scene {plain!r}")
+    if path := (SCENES | GUIDES).get(plain := name.lower()):
+        return plain, load(path, f"the scene {plain!r}")
     return find(name)
 
 

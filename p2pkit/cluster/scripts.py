@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from p2pkit.cluster.packets.attackers import add_attackers
+from p2pkit.cluster.packets.attackers import add_attackers, forge
 from p2pkit.core import NO_TIMER, LocalProtocolError, P2PError, RequestTimeout, brief
 from p2pkit.core.description import (
     Attack,
@@ -18,6 +18,7 @@ from p2pkit.core.description import (
     SetLatencies,
     Stage,
     Status,
+    _Spoof,
 )
 from p2pkit.faults import Link, NetworkModel
 
@@ -135,6 +136,8 @@ class ScriptRunner:
                     budget = count, machines, 1, None, dict(settings)
                     for record in add_attackers(run, self._options, kind, *budget):
                         run.begin_join(record, self._stage.rng)
+                case _Spoof():
+                    forge(run, self._options, [request])
                 case Status(label, text):
                     run.frame_builder.set_status(label, text)
                 case SetLatencies(between):

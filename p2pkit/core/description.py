@@ -73,6 +73,14 @@ class Attack(NamedTuple):
     settings: Mapping[str, Any] = {}
 
 
+class _Spoof(NamedTuple):
+    """A request to deliver a datagram with a forged source, as `Cluster.forge`."""
+
+    source: Address
+    to: Address
+    message: Any
+
+
 class Status(NamedTuple):
     """A script's request to show a status line beside the view's attack metrics."""
 

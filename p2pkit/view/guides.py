@@ -10,7 +10,7 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.live.slides import DrawnSlide
 from p2pkit.cluster.run import ClusterRun
-from p2pkit.cluster.scenes import SCENES, find_scene
+from p2pkit.cluster.scenes import GUIDES, SCENES, find_scene
 from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
 from p2pkit.core.guide import Guide
@@ -56,13 +56,13 @@ def find_guide(protocol: type[Any] | str) -> tuple[type[Any], Guide]:
 
 def _names_with_guides() -> list[str]:
     names = []
-    for name in (*PROTOCOLS, *SCENES):
+    for name in (*PROTOCOLS, *SCENES, *GUIDES):
         try:
             guide = describe(find_scene(name)[1]).guide
         except P2PError:  # a broken add-on, which is not what the user asked for
             continue
         if isinstance(guide, Guide):
-            names.append(name.removeprefix("textbook-"))
+            names.append(name.removeprefix("textbook-").removesuffix("-guide"))
     return names
 
 

@@ -206,3 +206,20 @@ def test_attackers_that_report_before_they_are_registered_are_drawn(cluster, cap
 
     assert sum(name.startswith("x") for name in looks) == 8
     assert "the drawing failed" not in caplog.text
+
+
+def test_the_picture_has_the_nodes_that_a_lookup_accepts_and_no_expired_copy(cluster):
+    def drawn():
+        looks = cluster.run.frame_builder.scene.looks
+        reader = max(cluster.honest, key=lambda one: one.id ^ KEY)
+        found = {one.id for one in reader.lookup(KEY)}
+        central = [cluster[name] for name in looks if looks[name].group]
+        holders = [name for name in looks if "stores" in str(looks[name].color)]
+        assert {one.id for one in central if not one.is_attacker} <= found
+        return sum(one.is_attacker for one in central), len(central), len(holders)
+
+    with cluster.frames():
+        after(cluster, "start_attack", 15, sybils=8)
+        assert drawn() == (8, 8, 0)
+        after(cluster, "set_defenses", 5, one_per_subnet=True)
+        assert drawn() == (1, 8, 7)

@@ -1,0 +1,259 @@
+"""The guide to reflection: a forged source address, and address validation."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import ClassVar
+
+from p2pkit.attacks.spoofing import KademliaProber
+from p2pkit.core import Id
+from p2pkit.core.description import (
+    Actor,
+    Attack,
+    Description,
+    Look,
+    Script,
+    Stage,
+    Trail,
+    _Spoof,
+    expect,
+)
+from p2pkit.core.guide import Guide, Sent, Slide
+from p2pkit.protocols.kademlia import Kademlia
+from p2pkit.protocols.kademlia import messages as m
+from p2pkit.protocols.kademlia.description import DESCRIPTIONS
+
+VALUE = b"x" * 900
+KEY = Id(m.Item(m.encode_value(VALUE)).target)
+SERVERS = 3
+
+BYTES_PER_WIDTH = 130
+"""The packet size that is drawn as an arrow of the usual width."""
+
+SETTLE_S = 6.0
+"""Longer than a request's timeout, so that all retransmissions are counted."""
+
+ATTACKER = "attacker"
+VICTIM = "victim"
+SERVER = "DHT node"
+REQUEST = "request (width = bytes)"
+REFLECTED = "sent in return"
+
+
+def _validate_addresses(node: Kademlia) -> None:
+    """Switch on the defense of ``kademlia/amplification.py`` at a running node."""
+    config = node.Config.of(node.config, max_reply_factor=1.0, check_sends=1)
+    node.config = node.peers.config = config
+    node.peers.limiter.factor = config.max_reply_factor
+
+
+def _validates(node: Kademlia) -> bool:
+    return bool(node.config.max_reply_factor)
+
+
+def _holds(node: Kademlia) -> bool:
+    return node.storage.item(KEY, node.ctx.now()) is not None
+
+
+def _total(messages: Sequence[Sent]) -> int:
+    return sum(one.wire_bytes for one in messages)
+
+
+class _ReflectionStory:
+    """The roles that the slides draw, and the parts of the guide."""
+
+    def __init__(self, stage: Stage, sent: list[Sent]) -> None:
+        self.stage = stage
+        self.sent = sent
+        self.servers = [stage[index] for index in range(SERVERS)]
+        self.victim = stage[SERVERS]
+        self.attacker = stage[SERVERS + 1]
+        self.defended: list[str] = []
+
+    def slide(
+        self, text: str, messages: Sequence[Sent] = (), earlier: Sequence[Sent] = ()
+    ) -> Slide:
+        shown = [*earlier, *messages]
+        spent = _total([one for one in shown if one.source == self.attacker.name])
+        hit = _total([one for one in shown if one.target == self.victim.name])
+        looks = {}
+        for one in self.servers:
+            badge = "pings\nfirst" * (one.name in self.defended)
+            looks[one.name] = Look(SERVER, badge, position=(0, 0.34 * (one.index - 1)))
+        sends = f"sends\n{spent:,} B" if spent else ATTACKER
+        gets = f"gets\n{hit:,} B" if hit else VICTIM
+        looks[self.attacker.name] = Look(ATTACKER, sends, position=(-1.0, 0.0))
+        looks[self.victim.name] = Look(VICTIM, gets, position=(1.0, 0.0))
+        trails = [self.arrow(one) for one in earlier]
+        return Slide(text, looks, trails, [*map(self.arrow, messages)], sent=shown)
+
+    def find_defended(self) -> Script:
+        alive = [one for one in self.servers if one.is_alive]
+        found = yield [one.apply(_validates) for one in alive]
+        self.defended = [x.name for x, is_on in zip(alive, found, strict=True) if is_on]
+
+    def arrow(self, sent: Sent) -> Trail:
+        label = f"{sent.wire_bytes:,} B"
+        if sent.claimed:
+            label += f", “from {sent.claimed}”"
+        elif isinstance(sent.message, m.Ping):
+            label = f"ping, {label}"
+        color = REQUEST if sent.source == self.attacker.name else REFLECTED
+        width = sent.wire_bytes / BYTES_PER_WIDTH
+        return Trail((sent.source, sent.target), label, color, width=width)
+
+    def query(self, server: Actor) -> m.Get:
+        """Return a query under a known node's id: a new id would also draw a ping."""
+        known = self.servers[server.index - 1]
+        return m.Get(self.stage.rng.randbytes(4), known.id, False, KEY)
+
+    def forge(self, servers: Sequence[Actor]) -> Script:
+        """Ask in the victim's name; return the requests, and all that it is sent."""
+        start = len(self.sent)
+        source = self.victim.address
+        queries = [(one, self.query(one)) for one in servers]
+        yield [_Spoof(source, one.address, query) for one, query in queries]
+        requests = [self.as_sent(one, query) for one, query in queries]
+        yield SETTLE_S
+        return requests, [x for x in self.sent[start:] if x.target == self.victim.name]
+
+    def as_sent(self, server: Actor, query: m.Get) -> Sent:
+        """Return a forged query, which no node's driver has sent, with its sizes."""
+        data = Kademlia.codec.encode(query)
+        layers = {**self.stage.memory["layers"], "payload": len(data)}
+        ends = self.attacker.name, server.name
+        return Sent(self.stage.now(), *ends, query, data, layers, self.victim.name)
+
+    def ask_honestly(self) -> Script:
+        server = self.servers[1]
+        start = len(self.sent)
+        yield self.attacker.probe(server.address, self.query(server))
+        yield SETTLE_S
+        ends = {self.attacker.name, server.name}
+        between = (x for x in self.sent[start:] if {x.source, x.target} == ends)
+        request, reply = between
+        self.stage.memory["layers"] = request.layers  # those of every datagram
+        yield self.slide(
+            f"{self.attacker} asks {server} for the value, in a packet of "
+            f"{request.wire_bytes} bytes.",
+            [request],
+        )
+        yield self.slide(
+            f"The reply has {reply.wire_bytes:,} bytes, and goes to the request's "
+            "source address.",
+            [reply],
+            [request],
+        )
+
+    def attack(self) -> Script:
+        server = self.servers[1]
+        victim = self.victim
+        requests, replies = yield from self.forge([server])
+        expect(len(replies) == 1, f"{victim} was sent {len(replies)} packets")
+        yield self.slide(
+            f"Now {self.attacker} writes {victim}'s address as the source: a forgery.",
+            requests,
+        )
+        yield self.slide(
+            f"{server} cannot tell, so it sends the large reply to {victim}.",
+            replies,
+            requests,
+        )
+        requests, replies = yield from self.forge(self.servers)
+        yield self.slide(
+            f"{self.attacker} sends such a forged request to every DHT node.", requests
+        )
+        yield self.slide(
+            f"They all reply to {victim}, which never asked.", replies, requests
+        )
+        yield self.slide(
+            f"That is reflection with amplification: {_factor(requests, replies)}.",
+            earlier=[*requests, *replies],
+        )
+
+    def defend(self) -> Script:
+        yield [one.apply(_validate_addresses) for one in self.servers]
+        yield from self.find_defended()
+        yield self.slide(
+            "The defense: before a large reply, check the address with a ping."
+        )
+        requests, pings = yield from self.forge(self.servers)
+        are_pings = [isinstance(one.message, m.Ping) for one in pings]
+        expect(
+            are_pings == [True] * SERVERS,
+            "the victim was not sent one ping by each node",
+        )
+        yield self.slide(f"{self.attacker} forges its requests again.", requests)
+        yield self.slide(
+            f"Each node sends {self.victim} only a small ping.", pings, requests
+        )
+        everything = [*requests, *pings]
+        yield self.slide(
+            f"{self.victim} does not answer, so the large replies are never sent.",
+            earlier=everything,
+        )
+        expect(_total(pings) < _total(requests), "the pings outweigh the requests")
+        yield self.slide(
+            f"The attack no longer pays: {_factor(requests, pings)}.",
+            earlier=everything,
+        )
+
+
+def _factor(requests: Sequence[Sent], reflected: Sequence[Sent]) -> str:
+    return f"{_total(reflected) / _total(requests):.1f} bytes arrive per byte sent"
+
+
+def _script(stage: Stage, sent: list[Sent]) -> Script:
+    yield stage[0].put(VALUE)
+    yield stage[SERVERS].leave()  # the victim runs no DHT, and so answers no ping
+    yield Attack(KademliaProber, 1)
+    story = _ReflectionStory(stage, sent)
+    held = yield [one.apply(_holds) for one in story.servers]
+    expect(all(held), "a DHT node lacks the value")
+    yield story.slide(f"Three DHT nodes hold a value of {len(VALUE)} bytes.")
+    yield story.slide(
+        f"{story.attacker} wants to flood {story.victim}, which runs no DHT."
+    )
+    yield from story.ask_honestly()
+    yield from story.attack()
+    yield from story.defend()
+
+
+def forge_requests(stage: Stage, sent: list[Sent]) -> Script:
+    """Send each live DHT node one request in the victim's name."""
+    story = _ReflectionStory(stage, sent)
+    yield from story.find_defended()
+    yield story.slide("A DHT node that is restarted loses the defense.")
+    servers = [one for one in story.servers if one.is_alive]
+    for one in (story.attacker, story.victim):
+        expect(one.is_alive, f"{one} is dead: restart it")
+    expect(servers, "no DHT node is running: restart one")
+    requests, reflected = yield from story.forge(servers)
+    victim = story.victim
+    yield story.slide(
+        f"{story.attacker} forges requests in the name of {victim}.", requests
+    )
+    text = f"At {victim}, {_factor(requests, reflected)}."
+    yield story.slide(text, reflected, requests)
+
+
+GUIDE = Guide(
+    _script,
+    {
+        ATTACKER: "red",
+        SERVER: "blue",
+        VICTIM: "orange",
+        REQUEST: "red",
+        REFLECTED: "purple",
+    },
+    nodes=SERVERS + 1,
+    options={"look_around_s": 900},
+    action=forge_requests,
+)
+
+
+class ReflectionGuide(Kademlia):
+    """A node of the guide."""
+
+    description: ClassVar[Description] = replace(
+        DESCRIPTIONS[Kademlia], title="Reflection attack", guide=GUIDE
+    )

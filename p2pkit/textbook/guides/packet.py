@@ -1,0 +1,238 @@
+"""The guide to one packet: a lookup's first request by layers, and the lookup's cost.
+
+Its nodes are the kit's Kademlia, because that has a real wire format.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import ClassVar
+
+from p2pkit.core import Id
+from p2pkit.core.description import (
+    SAMPLE_WORDS,
+    Actor,
+    Description,
+    Look,
+    Script,
+    Stage,
+    Trail,
+    expect,
+)
+from p2pkit.core.guide import Guide, Opened, Sent, Slide
+from p2pkit.protocols.kademlia import Kademlia
+from p2pkit.protocols.kademlia import messages as m
+from p2pkit.protocols.kademlia.description import DESCRIPTIONS
+from p2pkit.protocols.kademlia.distance import ID_BITS
+from p2pkit.textbook.guides.wording import counted, listed
+
+ID_BYTES = ID_BITS // 8
+
+FIXED_TIMERS = m.KademliaConfig(min_timeout_s=5)
+"""Round trips were measured before the links got their latency, so the adaptive timers
+would repeat requests."""
+
+ASKER = "looks up the value"
+HOLDS = "holds the value"
+REQUEST = "request"
+REPLY = "reply"
+
+HEADERS = {
+    "UDP": ("the ports of both programs", ("source port", "destination port")),
+    "IPv4": ("the addresses of both hosts", ("source", "destination")),
+    "Ethernet": ("the addresses for the next link", ("destination", "source")),
+}
+"""What each header is for, and the fields that say it; the innermost comes first."""
+
+
+def _holds(node: Kademlia, key: int) -> bool:
+    return node.storage.item(key, node.ctx.now()) is not None
+
+
+def _contacts(node: Kademlia) -> list[int]:
+    return [int(one.contact.id) for one in node.peers.table]
+
+
+class _PacketStory:
+    """The state that the slides draw, and the parts of the guide."""
+
+    def __init__(self, stage: Stage, sent: list[Sent]) -> None:
+        self.stage = stage
+        self.sent = sent
+        self.value: bytes = stage.memory.get("value", b"")
+        self.asker = ""
+        self.holders: list[Actor] = []
+
+    @property
+    def key(self) -> Id:
+        return Id(m.Item(m.encode_value(self.value)).target)
+
+    def slide(self, text: str, opened: Opened | None = None) -> Slide:
+        holders = [one.name for one in self.holders]
+        looks = {}
+        for one in self.stage.seats:
+            color = ASKER if one.name == self.asker else "gray"
+            position = 0.26 * one.index - 0.91, 0.1 if one.index % 2 else -0.1
+            rings = [HOLDS] * (one.name in holders)
+            looks[one.name] = Look(color, position=position, rings=rings)
+        sent = opened.sent if opened else ()
+        arrows = [_arrow(one) for one in sent]
+        return Slide(text, looks, messages=arrows, sent=sent, opened=opened)
+
+    def find_holders(self) -> Script:
+        alive = self.stage.alive
+        held = yield [one.apply(_holds, self.key) for one in alive]
+        self.holders = [one for one, holds in zip(alive, held, strict=True) if holds]
+
+    def store_value(self) -> Script:
+        """Store a value and return its asker: if possible one that knows no holder."""
+        nodes = self.stage.alive
+        for word in SAMPLE_WORDS:
+            self.value = self.stage.memory["value"] = word.encode()
+            yield min(nodes, key=lambda one: one.id ^ self.key).put(self.value)
+            yield from self.find_holders()
+            holders = {one.id for one in self.holders}
+            tables = yield [one.apply(_contacts) for one in nodes]
+            for node, contacts in zip(nodes, tables, strict=True):
+                if holders.isdisjoint([node.id, *contacts]):
+                    return node
+        return max(nodes, key=lambda one: one.id ^ self.key)
+
+    def look_up(self, asker: Actor) -> Script:
+        """Fetch the value, and return the requests and replies in the order sent."""
+        self.asker = asker.name
+        start = len(self.sent)
+        yield asker.get(self.key)
+        asked = set()
+        messages = []
+        for one in self.sent[start:]:
+            if one.source == asker.name and isinstance(one.message, m.Get):
+                asked.add((one.target, one.message.tid))
+                messages.append(one)
+            elif one.target == asker.name and (one.source, one.message.tid) in asked:
+                messages.append(one)
+        return messages
+
+    def tell_payload(self, request: Sent) -> Iterator[Slide]:
+        payload = Opened([request], "payload", hidden=list(HEADERS))
+        size = len(request.data)
+        own = ID_BYTES + len(request.message.tid)
+        rest = size - own - ID_BYTES
+        yield self.slide(
+            f"Its first request, to {request.target}, is a payload of {size} bytes.",
+            payload,
+        )
+        yield self.slide(
+            f"The marked {ID_BYTES} bytes are the key of the value.",
+            payload._replace(marked=["target"]),
+        )
+        yield self.slide(
+            f"The sender's id and a transaction id take {own} more.",
+            payload._replace(marked=["sender_id", "tid"]),
+        )
+        yield self.slide(
+            f"The other {rest} are the format's names and punctuation.",
+            payload._replace(marked=["other bytes"]),
+        )
+
+    def tell_headers(self, request: Sent) -> Iterator[Slide]:
+        hidden = list(HEADERS)
+        for layer, (purpose, fields) in HEADERS.items():
+            hidden = hidden[1:]
+            yield self.slide(
+                f"{layer} puts {request.layers[layer]} bytes in front, with {purpose}.",
+                Opened([request], layer, fields, hidden),
+            )
+        yield self.slide(
+            f"So the packet has {request.wire_bytes} bytes, and "
+            f"{request.header_bytes} of them are headers.",
+            Opened([request]),
+        )
+
+    def tell_message(self, sent: Sent) -> Slide:
+        opened = Opened([sent], "payload")
+        size = f"{sent.wire_bytes} bytes"
+        if isinstance(sent.message, m.Get):
+            return self.slide(f"{sent.source} asks {sent.target}, in {size}.", opened)
+        if sent.message.item is None:
+            contacts = counted(len(sent.message.nodes or ()), "contact")
+            text = f"{sent.source} lacks the value, and returns {contacts} in {size}."
+            return self.slide(text, opened._replace(marked=["nodes"]))
+        useful = len(self.value)
+        text = f"{sent.source} returns the value: {useful} of this packet's {size}."
+        return self.slide(text, opened._replace(marked=["value"], value=self.value))
+
+    def tell_cost(self, messages: Sequence[Sent]) -> Iterator[Slide]:
+        wire_bytes = sum(one.wire_bytes for one in messages)
+        header_bytes = sum(one.header_bytes for one in messages)
+        is_found = any(getattr(one.message, "item", None) for one in messages)
+        total = Opened(messages, value=self.value * is_found)
+        packets = counted(len(messages), "packet")
+        yield self.slide(
+            f"The whole lookup put {wire_bytes:,} bytes on the wire, in {packets}.",
+            total,
+        )
+        if not is_found:
+            yield self.slide("No node that it asked has returned the value.", total)
+            return
+        useful = len(self.value)
+        yield self.slide(
+            f"Headers took {header_bytes:,} of them, and the DHT's own fields "
+            f"{wire_bytes - header_bytes - useful:,}.",
+            total,
+        )
+        yield self.slide(
+            f"The {useful} bytes that {self.asker} wanted were "
+            f"{100 * useful / wire_bytes:.1f} % of the traffic.",
+            total,
+        )
+
+
+def _arrow(sent: Sent) -> Trail:
+    is_request = isinstance(sent.message, m.Get)
+    color = REQUEST if is_request else REPLY
+    return Trail((sent.source, sent.target), "", color, dashed=not is_request)
+
+
+def _script(stage: Stage, sent: list[Sent]) -> Script:
+    story = _PacketStory(stage, sent)
+    asker = yield from story.store_value()
+    messages = yield from story.look_up(asker)
+    expect(messages[-1].message.item, "the lookup did not find the value")
+    holders = listed(story.holders)
+    yield story.slide(
+        f"{asker} wants the value “{story.value.decode()}”, which {holders} hold."
+    )
+    yield from story.tell_payload(messages[0])
+    yield from story.tell_headers(messages[0])
+    yield from map(story.tell_message, messages[1:])
+    yield from story.tell_cost(messages)
+
+
+def look_up(stage: Stage, sent: list[Sent]) -> Script:
+    """Fetch the value at a node that lacks it, packet by packet."""
+    story = _PacketStory(stage, sent)
+    yield from story.find_holders()
+    yield story.slide(f"The value is now at {listed(story.holders)}.")
+    holders = {one.name for one in story.holders}
+    others = [one for one in stage.alive if one.name not in holders]
+    messages = yield from story.look_up(stage.pick(others))
+    expect(messages, f"{story.asker} knows no node to ask: restart one")
+    yield from map(story.tell_message, messages)
+    yield from story.tell_cost(messages)
+
+
+GUIDE = Guide(
+    _script,
+    {ASKER: "orange", HOLDS: "green", REQUEST: "red", REPLY: "purple"},
+    nodes=8,
+    options={"config": FIXED_TIMERS, "k": 2, "alpha": 1},
+    action=look_up,
+)
+
+
+class PacketGuide(Kademlia):
+    """A node of the guide."""
+
+    description: ClassVar[Description] = replace(
+        DESCRIPTIONS[Kademlia], title="One packet", guide=GUIDE
+    )

@@ -1,0 +1,101 @@
+"""The guides to a packet and to two attacks hold for any seed, and match their runs."""
+
+import re
+from functools import cache
+from statistics import median
+
+import pytest
+
+from p2pkit.core import P2PError
+from p2pkit.protocols.kademlia.amplification import ResponseLimiter
+from p2pkit.view.guides import GuidedRun
+
+SEEDS = [
+    pytest.param(range(1), id="one"),
+    pytest.param(range(1, 150), id="many", marks=pytest.mark.thorough),
+]
+
+pytestmark = pytest.mark.timeout(300)
+
+
+@cache
+def run_of(name, seed):
+    run = GuidedRun(name, seed)
+    run.cluster.close()
+    return run
+
+
+def numbers_in(text):
+    found = re.findall(r"(?<![\w.,])\d[\d,]*(?:\.\d)?", text)
+    return [float(one.replace(",", "")) for one in found]
+
+
+def ringed(drawn, ring):
+    looks = drawn.scene.looks
+    return {name for name in looks if any(ring in one for one in looks[name].rings)}
+
+
+@pytest.mark.parametrize("seeds", SEEDS)
+@pytest.mark.parametrize("name", ["packet", "eclipse", "reflection"])
+def test_sentences_are_short_and_each_arrow_is_a_message(name, seeds):
+    for seed in seeds:
+        slides = run_of(name, seed).slides
+
+        assert median(len(one.text.split()) for one in slides) <= 12, seed
+        for text, scene, slide in slides:
+            arrows = {tuple(one.peers) for one in (*slide.trails, *slide.messages)}
+            assert arrows == {(one.source, one.target) for one in slide.sent}, seed
+            assert set(re.findall(r"\b[nx]\d+", text)) <= set(scene.nodes), seed
+
+
+@pytest.mark.parametrize("seeds", SEEDS)
+def test_the_packet_guide_marks_as_many_bytes_as_its_sentences_say(seeds):
+    for seed in seeds:
+        _, whole, key, ids, rest, *later = run_of("packet", seed).message["slides"]
+        content = whole["opened"]["content"]
+        sizes = {name: size for name, (_, size) in content["spans"].items()}
+        singles = [x["opened"]["content"]["packet"] for x in later[3:-3]]
+        total = dict(later[-1]["opened"]["content"]["packet"]["layers"])
+        wire_bytes = sum(size for one in singles for _, size in one["layers"])
+
+        assert numbers_in(key["text"]) == [sizes["target"]]
+        assert numbers_in(ids["text"]) == [sizes["sender_id"] + sizes["tid"]]
+        assert numbers_in(rest["text"]) == [content["size_bytes"] - sum(sizes.values())]
+        assert numbers_in(later[-3]["text"]) == [wire_bytes, len(singles)]
+        assert sum(total.values()) == wire_bytes
+        assert numbers_in(later[-2]["text"]) == [42 * len(singles), total["payload"]]
+
+
+@pytest.mark.parametrize("seeds", SEEDS)
+def test_a_read_fails_just_when_no_accepted_node_holds_the_value(seeds):
+    for seed in seeds:
+        reads = []
+        for drawn in run_of("eclipse", seed).slides:
+            if outcome := re.search(r"the read (fails|succeeds)", drawn.text):
+                accepted = ringed(drawn, "accepted")
+                sybils = sum(name.startswith("x") for name in accepted)
+                holders = len(accepted & ringed(drawn, "holds"))
+                reads.append((outcome[1], sybils, holders))
+
+        assert reads == [("succeeds", 0, 3), ("fails", 3, 0), ("succeeds", 1, 2)], seed
+
+
+@pytest.mark.parametrize("seeds", SEEDS)
+def test_reflection_has_arrows_as_wide_as_their_packets(seeds):
+    for seed in seeds:
+        slides = run_of("reflection", seed).slides
+        factors = []
+        for text, _, slide in (one for one in slides if "per byte" in one.text):
+            sent = sum(x.width for x in slide.trails if x.peers[0] == "x00")
+            arrived = sum(x.width for x in slide.trails if x.peers[1] == "n03")
+            assert numbers_in(text) == [round(arrived / sent, 1)], seed
+            factors.append(arrived / sent)
+
+        assert factors[0] > 8 > 1 > factors[1], seed
+
+
+def test_the_reflection_guide_stops_if_its_defense_does_not_work(monkeypatch):
+    monkeypatch.setattr(ResponseLimiter, "_is_verified", lambda *_: True)
+
+    with pytest.raises(P2PError, match="not sent one ping"):
+        GuidedRun("reflection")
