@@ -12,6 +12,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from multiprocessing import connection
@@ -49,12 +50,15 @@ class DumpcapRecording:
     there at the end shows that all earlier packets were written. `limit_bytes`: the
     size of its temporary file at which dumpcap exits.
 
-    Raises `CaptureError` if dumpcap is not installed or lacks permission.
+    Raises `CaptureError` outside Linux, or if dumpcap is missing or lacks permission.
     """
 
     def __init__(
         self, path: Path, program: str, mark_to: Address, limit_bytes: int
     ) -> None:
+        if sys.platform != "linux":  # only its loopback has Ethernet headers
+            reason = 'dumpcap is used only on Linux: pass source="tap"'
+            raise CaptureError(reason)
         found = shutil.which("dumpcap")
         if found is None:
             reason = "dumpcap is not installed: install the package wireshark-common"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 
 import psutil
 import pytest
@@ -74,3 +75,11 @@ def test_startup_is_detected_when_dumpcap_prints_two_lines_at_once(
 
     until(lambda: "sleep" in [one.name() for one in psutil.Process().children()], 10)
     recording.close()
+
+
+@pytest.mark.parametrize("platform", ["darwin", "win32"])
+def test_an_installed_dumpcap_is_refused_outside_linux(platform, tmp_path, monkeypatch):
+    monkeypatch.setattr(dumpcap, "sys", SimpleNamespace(platform=platform))
+
+    with pytest.raises(CaptureError, match="only on Linux"):
+        DumpcapRecording(tmp_path / "a.pcapng", "udp", UNUSED_ADDRESS, 1 << 20)
