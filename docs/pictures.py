@@ -28,6 +28,7 @@ THUMBNAILS = DOCS / "thumbnails"
 ANIMATED_GUIDE = "kademlia"
 ANIMATION_WINDOW_PX = (960, 560)
 LOOK_MS, WORD_MS = 1500, 200  # for each picture, and for each word of its sentence
+MID_FLIGHT_MS = 300  # so that a message is on its way
 GIF_COLORS = 128
 HAS_CRASH = "(root) => root.view.scene.names('dead').length > 0"
 
@@ -43,7 +44,6 @@ GRID_MARK = "<!-- The rest is written by: python -m docs.pictures -->\n"
 ONLY_DRAWING = """
 .p2pkit :is(.p2p-side, .p2p-time, .p2p-head :is(p, .p2p-row, .p2p-badge)),
 .p2pkit .p2p-path button { display: none !important; }
-.p2pkit .p2p-story { min-height: 0 !important; }
 .p2pkit .p2p-middle { grid-template-columns: minmax(0, 1fr) 0 !important; }
 .p2pkit :is(.p2p-head, .p2p-meters, .p2p-story, .p2p-foot) { display: none !important; }
 """
@@ -99,7 +99,7 @@ def draw_animation(browser: Browser) -> None:
         tab.wait_for_selector(".p2pkit[data-drawn]")
         tab.add_style_tag(content=".p2pkit button { display: none; }")
         while not tab.eval_on_selector(".p2pkit", HAS_CRASH):
-            frames.append(screenshot(tab, 100))
+            frames.append(screenshot(tab, MID_FLIGHT_MS))
             words = tab.inner_text(".p2p-sentence").split()
             durations_ms.append(LOOK_MS + WORD_MS * len(words))
             tab.keyboard.press("ArrowRight")

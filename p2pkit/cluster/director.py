@@ -20,7 +20,7 @@ from msgspec.structs import fields
 from p2pkit.cluster.actions import actions_of
 from p2pkit.cluster.live.following import Follower
 from p2pkit.cluster.live.journal import record_calls
-from p2pkit.cluster.live.slides import DrawnSlide, run_slides
+from p2pkit.cluster.live.slides import DrawnSlide, Part, run_slides
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.cluster.tables import with_names
 from p2pkit.core import (
@@ -195,8 +195,8 @@ class Director:
             self._tick(scene.workload)
 
     @record_calls
-    def run_guide(self) -> list[DrawnSlide]:
-        """Run the description's guide in place of the scene; return its slides."""
+    def run_guide(self, part: Part = "script") -> list[DrawnSlide]:
+        """Run a part of the description's guide; return its slides."""
         guide = self.description.guide
         stage = self._stage("setup")
         if not isinstance(guide, Guide) or not self._run.is_virtual:
@@ -209,7 +209,7 @@ class Director:
             self._wait(begun, f"the guide of {self.description.title}")
 
         self._guide_options = guide.options
-        return run_slides(self._run, guide, stage, execute)
+        return run_slides(self._run, guide, part, stage, execute)
 
     @record_calls
     def pause(self) -> None:

@@ -431,6 +431,9 @@ class _Observer(NamedTuple):
     id_bits: int = 0  # of a ring with fingers
     start_converged: Callable[[Any], None] | None = None  # in place of the class's
     rounds_per_wave: int = 0  # of maintenance, between two waves of joins on a ring
+    # A sentence for a message, given its source, its target, itself and a function from
+    # addresses to names; or ""
+    narrate: Callable[[str, str, Any, Callable[[Address], str]], str] | None = None
 
 
 @dataclass(frozen=True)

@@ -2,18 +2,27 @@
 
 from collections.abc import Callable
 from functools import partial
-from itertools import islice, pairwise
+from itertools import islice
 from typing import Any
 
 from p2pkit.core import Finished, Step
-from p2pkit.core.description import Key, Look, Overview, Script, Stage, Trail, expect
+from p2pkit.core.description import (
+    Hue,
+    Key,
+    Look,
+    Overview,
+    Script,
+    Stage,
+    Trail,
+    expect,
+)
 
-ROUTE = "route: each node names the next"
-"""The category of a lookup's arrows. In an iterative lookup, they are not messages."""
+ASKER = "looks up the key"
+REPLICAS = "holds the value"
+ROUTE = "request"
+"""The category of the requests that led a lookup to its closest node."""
 
-REPLICAS = "a key and its replicas"
-
-BUCKET_HUES = ("orange", "green", "purple", "cyan", "pink", "yellow")
+LOOKUP_COLORS: dict[str, Hue] = {ASKER: "orange", REPLICAS: "green", ROUTE: "red"}
 
 MAX_SMALL_NODES = 64
 """Up to this size a scene has small tables, or most lookups would take one hop."""
@@ -52,18 +61,32 @@ def recent_keys(items: dict[int, Any]) -> tuple[int, ...]:
     return tuple(islice(reversed(items), RECENT_KEYS))
 
 
-def _route(done: Finished, distance: Distance) -> list[int]:
+def _route(done: Finished, distance: Distance) -> list[Step]:
     """Return the chain of referrals to the closest peer that answered."""
     answered = [one for one in done.steps if one.outcome == "answered"]
     step: Step | None = min(
         answered, key=lambda one: distance(one.peer, done.target), default=None
     )
-    route: list[int] = []
+    route: list[Step] = []
     while step is not None:
-        route.insert(0, step.peer)
+        route.insert(0, step)
         earlier = [x for x in answered if x.hop < step.hop and step.peer in x.returned]
         step = max(earlier, key=lambda one: one.hop, default=None)
     return route
+
+
+def _requests(asker: int, route: list[Step]) -> list[Trail]:
+    """Return an arrow for each step, from the node that sent its request."""
+    trails = []
+    for index, step in enumerate(route):
+        before = route[index - 1]
+        # The asker cannot see a recursive lookup travel, so its steps share times.
+        is_forwarded = index > 0 and (
+            (before.asked_s, before.ended_s) == (step.asked_s, step.ended_s)
+        )
+        sender = before.peer if is_forwarded else asker
+        trails.append(Trail((sender, step.peer), str(index + 1), ROUTE))
+    return trails
 
 
 def _latest_lookups(
@@ -104,20 +127,24 @@ def draw_lookup(
         distance = partial(_distance_left, distance, overview.ids[source])
     is_cut = any(len(x.data or ()) >= RECENT_KEYS for x in overview.looks.values())
     marks = {key: Key(key, "", REPLICAS) for key in latest}
-    marks[done.target] = Key(done.target, "key", "red")
+    marks[done.target] = Key(done.target, "key", "green")
     looks = {
-        name: look._replace(keys=[marks[key] for key in look.data if key in marks])
+        name: look._replace(
+            keys=[marks[key] for key in look.data if key in marks],
+            rings=[REPLICAS] * (done.target in look.data),
+        )
         for name, look in overview.looks.items()
         if look.data and not marks.keys().isdisjoint(look.data)
     }
-    route = [overview.ids[source], *_route(done, distance)]
-    hops = enumerate(pairwise(route), 1)
-    percents = [100 * max(distance(one, done.target), 0) for one in route]
+    route = _route(done, distance)
+    ids = [overview.ids[source], *(one.peer for one in route)]
+    percents = [100 * max(distance(one, done.target), 0) for one in ids]
     own = looks.get(source, overview.looks[source])
     looks[source] = own._replace(
+        color=ASKER,
         is_viewer=True,
-        badge="replicas may be missing" * is_cut,
-        trails=[Trail(pair, str(number), ROUTE) for number, pair in hops],
+        badge="replicas may be missing" if is_cut else own.badge,
+        trails=_requests(ids[0], route),
         values={
             f"hop {number}" if number else "start": percent
             for number, percent in enumerate(percents)

@@ -13,7 +13,13 @@ BROADCAST_COLORS: dict[str, Hue] = {SOURCE: "red", REACHED: "green", WAITING: "g
 SUSCEPTIBLE = "susceptible: has not heard it"
 INFECTIVE = "infective: spreads it"
 REMOVED = "removed: lost interest"
-RUMOR_COLORS: dict[str, Hue] = {REMOVED: "blue", INFECTIVE: "red", SUSCEPTIBLE: "gray"}
+TOLD = "told the rumor"
+RUMOR_COLORS: dict[str, Hue] = {
+    REMOVED: "blue",
+    INFECTIVE: "orange",
+    SUSCEPTIBLE: "gray",
+    TOLD: "red",
+}
 
 
 def is_named(event: Event, name: str) -> bool:
@@ -73,6 +79,6 @@ def draw_rumor(overview: Overview) -> dict[str, Look]:
         is_hot = heard and (heard.what in hot or (name, heard.what) in still_hot)
         color = INFECTIVE if is_hot else REMOVED
         color = color if heard else SUSCEPTIBLE
-        trails = arrival(name, heard, "told the rumor")
+        trails = arrival(name, heard, TOLD)
         looks[name] = Look(color, color[0].upper(), trails=trails)
     return looks

@@ -44,14 +44,19 @@ from p2pkit.protocols.spread_drawing import (
 from p2pkit.textbook.chord import Chord
 from p2pkit.textbook.converged import fill_buckets, fill_ring
 from p2pkit.textbook.flooding import Flooding
-from p2pkit.textbook.guides import chord, kademlia, rumor
+from p2pkit.textbook.guides import chord, kademlia, rumor, sentences
 from p2pkit.textbook.guides import search as search_guides
+from p2pkit.textbook.guides.search import HOLDER, QUERY, REACHED, SEARCHER
+from p2pkit.textbook.guides.wording import shown_bits
 from p2pkit.textbook.kademlia import ID_BITS, Kademlia, contact_at, hash_of
 from p2pkit.textbook.random_walk import RandomWalk
 from p2pkit.textbook.rumor import Rumor
 
 TOPIC = "As published"
 ID_SPACE: int = 2**ID_BITS
+
+MAX_LARGE_NODES = 16
+"""Up to this many, a view draws nodes large enough to hold their ids."""
 
 # Both DHTs.
 
@@ -74,6 +79,18 @@ def get(node: Actor, value: str = "hello") -> Script:
 
 def _values_table(node: Kademlia | Chord) -> PanelTable:
     return PanelTable("Stored values", ("key", "value"), node.values.items())
+
+
+def _with_ids(overview: Overview, min_bits: int, template: str) -> Overview:
+    """Return the overview with each id's first bits as a badge, if nodes are few."""
+    if len(overview.ids) > MAX_LARGE_NODES:
+        return overview
+    bits = shown_bits(overview.ids.values(), min_bits)
+    looks = {}
+    for name, look in overview.looks.items():
+        prefix = overview.ids[name] >> (ID_BITS - bits)
+        looks[name] = look._replace(badge=template.format(prefix, bits=bits))
+    return overview._replace(looks=looks)
 
 
 def _dht_scene(distance: lookup_drawing.Distance, **small: int) -> Scene:
@@ -130,13 +147,15 @@ def _kademlia_state(node: Kademlia) -> dict[str, Any]:
 
 def _kademlia_look(node: Kademlia) -> Look:
     *subtrees, _own = _subtrees(node)
-    hues = lookup_drawing.BUCKET_HUES
-    ranges = []
-    for number, (low, high, _) in enumerate(subtrees):
-        label = f"bucket {ID_BITS - 1 - number}"
-        hue = hues[number % len(hues)]
-        ranges.append(Range(low / ID_SPACE, high / ID_SPACE, label, hue))
+    ranges = [
+        Range(low / ID_SPACE, end / ID_SPACE, "bucket") for low, end, _ in subtrees
+    ]
     return Look(ranges=ranges, data=_recent_keys(node))
+
+
+def _draw_tree(overview: Overview) -> dict[str, Look]:
+    overview = _with_ids(overview, kademlia.MIN_SHOWN_BITS, "{:0{bits}b}")
+    return overview.looks | lookup_drawing.draw_lookup(overview, _xor_distance, keys=1)
 
 
 def _recent_keys(node: Kademlia | Chord) -> tuple[int, ...]:
@@ -145,11 +164,17 @@ def _recent_keys(node: Kademlia | Chord) -> tuple[int, ...]:
 
 def _kademlia_tables(node: Kademlia) -> Iterator[PanelTable]:
     rows = [
-        (index, list(bucket), [one for one in bucket if one in node.stale])
+        (
+            ID_BITS - 1 - index,
+            index,
+            list(bucket),
+            [one for one in bucket if one in node.stale],
+        )
         for index, bucket in enumerate(node.buckets)
         if bucket
     ]
-    yield PanelTable("k-buckets", ("bucket", "contacts", "stale"), rows[::-1])
+    columns = ("shared bits", "i", "contacts", "stale")
+    yield PanelTable("k-buckets", columns, rows[::-1])
     yield _values_table(node)
 
 
@@ -168,15 +193,20 @@ KADEMLIA = Description(
     drawing=Drawing(
         _kademlia_look,
         Chart("XOR distance to the key (%)", "bars"),
-        colors={lookup_drawing.ROUTE: "red"},
+        colors=lookup_drawing.LOOKUP_COLORS,
         edges={"bucket": "selected"},
-        combine=lambda whole: lookup_drawing.draw_lookup(whole, _xor_distance, keys=1),
+        combine=_draw_tree,
     ),
     tables=_kademlia_tables,
     guide=kademlia.GUIDE,
     colors=("FindValue", "Store", "FindNode", "Answer"),
     contracts=(scripts.DHT_CONTRACT,),
-    _observer=_Observer(_bucket_edges, _kademlia_state, start_converged=fill_buckets),
+    _observer=_Observer(
+        _bucket_edges,
+        _kademlia_state,
+        start_converged=fill_buckets,
+        narrate=sentences.kademlia,
+    ),
 )
 
 # Chord.
@@ -221,12 +251,13 @@ def _chord_look(node: Chord) -> Look:
         Range(before.id, node.ctx.me.id, color="keys that it owns")
         for before in _others(node, [node.predecessor])
     ]
-    return Look(ranges=ranges, data=_recent_keys(node))
+    return Look("gray", ranges=ranges, data=_recent_keys(node))
 
 
 def _draw_ring(overview: Overview) -> dict[str, Look]:
+    overview = _with_ids(overview, chord.MIN_SHOWN_BITS, "id {}")
     looks = lookup_drawing.draw_lookup(overview, _clockwise, keys=3, is_clockwise=True)
-    return draw_split_ring(overview, looks)
+    return draw_split_ring(overview, overview.looks | looks)
 
 
 def _chord_tables(node: Chord) -> Iterator[PanelTable]:
@@ -255,11 +286,7 @@ CHORD = Description(
     drawing=Drawing(
         _chord_look,
         Chart("Distance left to the key (%)", "bars"),
-        colors={
-            lookup_drawing.ROUTE: "red",
-            lookup_drawing.REPLICAS: "green",
-            "keys that it owns": "orange",
-        },
+        colors=lookup_drawing.LOOKUP_COLORS | {"keys that it owns": "orange"},
         edges={"finger": "selected", "successor": "selected", "predecessor": "gray"},
         combine=_draw_ring,
     ),
@@ -268,7 +295,12 @@ CHORD = Description(
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
     _observer=_Observer(
-        _ring_edges, _chord_state, ID_BITS, fill_ring, rounds_per_wave=2
+        _ring_edges,
+        _chord_state,
+        ID_BITS,
+        fill_ring,
+        rounds_per_wave=2,
+        narrate=sentences.chord,
     ),
 )
 
@@ -322,16 +354,12 @@ RUMOR = Description(
     colors=("Tell", "Feedback"),
     # With k = 2, a rumor misses some nodes even without a disturbance.
     contracts=(replace(scripts.RUMOR_CONTRACT, options={"k": 30, "round_s": 0.2}),),
-    _observer=_Observer(_contact_edges, _rumor_state),
+    _observer=_Observer(_contact_edges, _rumor_state, narrate=sentences.rumor),
 )
 
 # Flooding and random walks.
 
-SEARCHER = "searches"
-OWNER = "has a match"
 UNREACHED = "not reached"
-REACHED = "reached (number: hops)"
-QUERY = "query"
 MAX_BARS = 8
 # in the view's forms; the listings have no limits
 MAX_TTL = 255
@@ -402,13 +430,14 @@ def _draw_search(overview: Overview) -> dict[str, Look]:
     owners = _owners(overview, query)
     # A walker may return to a node; the badge shows the first visit.
     first_hops = {name: heard.hops for name, heard in reversed(arrivals)}
+    badge = "hop {}" if len(overview.looks) <= MAX_LARGE_NODES else "{}"
     looks = {}
     for name in overview.looks:
         if name in searchers:
             looks[name] = Look(SEARCHER)
         elif name in first_hops:
-            color = OWNER if name in owners else REACHED
-            looks[name] = Look(color, str(first_hops[name]))
+            rings = [HOLDER] * (name in owners)
+            looks[name] = Look(REACHED, badge.format(first_hops[name]), rings=rings)
         else:
             looks[name] = Look(UNREACHED)
     steps = [(name, heard) for name, heard in arrivals if heard.sender is not None]
@@ -456,11 +485,11 @@ FLOODING = Description(
         lambda _: Look(),
         Chart("Nodes that the latest query reached", "bars"),
         colors={
-            SEARCHER: "red",
-            OWNER: "green",
-            REACHED: "orange",
+            SEARCHER: "orange",
+            HOLDER: "green",
+            REACHED: "blue",
             UNREACHED: "gray",
-            QUERY: "orange",
+            QUERY: "red",
         },
         combine=_draw_search,
     ),
@@ -468,7 +497,7 @@ FLOODING = Description(
     guide=search_guides.FLOODING,
     colors=("Query", "QueryHit"),
     contracts=(Contract(write=_share_text, read=_find_text, readers=2),),
-    _observer=_Observer(_link_edges, _search_state),
+    _observer=_Observer(_link_edges, _search_state, narrate=sentences.flooding),
 )
 
 RANDOM_WALK = replace(
@@ -491,6 +520,7 @@ RANDOM_WALK = replace(
     ),
     colors=("Query", "QueryHit", "Check"),
     contracts=(Contract(write=_share_text, read=_find_text_by_walks, readers=2),),
+    _observer=_Observer(_link_edges, _search_state, narrate=sentences.random_walk),
 )
 
 DESCRIPTIONS = {

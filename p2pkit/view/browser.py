@@ -44,12 +44,21 @@ def module(*names: str) -> str:
     """
     paths = [STATIC / name for name in names] or sorted(STATIC.glob("*.js"))
     script = "\n".join(path.read_text("utf-8") for path in paths)
+    sources = _sources([name for _, name in _IMPORT.findall(script)])
     # `var`, because several files of the one scope may import the same name.
     script = _IMPORT.sub(r'var \1 = await import(moduleUrl("\2"));', script)
-    modules = sorted(STATIC.glob("modules/*.js"))
-    sources = {path.name: path.read_text("utf-8") for path in modules}
     embedded = json.dumps(sources).replace("<", "\\u003c")
     return f'const LIBRARY = "{library()}";\nconst MODULES = {embedded};\n{script}'
+
+
+def _sources(wanted: list[str]) -> dict[str, str]:
+    """Return the source of these modules, and of all that they import, by name."""
+    sources: dict[str, str] = {}
+    while wanted:
+        if (name := wanted.pop()) not in sources:
+            sources[name] = (STATIC / "modules" / name).read_text("utf-8")
+            wanted += re.findall(r'from "\./([\w-]+\.js)"', sources[name])
+    return sources
 
 
 @cache

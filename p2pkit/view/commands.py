@@ -17,7 +17,7 @@ from p2pkit.cluster.live.in_flight import in_flight, wait_for_send
 from p2pkit.cluster.live.journal import decimal_steps
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.core.message import explain
-from p2pkit.view import panels, recording
+from p2pkit.view import guides, panels, recording
 from p2pkit.view.controller import Controller
 
 if TYPE_CHECKING:
@@ -136,6 +136,47 @@ class Act(Change, frozen=True):
             return name.capitalize() + (f": {given}" if given else "")
         words = [name, *map(repr, self.values.values())]
         return f"{self.node}: {' '.join(words)}"
+
+
+class Narrate(Command, frozen=True):
+    """Run the guide's action, or else kill or restart a node; return its slides."""
+
+    node: Name | None = None
+
+    @classmethod
+    def is_supported(cls, session: Session) -> bool:
+        return bool(session.guide and session.guide["action"])
+
+    def execute(self, session: Session) -> Reply:
+        desk = session.controller
+        slides = []
+
+        def tell() -> str:
+            assert desk.director is not None
+            assert session.guide is not None
+            if self.node is None:
+                slides.extend(desk.director.run_guide("action"))
+                return f"{session.guide['action']}: {slides[-1].text}"
+            text = self._kill_or_restart(desk, self.node)
+            slides.append(desk.director.run_guide("picture")[0]._replace(text=text))
+            return text
+
+        desk.change(tell)
+        places = {name: x for name, x in session.frame_store.places.items() if x}
+        told = [guides.slide_message(desk.run, one) for one in slides]
+        return {
+            "value": {"slides": told, "places": places, "cost": guides.cost(slides)}
+        }
+
+    def _kill_or_restart(self, desk: Controller, name: str) -> str:
+        if desk.cluster[desk.index(name)].state == "dead":
+            desk.cluster.restart(name)
+            return f"{name} starts again, and rejoins."
+        if len(desk.cluster.alive) == 1:
+            reason = f"{name} is the last live node: restart another one first"
+            raise LocalProtocolError(reason)
+        desk.cluster.kill(name)
+        return f"{name} crashes, and no node is told."
 
 
 class Work(Change, frozen=True):
@@ -441,6 +482,7 @@ COMMANDS: dict[str, type[Command]] = {
         Resume,
         Add,
         Act,
+        Narrate,
         Work,
         Partition,
         Heal,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -13,10 +14,10 @@ from p2pkit.cluster.run import ClusterRun
 from p2pkit.cluster.scenes import GUIDES, SCENES, find_scene
 from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
-from p2pkit.core.guide import Guide
+from p2pkit.core.guide import Guide, Sent
 from p2pkit.faults import Constant
 from p2pkit.protocols.registry import PROTOCOLS, describe, require_protocol
-from p2pkit.view.guide_packets import opened_message
+from p2pkit.view.guide_packets import opened_message, sent_content
 from p2pkit.view.layout import Position, overlay_of, places
 from p2pkit.view.messages import plain_frame
 from p2pkit.view.stills import Still, still
@@ -74,8 +75,26 @@ def slide_message(run: ClusterRun, drawn: DrawnSlide) -> dict[str, Any]:
         "text": text,
         "frame": plain_frame(scene.frame()),
         "messages": carried[len(carried) - len(slide.messages) :],
+        "sent": [
+            {"source": x.source, "target": x.target, "content": sent_content(run, x)}
+            for x in _first_on_each_link(slide.sent)
+        ],
         "question": slide.question and slide.question._asdict(),
         "opened": slide.opened and opened_message(run, slide.opened),
+    }
+
+
+def _first_on_each_link(sent: Sequence[Sent]) -> list[Sent]:
+    return list({(one.source, one.target): one for one in reversed(sent)}.values())
+
+
+def cost(slides: Sequence[DrawnSlide]) -> dict[str, int]:
+    """Return the number and the bytes of the messages that some slides show."""
+    shown = {id(one): one for drawn in slides for one in drawn.slide.sent}.values()
+    return {
+        "messages": len(shown),
+        "wire_bytes": sum(one.wire_bytes for one in shown),
+        "header_bytes": sum(one.header_bytes for one in shown),
     }
 
 
@@ -100,17 +119,20 @@ class GuidedRun:
             self.cluster.run.scene_latency_s = LATENCY_S
             self.cluster.link(latency=Constant(LATENCY_S))
             self.slides = director(self.cluster).run_guide()
+            self.given_places = self._find_given_places()
             self.places = self._find_places()
             self.message = self._as_message()
 
+    def _find_given_places(self) -> dict[str, Position]:
+        """Return the first position that a slide gives each node."""
+        looks = [one for x in reversed(self.slides) for one in x.scene.looks.items()]
+        return {name: look.position for name, look in looks if look.position}
+
     def _find_places(self) -> dict[str, Position]:
-        """Return the first position that a slide gives a node, or else the layout's."""
         scene = self.slides[-1].scene
         graph = overlay_of(scene)
         graph.graph["looks"] = scene.looks
-        looks = [one for x in reversed(self.slides) for one in x.scene.looks.items()]
-        given = {name: look.position for name, look in looks if look.position}
-        return places(graph, self._about.layout) | given
+        return places(graph, self._about.layout) | self.given_places
 
     def _as_message(self) -> dict[str, Any]:
         """Return what ``static/modules/guide.js`` plays."""
@@ -119,8 +141,10 @@ class GuidedRun:
             for name, value in self._guide.options.items()
             if hasattr(self.cluster.config, name)
         ]
+        action = getattr(self._guide.action, "__name__", "run")
         return {
             "title": self._about.title,
+            "action": self._guide.action and action.replace("_", " ").capitalize(),
             "settings": ", ".join([*changed, f"seed {self.cluster.seed}"]),
             "legend": [(self._mark(name), name) for name in self._guide.legend],
             "places": self.places,

@@ -151,10 +151,17 @@ def id_circle(graph: Overlay) -> Positions:
     return {name: on_circle(id_of(graph, name) / space) for name in graph}
 
 
+MAX_LARGE_NODES = 16
+"""Up to this many, a live view draws large nodes; as in ``static/modules/large.js``."""
+
+
 def id_ring(graph: Overlay) -> Positions:
     """Place nodes on a circle as near to their ids as they can be without overlaps."""
     there = sorted((_id_fraction(graph, name), name) for name in graph)
-    gaps = [min(0.03, 0.7 / len(there)) for _ in there]
+    count = max(len(there), 1)
+    is_small = count <= MAX_LARGE_NODES
+    gap = min(0.07, 0.92 / count) if is_small else min(0.03, 0.7 / count)
+    gaps = [gap] * len(there)
     turns = spread_on_circle([at for at, _ in there], gaps) if there else []
     pairs = zip(there, turns or (), strict=True)
     return {name: on_circle(turn) for (_, name), turn in pairs}

@@ -173,7 +173,8 @@ class LiveView(Closing):
         self._path: Any = None  # the path to draw on a still
         if form == "still":
             return
-        self._session = Session(cluster, layout, settings, speed)
+        places = guide.places if guide and guide.given_places else None
+        self._session = Session(cluster, layout, settings, speed, places)
         self._session.guide = self._guide_message()
         self._session.start()
         with close_on_error(self._session):

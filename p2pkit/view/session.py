@@ -69,7 +69,8 @@ class Session:
     """The state shared by all tabs and cells that show one view.
 
     `cluster` has `frames`, `now` and nodes. `layout` is as for `still`, and `speed` is
-    the ratio of virtual time to wall-clock time.
+    the ratio of virtual time to wall-clock time. `places` replace the default layout of
+    this cluster, but not that of one that is attached later.
     """
 
     def __init__(
@@ -78,6 +79,7 @@ class Session:
         layout: str | Mapping[str, Position] | None,
         settings: messages.Settings,
         speed: float = 1.0,
+        places: Mapping[str, Position] | None = None,
     ) -> None:
         self.settings = settings
         self.has_ended = False
@@ -98,21 +100,22 @@ class Session:
         self._thread = threading.Thread(
             target=self._read_feed, name="view", daemon=True
         )
-        self._open(cluster)
+        self._open(cluster, places)
 
     @property
     def cluster(self) -> Any:
         """The cluster being shown."""
         return self.controller.cluster
 
-    def _open(self, cluster: Any) -> None:
+    def _open(self, cluster: Any, places: Mapping[str, Position] | None = None) -> None:
         feed = cluster.frames(marks_hz=MARKS_HZ)
         with close_on_error(feed):
             desk = Controller(cluster, self._speed)
             first = feed.take(TIMEOUT_S)
             described = desk.director.about() if desk.director else {}
             bits = getattr(getattr(cluster, "config", None), "id_bits", None)
-            layout = described.get("layout") if self._layout is None else self._layout
+            usual = places or described.get("layout")
+            layout = usual if self._layout is None else self._layout
             colors = described.get("colors", ())
             reel = FrameStore(layout, bits, colors, is_default=self._layout is None)
             reel.append(first, cluster.now())

@@ -73,6 +73,7 @@ def test_the_tour_runs_in_a_browser_and_edits_survive_a_restart(project, visitor
     while next_step.count():
         next_step.click()
     view.get_by_role("button", name="Take the controls").click()
+    view.get_by_role("button", name="All controls").click()
     view.get_by_role("button", name="Pause", exact=True).wait_for()
     first = view.screenshot()
     assert any(view.screenshot() != first for _ in range(200)), "the view stands still"

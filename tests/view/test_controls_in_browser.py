@@ -198,7 +198,8 @@ def test_stepping_works_on_real_sockets_and_in_a_saved_page(visitor, tmp_path):
     ):
         visitor.open(view.url)
         cluster[1].lookup(5)
-        visitor.wait_for(".p2p-legend", "Reply")
+        marks = "view.film.frames.flatMap((frame) => frame.marks)"
+        visitor.until(f"view => {marks}.some((one) => one.label === 'Reply')")
         visitor.click("Pause")
         visitor.click("Back")
         visitor.wait_for(".p2p-body", "sender_id")

@@ -9,7 +9,7 @@ from p2pkit import Cluster, watch
 from p2pkit.cluster.director import director
 from p2pkit.core import ClusterError, LocalProtocolError, P2PError
 from p2pkit.core.description import Look, Trail
-from p2pkit.core.guide import Guide, Slide
+from p2pkit.core.guide import Guide, Question, Slide
 from p2pkit.protocols import Chord, Kademlia
 from p2pkit.textbook import Rumor
 from p2pkit.textbook.description import RUMOR
@@ -115,6 +115,7 @@ def test_the_controls_name_the_guides_settings_and_only_its_crash_as_a_fault():
         (arrow_to(lambda _: "n9"), "trail through 'n9'"),
         (arrow_to(lambda stage: stage[1]), "trail through .*use node names"),
         (lambda *_: (x for x in [Slide("A.", [Trail(("n00", "n01"))])]), "trails="),
+        (lambda *_: (x for x in [Slide("?", question=Question("n9"))]), "answer 'n9'"),
         (lambda *_: None, "yields nothing"),
         (lambda *_: (x for x in [1.0]), "ended without a slide"),
         (endless, "more than 100 slides"),
@@ -175,8 +176,66 @@ def test_a_guide_steps_both_ways_and_then_hands_over_the_controls(visitor):
         assert visitor.evaluate(dead) == 1
 
         visitor.click("Take the controls")
+        visitor.click("All controls")
         visitor.click("Add node")
-        visitor.until("(view) => view.scene.nodes.size === 11")
+        visitor.until("(view) => view.scene.nodes.size === 15")
+        assert visitor.errors == []
+
+
+PICTURE = """(view) => Object.fromEntries([...view.scene.nodes.keys()].map((name) => {
+    const { x, y, options } = view.stage.network.body.nodes[name];
+    const { size, color } = options;
+    return [name, [Math.round(x), Math.round(y), size, color.background]];
+}))"""
+
+ON_ARROW = """(view) => {
+    const { source, target } = view.guide.slide.sent[0], { labels } = view;
+    const [x1, y1, x2, y2] = labels.ends(source, target);
+    const { left, top } = view.holder.getBoundingClientRect();
+    const [x, y] = [(x1 + x2) / 2 + (y2 - y1) / 20, (y1 + y2) / 2 - (x2 - x1) / 20];
+    return [left + x, top + y];
+}"""
+
+
+@pytest.mark.browser
+@pytest.mark.slow
+def test_the_reader_answers_kills_and_acts_in_the_guides_picture(visitor):
+    with guided("flooding", "browser") as view:
+        tab = visitor.open(view.url).tab
+        go_to_the_end(visitor)
+        visitor.click("Take the controls")
+        shown = tab.locator("button:not(.p2p-targets *)").all_inner_texts()
+        assert shown == ["Search", "Play", "All controls", "Back", "Next"]
+
+        visitor.click("Kill n02")
+        visitor.wait_for(".p2p-sentence", "n02 crashes")
+        assert view.cluster["n02"].state == "dead"
+        visitor.click("Search")
+        visitor.wait_for(".p2p-sentence", "n01 wants a file that n06 has")
+        visitor.click("Next")
+        visitor.wait_for(".p2p-sentence", "n01 sends a query to all its neighbors")
+        name = tab.locator(".p2p-name").first
+        fill = name.evaluate("(name) => name.style.getPropertyValue('--fill')")
+        assert fill == visitor.evaluate(PICTURE)["n01"][-1]
+        tab.mouse.click(*visitor.evaluate(ON_ARROW))
+        visitor.wait_for(".p2p-opened", "Query: n01 →")
+
+        while not visitor.evaluate("(view) => view.guide.slide.question"):
+            visitor.click("Next")
+        assert Axe().run(tab).violations_count == 0
+        visitor.click("Answer n07")
+        visitor.wait_for(".p2p-sentence", "Not n07. A hit goes back")
+        visitor.click("Answer n05")
+        visitor.wait_for(".p2p-sentence", "Right: The hit goes back")
+        visitor.click("Play")
+        visitor.wait_for(".p2p-sentence", "bytes on the wire")
+        visitor.click("Pause")
+
+        before = visitor.evaluate(PICTURE)
+        visitor.click("All controls")
+        visitor.wait_for(".p2p-history", "n02 crashes")
+        now = f"JSON.stringify(({PICTURE})(view))"
+        visitor.until(f"(view, before) => {now} === JSON.stringify(before)", before)
         assert visitor.errors == []
 
 

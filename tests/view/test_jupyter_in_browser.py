@@ -32,10 +32,10 @@ CELLS = [
     "cluster.close()",
 ]
 
-# For each view, whether a node is drawn as alive (not gray).
+# For each view, whether a node is drawn as alive (without a dashed rim).
 IS_ALIVE = """name => [...document.querySelectorAll(".p2pkit")]
-    .map(({ view: { stage, looks } }) =>
-        !stage.shown.nodes.get(name).includes(looks.colors.states.dead))"""
+    .map(({ view: { stage } }) =>
+        !stage.shown.nodes.get(name).includes('"borderDashes":['))"""
 
 
 # A busy laptop: a module takes a second for each 100 kB, and anywidget waits for two.

@@ -35,6 +35,11 @@ def colored(scene, color):
     return {name for name, look in scene.looks.items() if look.color == color}
 
 
+def owners_in(scene):
+    ringed = {name for name, x in scene.looks.items() if "has the file" in x.rings}
+    return ringed | colored(scene, "has a match")
+
+
 def bars(scene):
     return list(scene.samples[-1][1].values())
 
@@ -109,9 +114,9 @@ def test_a_search_marks_and_names_the_owners_that_answered(name, action):
         sentence = next(x.text for x in director(cluster).outcomes if x.name == action)
 
     start, *_, outcome = scenes_of(played)
-    owners = colored(outcome, "has a match")
+    owners = owners_in(outcome)
     named = set(re.findall(r"n\d\d", sentence)) - {"n03"}
-    assert not colored(start, "has a match")
+    assert not owners_in(start)
     assert named <= owners <= {"n01", "n09", "n17"}
     if action == "search":
         assert named == owners

@@ -15,9 +15,9 @@ from tests.support.browser import PIXELS_AT
 pytestmark = pytest.mark.browser
 
 
-# Whether a node is drawn gray, that is, as dead.
-IS_GRAY = """(view, name) =>
-    view.stage.shown.nodes.get(name).includes(view.looks.colors.states.dead)"""
+# Whether a node has the dashed rim of a dead one.
+IS_DEAD = """(view, name) =>
+    view.stage.shown.nodes.get(name).includes('"borderDashes":[')"""
 IS_GONE = "(view, name) => !view.stage.shown.nodes.has(name)"
 
 PAINTED = """view => {
@@ -144,7 +144,7 @@ def test_tabs_stay_in_sync_with_each_other_and_with_python(visitor, browser, sma
         view.color_by = "in-degree"
 
         for tab in (visitor, other):
-            tab.until(IS_GRAY, "n05")
+            tab.until(IS_DEAD, "n05")
             tab.until("view => view.settings.color_by === 'in-degree'")
             tab.wait_for(".p2p-legend", "in-degree (known by)")
         scenes = [
@@ -177,12 +177,12 @@ def test_saved_run_can_be_scrubbed_and_played_offline(visitor, small, tmp_path):
         page = view.save(tmp_path / "run.html")
 
     visitor.open(page.as_uri())
-    assert visitor.evaluate(IS_GRAY, "n05")
+    assert visitor.evaluate(IS_DEAD, "n05")
 
     visitor.evaluate("view => view.timeline.scrub(view.film.first_s)")
-    visitor.until(f"(view, name) => !({IS_GRAY})(view, name)", "n05")
+    visitor.until(f"(view, name) => !({IS_DEAD})(view, name)", "n05")
     visitor.tab.get_by_role("button", name="Play", exact=True).click()
-    visitor.until(IS_GRAY, "n05")
+    visitor.until(IS_DEAD, "n05")
 
     assert visitor.errors == []
     assert visitor.hosts() == set()
@@ -251,7 +251,7 @@ def test_demo_shows_real_processes_and_exits_cleanly(visitor):
         visitor.wait_for(".p2p-history", "n03 looked up")
         visitor.wait_for(".p2p-path", "n03 asks")
         visitor.tab.get_by_role("button", name="Kill").click()
-        visitor.until(IS_GRAY, "n03")
+        visitor.until(IS_DEAD, "n03")
 
         visitor.tab.get_by_label("Protocol").select_option("gnutella")
         visitor.tab.get_by_label("Runs on").select_option("virtual time")

@@ -75,7 +75,7 @@ def test_a_badge_and_its_fill_are_painted_in_the_same_frame(visitor):
         drawing.paint = (...tools) => {
             for (const [name, look] of drawing.living.filter(([, x]) => x.badge)) {
                 view.seen.badges += 1;
-                view.seen.early += drawn.get(name) !== drawing.color(look.color);
+                view.seen.early += drawn.get(name) !== drawing.fillOf(look.color);
             }
             return paint.apply(drawing, tools);
         };
@@ -200,7 +200,7 @@ def test_presenter_keys_work_after_a_button_and_a_typed_action(visitor, view):
     assert visitor.errors == []
 
 
-def test_drawing_keeps_its_height_when_the_legend_shrinks(visitor, view):
+def test_drawing_keeps_its_height_whatever_the_legend_holds(visitor, view):
     height_with = """async (view, count) => {
         view.pieces.legend = () =>
             Array.from({ length: count }, (_, i) => ["dot", "red", `category ${i}`]);
@@ -212,8 +212,7 @@ def test_drawing_keeps_its_height_when_the_legend_shrinks(visitor, view):
 
     heights = [visitor.evaluate(height_with, x) for x in (0, 1, 30, 0, 30, 5)]
 
-    assert heights[0] == heights[1] > heights[2]
-    assert set(heights[2:]) == {heights[2]}
+    assert len(set(heights)) == 1
     assert visitor.errors == []
 
 

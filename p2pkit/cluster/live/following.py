@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from msgspec.structs import replace
 
 from p2pkit.cluster.live.causes import LogEntry
+from p2pkit.cluster.live.narration import narrated
 from p2pkit.cluster.live.packets import Carried, total_cost
 from p2pkit.cluster.live.steps import Change, mentions
 from p2pkit.cluster.live.telemetry import FLIGHT_TIMEOUT_S
@@ -476,7 +477,8 @@ class _Operation:
         hops = []
         for number, message in enumerate(self._ours, start=1):
             hop = self._hop(message, number, is_complete)
-            hops.append(steps.annotate(hop, message.sent.what))
+            hop = steps.annotate(hop, message.sent.what)
+            hops.append(narrated(self._run, hop, message.sent.what[0]))
         last_lookup = lookups[-1] if lookups else None
         self._counts["looks"] = sum(one.way == "no more looks" for one in log)
         is_lower_bound = any(self._counts[note] for note in INCOMPLETE)

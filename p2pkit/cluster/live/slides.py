@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Container, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from p2pkit.cluster.live.looks import LookTracker
 from p2pkit.cluster.virtual import ChainedTap
@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 MAX_SLIDES = 100
 """Maximum slides of a guide, so that an endless script fails instead of hanging."""
 
+Part = Literal["script", "action", "picture"]
+"""What of a guide is run; the ``picture`` is the first slide of its action."""
+
 
 class DrawnSlide(NamedTuple):
     """A slide's sentence, and the overlay with the slide's looks."""
@@ -31,16 +34,21 @@ class DrawnSlide(NamedTuple):
 
 
 def run_slides(
-    run: ClusterRun, guide: Guide, stage: Stage, execute: Callable[[Script], object]
+    run: ClusterRun,
+    guide: Guide,
+    part: Part,
+    stage: Stage,
+    execute: Callable[[Script], object],
 ) -> list[DrawnSlide]:
-    """Run a guide's script to its end; `execute` runs a script and waits for it."""
+    """Run a part of a guide to its end; `execute` runs a script and waits for it."""
     log = _SentLog(run)
     slides = list[DrawnSlide]()
-    script = guide.script(stage, log.sent_so_far)
+    function = guide.script if part == "script" else guide.action
+    script = function and function(stage, log.sent_so_far)
     if not inspect.isgenerator(script):
         reason = "the guide's script yields nothing: yield a Slide for each click"
         raise LocalProtocolError(reason)
-    while True:
+    while not (slides and part == "picture"):
         found: list[Slide] = []
         with log:
             execute(_until_slide(script, found))
@@ -54,12 +62,16 @@ def run_slides(
     if not slides:
         reason = "the guide's script ended without a slide: yield a Slide in it"
         raise LocalProtocolError(reason)
-    _keep_edges([slide.scene for slide in slides], guide.edges)
+    scenes = [slide.scene for slide in slides]
+    if part == "script":  # later, the reader may have killed the ends of all edges
+        _check_edges(scenes, guide.edges)
+    for scene in scenes:
+        scene.edges = {edge: None for edge in scene.edges if edge[2] in guide.edges}
     return slides
 
 
-def _keep_edges(scenes: list[Scene], kinds: Sequence[str]) -> None:
-    """Remove the edges of other kinds; refuse a kind that no scene has."""
+def _check_edges(scenes: list[Scene], kinds: Sequence[str]) -> None:
+    """Refuse a kind of edge that no scene has."""
     found = sorted({edge[2] for scene in scenes for edge in scene.edges})
     if not set(kinds) <= set(found):
         reason = (
@@ -67,8 +79,6 @@ def _keep_edges(scenes: list[Scene], kinds: Sequence[str]) -> None:
             f"nodes have, from {found}"
         )
         raise LocalProtocolError(reason)
-    for scene in scenes:
-        scene.edges = {edge: None for edge in scene.edges if edge[2] in kinds}
 
 
 def _until_slide(script: Script, found: list[Slide]) -> Script:

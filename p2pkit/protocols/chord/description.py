@@ -23,9 +23,8 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.chord.member import Chord, SavedState
 from p2pkit.protocols.lookup_drawing import (
+    LOOKUP_COLORS,
     MAX_SMALL_NODES,
-    REPLICAS,
-    ROUTE,
     draw_lookup,
     put_then_get_from_afar,
     recent_keys,
@@ -127,7 +126,7 @@ DESCRIPTIONS = {
         drawing=Drawing(
             _look,
             Chart("Distance left to the key (%)", "bars"),
-            colors={ROUTE: "red", REPLICAS: "green", "keys that it owns": "orange"},
+            colors=LOOKUP_COLORS | {"keys that it owns": "orange"},
             edges={
                 "finger": "selected",
                 "successor": "selected",

@@ -166,18 +166,18 @@ def _with_reach(look: Look, heard: Heard | None, has_expired: bool) -> Look:
     return look._replace(color=REACHED, badge=str(heard.hops), rings=rings)
 
 
-_COLORS: dict[str, Hue] = {SEARCHER: "red", OWNER: "green", HIT: "green"}
-_REACH: dict[str, Hue] = _COLORS | {REACHED: "orange", UNREACHED: "gray"}
+_COLORS: dict[str, Hue] = {SEARCHER: "orange", OWNER: "green", HIT: "purple"}
+_REACH: dict[str, Hue] = _COLORS | {REACHED: "blue", UNREACHED: "gray"}
 _TIERS: dict[str, Hue] = _COLORS | {"ultrapeer": "purple", "leaf": "cyan"}
 
 FLOOD = Drawing(
     _look,
     Chart("Messages of the latest search", "bars"),
-    colors=_REACH | {EXPIRED: "purple", QUERY: "orange", DUPLICATE: "pink"},
+    colors=_REACH | {EXPIRED: "cyan", QUERY: "red", DUPLICATE: "pink"},
     edges={"ultrapeer": "purple", "leaf": "faint"},
     combine=_draw_search,
 )
-WALKS = replace(FLOOD, colors=_REACH | {"walker 1": "blue", "walker 2": "purple"})
+WALKS = replace(FLOOD, colors=_REACH | {"walker 1": "red", "walker 2": "cyan"})
 # Only a `FloodScene` reports duplicates.
 PLAIN = replace(FLOOD, chart=Chart("Latest search, without duplicates", "bars"))
-TIERS = replace(PLAIN, colors=_TIERS | {ASKED: "orange", QUERY: "orange"})
+TIERS = replace(PLAIN, colors=_TIERS | {ASKED: "blue", QUERY: "red"})

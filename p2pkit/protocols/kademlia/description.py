@@ -22,9 +22,8 @@ from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.node import Kademlia
 from p2pkit.protocols.lookup_drawing import (
-    BUCKET_HUES,
+    LOOKUP_COLORS,
     MAX_SMALL_NODES,
-    ROUTE,
     draw_lookup,
     put_then_get_from_afar,
     recent_keys,
@@ -72,8 +71,7 @@ def _look(node: Kademlia) -> Look:
         bits = index if is_last else index + 1
         prefix = (table.own >> (160 - bits)) ^ (not is_last)
         ends = prefix / 2**bits, (prefix + 1) / 2**bits
-        hue = BUCKET_HUES[index % len(BUCKET_HUES)]
-        ranges.append(Range(*ends, f"bucket {index}", hue))
+        ranges.append(Range(*ends, f"bucket {index}"))
     return Look(ranges=ranges, data=recent_keys(node.storage.items))
 
 
@@ -139,7 +137,7 @@ DESCRIPTIONS = {
         drawing=Drawing(
             _look,
             Chart("XOR distance to the key (%)", "bars"),
-            colors={ROUTE: "red"},
+            colors=LOOKUP_COLORS,
             edges={"bucket": "selected"},
             combine=lambda overview: draw_lookup(overview, _distance, keys=1),
         ),

@@ -173,7 +173,7 @@ _SWIM = Description(
     drawing=Drawing(
         _look,
         Chart("Entries in all membership lists", "total"),
-        colors={"alive": "green", "suspect": "yellow", "dead": "red"},
+        colors={"alive": "blue", "suspect": "yellow", "dead": "red"},
         edges={"suspect": "yellow"},
     ),
     tables=_tables,

@@ -1,12 +1,12 @@
 """The guide to Chord: a lookup along fingers, a crashed owner, and stabilization."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import pairwise
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from p2pkit.core import Id
+from p2pkit.core import Id, PeerUnreachable, RequestTimeout
 from p2pkit.core.description import Key, Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Sent, Slide
+from p2pkit.core.guide import Guide, Question, Sent, Slide
 from p2pkit.textbook.chord import (
     ID_BITS,
     Answer,
@@ -17,15 +17,17 @@ from p2pkit.textbook.chord import (
     distance,
     is_between,
 )
-from p2pkit.textbook.guides.wording import CRASHED, counted, listed
+from p2pkit.textbook.guides import sentences
+from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.wording import counted, shown_bits
 
-SHOWN_BITS = 6
-POSITIONS = 2**SHOWN_BITS
-SHIFT = ID_BITS - SHOWN_BITS
+MIN_SHOWN_BITS = 6
 
-PORT = 15154
-"""Ids are hashes of addresses. With this port nine nodes lie well apart, and their
-first six bits give the same fingers as the whole ids."""
+PORT = 19076
+"""Ids are hashes of addresses. With this port 13 nodes lie well apart, and several
+lookups take three requests."""
+
+MAX_REPAIR_ROUNDS = 4
 
 ASKER = "looks up the key"
 OWNER = "owns the key"
@@ -33,9 +35,11 @@ KNOWS = "finger or successor"
 REQUEST = "request"
 REPLY = "reply"
 
+RULE = "It follows the blue arrow that ends closest before the key: the least d."
+
 
 class _Links(NamedTuple):
-    """The ids that one node points to; `fingers` are those of the shown bits."""
+    """The ids that one node points to."""
 
     predecessor: int | None
     successors: list[int]
@@ -46,227 +50,339 @@ def _links(node: Chord) -> _Links:
     return _Links(
         int(node.predecessor.id) if node.predecessor else None,
         [int(one.id) for one in node.successors],
-        [int(one.id) for one in node.fingers[SHIFT:]],
+        list(dict.fromkeys(int(one.id) for one in node.fingers)),
     )
 
 
-class _ChordStory:
-    """The state that the slides draw, and the parts of the guide."""
+def next_to_ask(own_id: int, known: dict[str, int], key: int) -> str | None:
+    """Return the last node before a key among those, with their ids, that one knows.
+
+    Examples
+    --------
+    >>> next_to_ask(5, {"n01": 9, "n02": 21, "n03": 38}, key=30)
+    'n02'
+    """
+    before = [name for name in known if is_between(known[name], own_id, key)]
+    return min(before, key=lambda name: distance(known[name], key), default=None)
+
+
+class _Ring:
+    """The picture of one key's lookups, and their narration."""
 
     def __init__(self, stage: Stage, sent: list[Sent]) -> None:
         self.stage = stage
         self.sent = sent
-        self.nodes = {one.name: one for one in stage.alive}
+        self.nodes = all_nodes(stage)
+        self.bits = shown_bits([one.id for one in stage.seats], MIN_SHOWN_BITS)
+        self.size: int = 2**self.bits
+        self.key = Id(stage.memory.get("key", 2 ** (ID_BITS - 2)))
         self.links: dict[str, _Links] = {}
-        # Clear of the nodes, and at the ring's sides, where its label has room
-        taken = {(x.id >> SHIFT) + near for x in stage.alive for near in (-1, 0, 1, 2)}
-        free = [x for x in (*range(7, 26), *range(39, 58)) if x not in taken]
-        self.position = stage.rng.choice(free)
-        self.key = Id(self.position << SHIFT)
-        self.asker = self.owner = ""
+        self.asker = ""
+        self.asked: list[str] = []
+        self.shows_key = True
+        self.is_strict = False  # whether a request against the rule is an error
 
-    def named(self, name: str) -> str:
-        return f"{name} (id {self.nodes[name].id >> SHIFT})"
+    def prefix(self, number: int) -> int:
+        return number >> (ID_BITS - self.bits)
 
-    def successor(self, name: str) -> str:
-        return self.stage.name_of(self.links[name].successors[0])
+    def place(self, name: str) -> int:
+        return self.prefix(self.nodes[name].id)
 
-    def known_to(self, name: str) -> list[str]:
-        ids = dict.fromkeys([*self.links[name].successors, *self.links[name].fingers])
-        return [self.stage.name_of(one) for one in ids]
+    def left(self, name: str) -> int:
+        """Return the clockwise distance from a node to the key, as it is shown."""
+        return (self.prefix(self.key) - self.place(name)) % self.size
 
-    def best_hop(self, name: str) -> str | None:
-        """Return the last node before the key among those that a node knows."""
-        ids = {one: self.nodes[one].id for one in self.known_to(name)}
-        before = [x for x in ids if is_between(ids[x], self.nodes[name].id, self.key)]
-        return min(before, key=lambda x: distance(ids[x], self.key), default=None)
+    def clockwise(self, start: int) -> list[str]:
+        """Return the live nodes after an id."""
+        nodes = sorted(self.stage.alive, key=lambda one: distance(start, one.id))
+        return [one.name for one in nodes]
 
-    def hops_from(self, name: str) -> int:
-        peer = self.best_hop(name)
-        return 0 if peer is None else 1 + self.hops_from(peer)
+    @property
+    def owner(self) -> str:
+        return self.clockwise(self.key)[0]
+
+    # The nodes' state.
 
     def read_links(self) -> Script:
         alive = self.stage.alive
         found = yield [one.apply(_links) for one in alive]
         self.links = {one.name: x for one, x in zip(alive, found, strict=True)}
 
-    def slide(self, text: str, *trails: Trail) -> Slide:
-        colors = {self.asker: ASKER, self.owner: OWNER}
-        key = Key(int(self.key), f"key {self.position}", "green")
+    def successor(self, name: str) -> str:
+        return self.stage.name_of(self.links[name].successors[0])
+
+    def fingers(self, name: str) -> list[str]:
+        return [self.stage.name_of(one) for one in self.links[name].fingers]
+
+    def known_to(self, name: str) -> dict[str, int]:
+        ids = [*self.links[name].successors, *self.links[name].fingers]
+        return {self.stage.name_of(one): one for one in ids}
+
+    def best_hop(self, name: str, but: Iterable[str] = ()) -> str | None:
+        known = {k: x for k, x in self.known_to(name).items() if k not in but}
+        return next_to_ask(self.nodes[name].id, known, self.key)
+
+    def is_closed(self) -> bool:
+        after = {name: self.clockwise(self.nodes[name].id)[0] for name in self.links}
+        return all(self.successor(name) == after[name] for name in after)
+
+    def run_lookup(self) -> Script:
+        """Return the node found, if any, and each request with its reply."""
+        start = len(self.sent)
+        note_action(self.stage, self.asker)
+        try:
+            contact = yield self.nodes[self.asker].lookup(self.key)
+        except (PeerUnreachable, RequestTimeout):
+            contact = None
+        sent = self.sent[start:]
+        replies = {
+            (one.source, one.message.tid): one
+            for one in sent
+            if isinstance(one.message, Answer) and one.target == self.asker
+        }
+        requests = [one for one in sent if isinstance(one.message, FindSuccessor)]
+        exchanges = [
+            (one, replies.get((one.target, one.message.tid)))
+            for one in requests
+            if one.source == self.asker and one.message.key == self.key
+        ]
+        return contact and self.stage.name_of(contact.address), exchanges
+
+    # The picture.
+
+    def slide(self, text: str, *trails: Trail, **parts: Any) -> Slide:
+        key = Key(int(self.key), f"key {self.prefix(self.key)}", "green")
         looks = {
             name: Look(
-                colors.get(name, "gray"),
-                f"id {node.id >> SHIFT}" if node.is_alive else CRASHED,
-                keys=[key] * (name == self.owner),
+                ASKER if name == self.asker else "gray",
+                f"id {self.place(name)}"
+                + f"\nd = {self.left(name)}" * bool(self.asker),
+                rings=[OWNER] * (self.shows_key and name == self.owner),
+                keys=[key] * self.shows_key,
             )
-            for name, node in self.nodes.items()
+            for name in self.nodes
         }
-        return Slide(text, looks, trails)
+        return Slide(text, looks, trails, **parts)
 
     def ring(self, *but: str) -> list[Trail]:
         names = (one for one in self.links if one not in but)
         return [Trail((one, self.successor(one)), "", KNOWS) for one in names]
 
-    def pointers(self, name: str, but: Iterable[str]) -> list[Trail]:
+    def pointers(self, name: str, but: Iterable[str] = ()) -> list[Trail]:
         peers = (one for one in self.known_to(name) if one not in but)
         return [Trail((name, peer), "", KNOWS) for peer in peers]
 
-    def introduce(self) -> Script:
-        yield from self.read_links()
-        yield self.slide(
-            f"The nodes sit on a ring of ids, shown here from 0 to {POSITIONS - 1}, "
-            "and each points to the next one clockwise, its successor.",
-            *self.ring(),
-        )
-        ids = {name: node.id for name, node in self.nodes.items()}
-        self.owner = min(ids, key=lambda name: distance(self.key, ids[name]))
-        yield self.slide(
-            "A key belongs to the first node clockwise from it, so "
-            f"{self.named(self.owner)} owns key {self.position}.",
-            *self.ring(),
-        )
-        # The longest lookup, by a node that is not involved in the repair
-        clockwise = sorted(ids, key=lambda name: distance(self.key, ids[name]))
-        asker = self.asker = max(clockwise[2:], key=self.hops_from)
-        fingers = dict.fromkeys(map(self.stage.name_of, self.links[asker].fingers))
-        own = ids[asker] >> SHIFT
-        starts = ((own + 2**bit) % POSITIONS for bit in range(SHOWN_BITS))
-        yield self.slide(
-            f"To skip ahead, {asker} keeps links called fingers: they go to the owners "
-            f"of the keys {listed(starts)}, which lie 1, 2, 4, 8, 16 and 32 places "
-            f"after its id {own}.",
-            *(Trail((asker, peer), "", KNOWS) for peer in fingers),
-        )
+    def requests(self) -> list[Trail]:
+        numbered = enumerate(self.asked, 1)
+        return [Trail((self.asker, peer), str(i), REQUEST) for i, peer in numbered]
 
-    def look_up(self) -> Script:
-        """Return the nodes that a lookup asked, and the owner that it found."""
-        start = len(self.sent)
-        found = yield self.nodes[self.asker].lookup(self.key)
-        asked = [
-            one.target
-            for one in self.sent[start:]
-            if isinstance(one.message, FindSuccessor) and one.source == self.asker
-        ]
-        return asked, self.stage.name_of(found.address)
+    # The narration.
+
+    def tell_request(self, request: Sent, guide: str) -> Iterator[Slide]:
+        """Tell a request to a peer that the node `guide` points to."""
+        asker = self.asker
+        peer = request.target
+        is_by_rule = self.best_hop(guide, but=self.asked) == peer
+        expect(is_by_rule or not self.is_strict, f"{guide} did not choose its best hop")
+        if is_by_rule and self.nodes[peer].is_alive:
+            when = "next" if self.asked else "first"
+            yield self.slide(
+                f"Your turn: {guide} knows these nodes; which does {asker} ask {when}?",
+                *self.pointers(guide),
+                question=Question(peer, RULE),
+            )
+        self.asked.append(peer)
+        *earlier, arrow = self.requests()
+        reason = ", the closest before the key" * is_by_rule
+        text = f"{asker} asks {peer}{reason}: d = {self.left(peer)}."
+        yield self.slide(text, *earlier, messages=[arrow], sent=[request])
+
+    def tell_reply(self, peer: str, reply: Sent | None) -> Slide:
+        if reply is None:
+            text = f"{peer} does not reply, so the request times out."
+            return self.slide(text, *self.requests())
+        named = [self.stage.name_of(one) for one in reply.message.preceding]
+        after = self.stage.name_of(reply.message.successors[0])
+        return self.slide(
+            sentences.chord(peer, self.asker, reply.message, self.stage.name_of),
+            *(Trail((peer, one), "", KNOWS) for one in named or [after]),
+            messages=[Trail((peer, self.asker), "", REPLY, dashed=True)],
+            sent=[reply],
+        )
 
     def tell_lookup(self) -> Script:
-        """Tell each request of a lookup; return the node before the key."""
-        asker = self.asker
-        key = self.position
-        asked, found = yield from self.look_up()
-        for before, peer in pairwise([asker, *asked]):
-            expect(
-                self.best_hop(before) == peer, f"{before} did not choose its best hop"
-            )
-            request = Trail((asker, peer), "", REQUEST)
-            if before == asker:
-                yield self.slide(
-                    f"{asker} looks up key {key}: of its fingers and its next two "
-                    f"successors, {self.named(peer)} gets closest to the key without "
-                    f"passing it, so {asker} asks {peer}.",
-                    *self.pointers(asker, but=[peer]),
-                    request,
-                )
-                continue
-            yield self.slide(
-                f"Of the nodes that {before} points to, {self.named(peer)} gets "
-                f"closest to key {key} without passing it, so {before} names {peer} in "
-                "its reply.",
-                *self.pointers(before, but=[asker]),
-                Trail((before, asker), "", REPLY, dashed=True),
-            )
-            left = [
-                (key - (self.nodes[x].id >> SHIFT)) % POSITIONS for x in (before, peer)
-            ]
-            yield self.slide(
-                f"{peer} is closer to the key than {before}, at a distance of "
-                f"{left[1]} instead of {left[0]}, so {asker} asks {peer} next.",
-                request,
-            )
-        last = asked[-1]
-        expect(found == self.successor(last) == self.owner, f"the lookup found {found}")
-        yield self.slide(
-            f"Key {key} lies between {self.named(last)} and its successor "
-            f"{self.named(found)}, so {last} replies that {found} owns it, and the "
-            "lookup ends.",
-            Trail((last, found), "", KNOWS),
-            Trail((last, asker), "", REPLY, dashed=True),
-        )
-        return last
+        """Run a lookup and tell it; return the node that it found."""
+        found, exchanges = yield from self.run_lookup()
+        guide = self.asker
+        for request, reply in exchanges:
+            yield from self.tell_request(request, guide)
+            yield self.tell_reply(request.target, reply)
+            guide = request.target if reply else guide
+        requests = counted(len(self.asked), "request")
+        if found is None:
+            text = "Every known node before the key is dead, so the lookup fails."
+        elif found == self.owner:
+            text = f"{self.asker} has found the owner, {found}, after {requests}."
+        elif self.nodes[found].is_alive:
+            text = f"{self.asker} finds {found}, but the true owner is {self.owner}."
+        else:
+            text = f"{self.asker} finds {found}, whose crash is not noticed yet."
+        yield self.slide(text, *self.requests())
+        return found
 
-    def maintain(self, name: str) -> Script:
-        """Run a node's maintenance; return its messages as (type, source, target)."""
-        start = len(self.sent)
-        yield self.nodes[name].maintain()
-        return [(type(x.message), x.source, x.target) for x in self.sent[start:]]
 
-    def crash_and_repair(self, before: str) -> Script:
-        victim = self.owner
-        heir = self.successor(self.owner)
-        yield self.nodes[victim].kill()
-        self.owner = heir
-        yield from self.read_links()
-        yield self.slide(
-            f"Now {victim} crashes, so key {self.position} falls to {heir}, but "
-            f"{before} still points to {victim} and would give a wrong answer.",
-            *self.ring(),
-        )
-        sent = yield from self.maintain(heir)
-        expect((GetLinks, heir, victim) in sent, f"{heir} did not check {victim}")
-        yield self.slide(
-            f"Each node checks its predecessor periodically: {heir} gets no reply from "
-            f"{victim}, so it forgets {victim}.",
-            *self.ring(),
-            Trail((heir, victim), "", REQUEST),
-        )
-        sent = yield from self.maintain(before)
-        wanted = [
-            (GetLinks, before, victim),
-            (Answer, heir, before),
-            (Notify, before, heir),
-        ]
-        expect(set(wanted) <= set(sent), f"{before} did not turn to {heir}")
-        yield self.slide(
-            f"Each node also checks its successor, which is called stabilization: "
-            f"{before} gets no reply from {victim} either.",
-            *self.ring(before),
-            Trail((before, victim), "", REQUEST),
-        )
-        yield from self.read_links()
-        is_accepted = self.links[heir].predecessor == self.nodes[before].id
-        expect(is_accepted and self.successor(before) == heir, "the ring is still open")
-        yield self.slide(
-            f"{before} keeps a second successor for this case, so it turns to {heir}, "
-            f"which accepts {before} as its predecessor.",
-            *self.ring(before),
-            Trail((before, heir), "", REQUEST),
-        )
-        asked, found = yield from self.look_up()
-        expect(found == heir, f"the second lookup found {found}, not {heir}")
-        yield self.slide(
-            f"The ring is closed again, so the same lookup now finds {found}, after "
-            f"{counted(len(asked), 'request')}.",
-            *self.ring(),
-            *(Trail((self.asker, peer), "", REQUEST) for peer in asked),
-        )
+def _examples(ring: _Ring) -> Iterator[tuple[Id, str]]:
+    """Yield keys and nodes whose lookups halve the distance at least three times."""
+    taken = {ring.place(name) + near for name in ring.nodes for near in (-1, 0, 1)}
+    for place in range(ring.size):
+        is_at_side = 7 <= place % (ring.size // 2) <= 25  # where its label has room
+        if place in taken or not is_at_side:
+            continue
+        ring.key = Id(place << (ID_BITS - ring.bits))
+        # The owner and its successor take part in the repair.
+        for asker in ring.clockwise(ring.key)[2:]:
+            route = [asker]
+            while peer := ring.best_hop(route[-1]):
+                route.append(peer)
+            halves = [2 * ring.left(b) <= ring.left(a) for a, b in pairwise(route)]
+            if len(halves) >= 3 and all(halves) and _shows_its_fingers(ring, asker):
+                yield ring.key, asker
+
+
+def _shows_its_fingers(ring: _Ring, name: str) -> bool:
+    """Return whether the bits that are shown give the same fingers as the whole ids."""
+
+    def owner(start: int) -> str:
+        return min(ring.nodes, key=lambda x: (ring.place(x) - start) % ring.size)
+
+    owners = {owner(ring.place(name) + 2**bit) for bit in range(ring.bits)}
+    return owners == set(ring.fingers(name))
+
+
+def _introduce(ring: _Ring) -> Script:
+    yield from ring.read_links()
+    examples = list(_examples(ring))
+    expect(examples, "no lookup on this ring takes three requests")
+    ring.key, asker = ring.stage.rng.choice(examples)
+    ring.stage.memory["key"] = ring.key
+    key = ring.prefix(ring.key)
+    ring.shows_key = False
+    yield ring.slide(f"The nodes sit on a ring of ids, here 0 to {ring.size - 1}.")
+    yield ring.slide(
+        "Each points to the next one clockwise, its successor.", *ring.ring()
+    )
+    ring.shows_key = True
+    text = f"Key {key} belongs to the first node clockwise from it: {ring.owner}."
+    yield ring.slide(text, *ring.ring())
+    ring.asker = asker
+    text = (
+        f"{asker} wants that owner, but the key is d = {ring.left(asker)} places ahead."
+    )
+    yield ring.slide(text, *ring.ring())
+    yield ring.slide(
+        "Its fingers point to the owners 1, 2, 4, 8, 16 and 32 places ahead.",
+        *(Trail((asker, peer), "", KNOWS) for peer in ring.fingers(asker)),
+    )
+
+
+def _explain_halving(ring: _Ring) -> Iterator[Slide]:
+    falling = " → ".join(str(ring.left(one)) for one in (ring.asker, *ring.asked))
+    for text in (
+        f"Each request at least halved the distance: {falling}.",
+        "Fingers double in length, so one always covers half of the way.",
+        "Halving n nodes takes log₂ n steps: only 20 for a million.",
+    ):
+        yield ring.slide(text, *ring.requests())
+
+
+def _maintain(ring: _Ring, name: str) -> Script:
+    """Run a node's maintenance; return its messages by type and target."""
+    start = len(ring.sent)
+    yield ring.nodes[name].maintain()
+    own = (one for one in ring.sent[start:] if one.source == name)
+    return {(type(one.message), one.target): one for one in own}
+
+
+def _crash_and_repair(ring: _Ring) -> Script:
+    def request(text: str, sent: Sent | None, *but: str) -> Slide:
+        expect(sent, f"the run contradicts {text!r}")
+        assert sent is not None
+        arrow = Trail((sent.source, sent.target), "", REQUEST)
+        return ring.slide(text, *ring.ring(*but), messages=[arrow], sent=[sent])
+
+    before = ring.asked[-1]
+    victim = ring.owner
+    ring.asked = []
+    yield ring.nodes[victim].kill()
+    yield from ring.read_links()
+    heir = ring.owner
+    yield ring.slide(f"Now {victim} crashes, so the key falls to {heir}.", *ring.ring())
+    text = f"But {before} still points to {victim}, and would answer wrongly."
+    yield ring.slide(text, Trail((before, victim), "", KNOWS))
+    sent = yield from _maintain(ring, heir)
+    text = f"Nodes check their neighbors: {heir} gets no reply from {victim}."
+    yield request(text, sent.get((GetLinks, victim)))
+    sent = yield from _maintain(ring, before)
+    text = f"Neither does {before}; this periodic check is called stabilization."
+    yield request(text, sent.get((GetLinks, victim)), before)
+    yield from ring.read_links()
+    is_accepted = ring.links[heir].predecessor == ring.nodes[before].id
+    expect(is_accepted and ring.is_closed(), "the ring is still open")
+    text = f"{before} keeps a second successor for this case, and turns to {heir}."
+    yield request(text, sent.get((Notify, heir)), before)
+    found, exchanges = yield from ring.run_lookup()
+    expect(found == heir, f"the second lookup found {found}, not {heir}")
+    ring.asked = [one.target for one, _ in exchanges]
+    yield ring.slide(
+        f"The ring is closed again, and the same lookup finds {heir}.",
+        *ring.ring(),
+        messages=ring.requests(),
+        sent=[one for one, _ in exchanges],
+    )
 
 
 def _script(stage: Stage, sent: list[Sent]) -> Script:
-    story = _ChordStory(stage, sent)
-    yield from story.introduce()
-    before = yield from story.tell_lookup()
-    yield from story.crash_and_repair(before)
-    yield story.slide(
-        "That is Chord: go to the known node that is closest before the key; fingers "
-        "make a lookup short, and successors make it right.",
-        *story.ring(),
-    )
+    ring = _Ring(stage, sent)
+    ring.is_strict = True
+    yield from _introduce(ring)
+    found = yield from ring.tell_lookup()
+    expect(found == ring.owner, f"the lookup found {found}")
+    yield from _explain_halving(ring)
+    yield from _crash_and_repair(ring)
+    text = "That is Chord: fingers make a lookup short, and successors make it right."
+    yield ring.slide(text, *ring.ring())
+
+
+def look_up(stage: Stage, sent: list[Sent]) -> Script:
+    """Look up the guide's key at one node, and then let an open ring stabilize."""
+    ring = _Ring(stage, sent)
+    yield from ring.read_links()
+    ring.asker = choose_actor(stage, unfit=[ring.owner])
+    text = f"{ring.asker} wants the owner of key {ring.prefix(ring.key)}."
+    yield ring.slide(text, *ring.ring())
+    yield from ring.tell_lookup()
+    if ring.is_closed():
+        return
+    for rounds in range(1, MAX_REPAIR_ROUNDS + 1):
+        yield [one.maintain() for one in stage.alive]
+        yield from ring.read_links()
+        if ring.is_closed():
+            text = (
+                f"After {counted(rounds, 'round')} of stabilization the ring is closed."
+            )
+            break
+    else:
+        text = (
+            f"After {MAX_REPAIR_ROUNDS} rounds of stabilization the ring is still open."
+        )
+    yield ring.slide(text, *ring.ring())
 
 
 GUIDE = Guide(
     _script,
     {ASKER: "orange", OWNER: "green", KNOWS: "blue", REQUEST: "red", REPLY: "purple"},
-    nodes=9,
+    nodes=13,
     # The paper's period, in which the guide ends before any node maintains by itself
-    options={"successors": 2, "stabilize_s": 30, "port": PORT},
+    options={"successors": 2, "stabilize_s": 30, "port": PORT, "converged": True},
+    action=look_up,
 )

@@ -1,36 +1,35 @@
 """The guide to Kademlia: a lookup, a crashed holder, and a new copy of the value."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import pairwise
+from typing import Any, NamedTuple
 
-from p2pkit.core.description import (
-    Actor,
-    Key,
-    Look,
-    Range,
-    Script,
-    Stage,
-    Trail,
-    expect,
-)
-from p2pkit.core.guide import Guide, Sent, Slide
-from p2pkit.textbook.guides.wording import CRASHED, counted, listed
+from p2pkit.core import Contact, Id, RequestTimeout
+from p2pkit.core.description import Key, Look, Range, Script, Stage, Trail, expect
+from p2pkit.core.guide import Guide, Question, Sent, Slide
+from p2pkit.textbook.guides import sentences
+from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.wording import counted, listed, shown_bits
 from p2pkit.textbook.kademlia import (
     ID_BITS,
     Answer,
     FindValue,
     Kademlia,
     Store,
+    by_distance,
+    contact_at,
     hash_of,
 )
 
-SHOWN_BITS = 4
+MIN_SHOWN_BITS = 4
 
-PORT = 2085
-"""Ids are hashes of addresses. With this port they differ in their first four bits, so
-those bits alone order the nodes by distance."""
+PORT = 4212
+"""Ids are hashes of addresses. With this port 14 nodes differ in their first four bits,
+so those bits alone order them by distance."""
 
 MAX_VALUES = 100
-"""Tries to find a value that takes several hops."""
+"""Tries to find a value that takes three requests."""
 
 ASKER = "looks up the key"
 KNOWN = "known to that node"
@@ -38,254 +37,322 @@ HOLDS = "holds the value"
 REQUEST = "request"
 REPLY = "reply"
 
-
-def _prefix(node_id: int) -> int:
-    return node_id >> (ID_BITS - SHOWN_BITS)
+RULE = "It asks the blue node with the least d that it has not asked yet."
 
 
-def _bits(number: int) -> str:
-    return f"{number:0{SHOWN_BITS}b}"
+class _Exchange(NamedTuple):
+    request: Sent
+    reply: Sent | None
+
+
+def next_to_ask(distances: dict[str, int], asked: Iterable[str]) -> str | None:
+    """Return the node that a lookup asks next, given the known nodes' distances.
+
+    Examples
+    --------
+    >>> next_to_ask({"n01": 6, "n02": 2, "n03": 3}, asked=["n02"])
+    'n03'
+    """
+    left = distances.keys() - set(asked)
+    return min(left, key=distances.__getitem__, default=None)
 
 
 def _contacts(node: Kademlia) -> list[int]:
     return [int(one.id) for bucket in node.buckets for one in bucket]
 
 
-def _keys(node: Kademlia) -> list[int]:
-    return list(map(int, node.values))
+def _holds(node: Kademlia, key: Id) -> bool:
+    return key in node.values
 
 
-class _KademliaStory:
-    """The state that the slides draw, and the parts of the guide."""
+def _keep_farthest(node: Kademlia, contacts: list[Contact], key: Id) -> None:
+    """Fill each bucket with those nodes of its range that are farthest from a key.
 
-    def __init__(self, stage: Stage, sent: list[Sent]) -> None:
+    Any k nodes of its range make a correct bucket. These are the worst case, in which
+    each request gains only one bit; with luck, so small an overlay needs one request.
+    """
+    for bucket in node.buckets:
+        bucket.clear()
+    for contact in reversed(by_distance(contacts, key)):
+        bucket = node.buckets[(contact.id ^ node.ctx.me.id).bit_length() - 1]
+        if contact != node.ctx.me and len(bucket) < node.config.k:
+            bucket.append(contact)
+
+
+class _Lookups:
+    """The picture of one value's lookups, and their narration."""
+
+    def __init__(self, stage: Stage, sent: list[Sent], value: bytes) -> None:
         self.stage = stage
         self.sent = sent
-        self.nodes = {one.name: one for one in stage.alive}
-        self.value = b""
-        self.key = hash_of(b"")
+        self.nodes = all_nodes(stage)
+        self.value = value
+        self.key = hash_of(value)
+        self.bits = shown_bits([one.id for one in stage.seats], MIN_SHOWN_BITS)
         self.holders: list[str] = []
         self.asker = ""
         self.known: list[str] = []
+        self.asked: list[str] = []
+        self.is_strict = False  # whether a request against the rule is an error
+
+    def prefix(self, number: int) -> int:
+        return number >> (ID_BITS - self.bits)
+
+    def binary(self, number: int) -> str:
+        return f"{self.prefix(number):0{self.bits}b}"
 
     def distance(self, name: str) -> int:
-        return _prefix(self.nodes[name].id ^ self.key)
+        return self.prefix(self.nodes[name].id ^ self.key)
 
     def closest_first(self, names: Iterable[str]) -> list[str]:
-        return sorted(names, key=lambda name: self.nodes[name].id ^ self.key)
+        return sorted(names, key=self.distance)
 
-    def slide(self, text: str, *trails: Trail, ranges: Sequence[Range] = ()) -> Slide:
-        key = Key(int(self.key), f"key {_bits(_prefix(self.key))}", "green")
-        looks = {}
-        for name, node in self.nodes.items():
-            last_line = f"d = {self.distance(name)}" if node.is_alive else CRASHED
-            holds = name in self.holders and node.is_alive
-            looks[name] = Look(
-                self.color(name),
-                f"{_bits(_prefix(node.id))}\n{last_line}",
-                rings=[HOLDS] * holds,
-                keys=[key] * (holds or not self.holders),
-                ranges=ranges if name == self.asker else (),
+    # The picture.
+
+    def slide(self, text: str, ranges: Sequence[Range] = (), **parts: Any) -> Slide:
+        key = Key(int(self.key), f"key {self.binary(self.key)}", "green")
+        colors = dict.fromkeys(self.known, KNOWN) | {self.asker: ASKER}
+        looks = {
+            name: Look(
+                colors.get(name, "gray"),
+                f"{self.binary(node.id)}\nd = {self.distance(name)}",
+                rings=[HOLDS] * (name in self.holders),
+                keys=[key],
+                ranges=(ranges or self.narrowed()) if name == self.asker else (),
             )
-        return Slide(text, looks, trails)
+            for name, node in self.nodes.items()
+        }
+        parts.setdefault("trails", self.requests())
+        return Slide(text, looks, **parts)
 
-    def color(self, name: str) -> str:
-        if name == self.asker:
-            return ASKER
-        return KNOWN if name in self.known else "gray"
+    def requests(self) -> list[Trail]:
+        numbered = enumerate(self.asked, 1)
+        return [Trail((self.asker, peer), str(i), REQUEST) for i, peer in numbered]
+
+    def subtree(self, inside: int, height: int, label: str, hue: str) -> Range:
+        first = self.prefix(inside) >> height << height
+        return Range(
+            first / 2**self.bits, (first + 2**height) / 2**self.bits, label, hue
+        )
+
+    def buckets(self) -> list[Range]:
+        own = self.nodes[self.asker].id
+        return [
+            self.subtree(own ^ 1 << (ID_BITS - self.bits + x), x, "bucket", "blue")
+            for x in reversed(range(self.bits))
+        ]
+
+    def narrowed(self) -> list[Range]:
+        """Return the subtrees around the key that the requests have reached."""
+        heights = {max(self.distance(one).bit_length(), 1) for one in self.asked}
+        return [
+            self.subtree(self.key, height, f"d < {2**height}", "green")
+            for height in sorted(heights - {self.bits}, reverse=True)
+        ]
+
+    # The nodes' state.
 
     def read_holders(self) -> Script:
         alive = self.stage.alive
-        stored = yield [one.apply(_keys) for one in alive]
-        pairs = zip(alive, stored, strict=True)
-        self.holders = self.closest_first(
-            [x.name for x, keys in pairs if self.key in keys]
-        )
+        held = yield [one.apply(_holds, self.key) for one in alive]
+        names = (one.name for one, holds in zip(alive, held, strict=True) if holds)
+        self.holders = self.closest_first(names)
 
-    def contacts_of(self, node: Actor) -> Script:
-        return [self.stage.name_of(one) for one in (yield node.apply(_contacts))]
+    def prepare(self, asker: str) -> Script:
+        """Read what a node knows before its lookup."""
+        self.asker = asker
+        self.asked = []
+        ids = yield self.nodes[asker].apply(_contacts)
+        self.known = [self.stage.name_of(one) for one in ids]
 
-    def choose_value(self) -> Script:
-        """Choose a value of whose holders some node knows none, for several hops."""
-        nodes = list(self.nodes.values())
-        contacts = yield [one.apply(_contacts) for one in nodes]
-        tables = [{one.id, *ids} for one, ids in zip(nodes, contacts, strict=True)]
-        for _ in range(MAX_VALUES):
-            self.value = self.stage.rng.randbytes(8)
-            self.key = hash_of(self.value)
-            holders = [self.nodes[x].id for x in self.closest_first(self.nodes)[:2]]
-            if any(table.isdisjoint(holders) for table in tables):
-                return
-
-    def introduce(self) -> Script:
-        yield Slide(
-            "Every node has an id, shown here by its first four bits, so the nodes are "
-            "the leaves of a binary tree.",
-            {k: Look("gray", _bits(_prefix(x.id))) for k, x in self.nodes.items()},
-        )
-        ranked = self.closest_first(self.nodes)
-        key = _bits(_prefix(self.key))
-        example = ranked[2]
-        own = _bits(_prefix(self.nodes[example].id))
-        distance = self.distance(example)
-        yield self.slide(
-            f"A value has a key, here {key}, and a node's distance d to it is the "
-            f"XOR of id and key: for {example}, {own} "
-            f"XOR {key} = {_bits(distance)}, which is {distance}."
-        )
-        yield self.nodes[ranked[0]].put(self.value)
-        yield from self.read_holders()
-        expect(self.holders == ranked[:2], f"the value went to {listed(self.holders)}")
-        yield self.slide(
-            "A value is stored at the k = 2 nodes that are closest to its key, so "
-            f"{listed(self.holders)} hold this one."
-        )
-
-    def choose_asker(self) -> Script:
-        """Choose the node whose best contact is farthest, so that it needs help."""
-        best = {}
-        for name in self.closest_first(self.nodes)[len(self.holders) :]:
-            contacts = yield from self.contacts_of(self.nodes[name])
-            best[name] = min(map(self.distance, contacts)), self.distance(name)
-        self.asker = max(best, key=best.__getitem__)
-        self.known = yield from self.contacts_of(self.nodes[self.asker])
-        yield self.slide(
-            f"{self.asker} wants the value, but knows only the {len(self.known)} blue "
-            "nodes: for each marked subtree, it keeps a bucket of at most k = 2 "
-            "contacts.",
-            ranges=list(self.buckets()),
-        )
-
-    def buckets(self) -> Iterator[Range]:
-        own = self.nodes[self.asker].id
-        for bits in range(1, SHOWN_BITS + 1):
-            first = (own >> (ID_BITS - bits)) ^ 1
-            yield Range(first / 2**bits, (first + 1) / 2**bits, "bucket", "blue")
-
-    def look_up(self, tell_from: str = "") -> Script:
-        """Fetch the value, and return the node that had it.
-
-        The slides begin with the request to `tell_from`, or else with the first.
-        """
-        asker = self.asker
+    def run_lookup(self) -> Script:
+        """Fetch the value; return each request with its reply."""
         start = len(self.sent)
-        self.known = yield from self.contacts_of(self.nodes[asker])
-        yield self.nodes[asker].get(self.key)
+        note_action(self.stage, self.asker)
+        with suppress(RequestTimeout):  # no peer answered, which the slides show
+            yield self.nodes[self.asker].get(self.key)
         sent = self.sent[start:]
-        answers = {
-            (one.source, one.message.tid): one.message
+        replies = {
+            (one.source, one.message.tid): one
             for one in sent
-            if isinstance(one.message, Answer) and one.target == asker
+            if isinstance(one.message, Answer) and one.target == self.asker
         }
-        asked: list[str] = []
-        for request in (one for one in sent if isinstance(one.message, FindValue)):
-            peer = request.target
-            slides = [self.request_slide(peer, asked, is_again=peer == tell_from)]
-            asked.append(peer)
-            answer = answers.get((peer, request.message.tid))
-            slides.append(self.answer_slide(peer, answer, len(asked)))
-            if not tell_from or tell_from in asked:
-                yield from slides
-            if answer is not None and answer.value is not None:
-                return peer
-        yield self.slide(
-            f"The two closest live nodes that {asker} has heard of lack the value, so "
-            "it gives up."
-        )
-        return None
+        return [
+            _Exchange(one, replies.get((one.target, one.message.tid)))
+            for one in sent
+            if isinstance(one.message, FindValue) and one.source == self.asker
+        ]
 
-    def request_slide(self, peer: str, asked: list[str], *, is_again: bool) -> Slide:
-        left = self.closest_first([one for one in self.known if one not in asked])
-        expect(left[:1] == [peer], f"{self.asker} asked {peer}, not the closest node")
-        which = f"{peer} (d = {self.distance(peer)})"
+    # The narration.
+
+    def tell_request(self, request: Sent) -> Iterator[Slide]:
         asker = self.asker
-        if is_again:
-            route = f"through {listed(asked)} " if asked else ""
-            text = (
-                f"{asker} looks up the key again, and the same rule leads it {route}to "
-                f"{which}, so it asks {peer} for the value."
-            )
-        elif asked:
-            text = (
-                f"{which} is now the closest node that {asker} knows and has not "
-                f"asked, so {asker} asks it next."
-            )
-        else:
-            text = (
-                f"{which} is the closest node that {asker} knows, so {asker} asks it "
-                "for the value."
-            )
-        untold = asked if is_again else []
-        return self.slide(
-            text, *(Trail((asker, x), "", REQUEST) for x in [*untold, peer])
-        )
+        peer = request.target
+        distances = {one: self.distance(one) for one in self.known}
+        is_by_rule = next_to_ask(distances, self.asked) == peer
+        failure = f"{asker} asked {peer}, not the closest node"
+        expect(is_by_rule or not self.is_strict, failure)
+        if is_by_rule and self.nodes[peer].is_alive:
+            when = "next" if self.asked else "first"
+            text = f"Your turn: which node does {asker} ask {when}?"
+            yield self.slide(text, question=Question(peer, RULE))
+        reason = ""
+        if is_by_rule:
+            reason = ", the closest one left" if self.asked else ", its closest contact"
+        self.asked.append(peer)
+        *earlier, arrow = self.requests()
+        text = f"{asker} asks {peer}{reason}: d = {self.distance(peer)}."
+        yield self.slide(text, trails=earlier, messages=[arrow], sent=[request])
 
-    def answer_slide(self, peer: str, answer: Answer | None, requests: int) -> Slide:
-        asker = self.asker
-        if answer is None:
-            self.known.remove(peer)
-            return self.slide(
-                f"{peer} does not reply, so the request times out and {asker} drops "
-                f"{peer} from this lookup.",
-                Trail((asker, peer), "", "gray"),
-            )
-        if answer.value is not None:
-            text = (
-                f"{peer} holds the value, so it returns it, and the lookup ends after "
-                f"{counted(requests, 'request')}."
-            )
-        else:
-            named = [self.stage.name_of(one) for one in answer.peers]
-            self.known += [one for one in named if one not in (*self.known, asker)]
-            text = (
-                f"{peer} lacks the value, so it replies with the closest nodes that it "
-                f"knows: {listed(f'{x} (d = {self.distance(x)})' for x in named)}."
-            )
-        return self.slide(text, Trail((peer, asker), "", REPLY, dashed=True))
+    def tell_reply(self, peer: str, reply: Sent | None) -> Slide:
+        if reply is None:
+            return self.slide(f"{peer} does not reply, so the request times out.")
+        named = map(self.stage.name_of, reply.message.peers)
+        self.known += [one for one in named if one not in (*self.known, self.asker)]
+        text = sentences.kademlia(peer, self.asker, reply.message, self.stage.name_of)
+        if reply.message.value is not None:
+            text = f"{text[:-1]}, after {counted(len(self.asked), 'request')}."
+        arrow = Trail((peer, self.asker), "", REPLY, dashed=True)
+        return self.slide(text, messages=[arrow], sent=[reply])
 
-    def crash(self, victim: str) -> Script:
-        yield self.nodes[victim].kill()
-        self.known = yield from self.contacts_of(self.nodes[self.asker])
-        yield from self.read_holders()
-        yield self.slide(
-            f"Now {victim} crashes, and since no node is told, it stays in the buckets "
-            "of the others."
-        )
+    def tell(self, exchanges: Sequence[_Exchange]) -> Iterator[Slide]:
+        for request, reply in exchanges:
+            yield from self.tell_request(request)
+            yield self.tell_reply(request.target, reply)
+        replies = [reply.message for _, reply in exchanges if reply]
+        if all(one.value is None for one in replies):
+            yield self.slide(
+                f"No closer node is left to ask, so {self.asker} gives up."
+            )
 
-    def repair(self) -> Script:
-        [holder] = self.holders
+    def tell_repair(self) -> Script:
+        holder = self.holders[0]
+        before = self.holders
         start = len(self.sent)
-        yield self.nodes[holder].maintain()
-        yield from self.read_holders()
-        stores = [x.target for x in self.sent[start:] if isinstance(x.message, Store)]
         self.asker = ""
         self.known = []
+        self.asked = []
         yield self.slide(
-            "To replace lost copies, each holder repeats its store once an hour: "
-            f"{holder} looks up the key, finds {listed(stores)} as the closest other "
-            "live node, and sends it the value.",
-            *(Trail((holder, one), "", REQUEST) for one in stores),
+            "To replace lost copies, each holder repeats its store hourly."
         )
+        yield self.nodes[holder].maintain()
+        yield from self.read_holders()
+        new = [one for one in self.holders if one not in before]
+        stores = [x for x in self.sent[start:] if isinstance(x.message, Store)]
+        stores = [one for one in stores if one.target in new]
+        yield self.slide(
+            f"{holder} looks up the key, and sends a new copy to {listed(new)}.",
+            messages=[Trail((holder, one.target), "", REQUEST) for one in stores],
+            sent=stores,
+        )
+
+
+def _choose_value(stage: Stage, sent: list[Sent]) -> _Lookups:
+    """Return the story of a value with nodes at each of the distances from 0 to 3."""
+    for _ in range(MAX_VALUES):
+        story = _Lookups(stage, sent, stage.rng.randbytes(8))
+        if {0, 1, 2, 3} <= set(map(story.distance, story.nodes)):
+            break
+    stage.memory["value"] = story.value
+    return story
+
+
+def _introduce(story: _Lookups) -> Script:
+    nodes = story.nodes
+    ranked = story.closest_first(nodes)
+    key = story.binary(story.key)
+    ids = {name: Look("gray", story.binary(one.id)) for name, one in nodes.items()}
+    yield Slide("Each node has an id: its path from the root of this tree.", ids)
+    keys = story.slide("").looks[ranked[0]].keys
+    keyed = {name: look._replace(keys=keys) for name, look in ids.items()}
+    yield Slide(f"A value has an id too, called its key: here {key}.", keyed)
+    example = nodes[ranked[3]]
+    formula = f"{story.binary(example.id)} XOR {key}"
+    result = f"{story.binary(example.id ^ story.key)} = {story.distance(example.name)}"
+    yield story.slide(f"Distance is XOR: {example} has d = {formula} = {result}.")
+    contacts = [contact_at(one.address) for one in nodes.values()]
+    yield [one.apply(_keep_farthest, contacts, story.key) for one in nodes.values()]
+    yield nodes[ranked[0]].put(story.value)
+    yield from story.read_holders()
+    expect(story.holders == ranked[:2], f"the value went to {listed(story.holders)}")
+    yield story.slide(
+        f"The k = 2 closest nodes, {listed(ranked[:2])}, store the value."
+    )
+    yield from story.prepare(story.stage.rng.choice(ranked[-2:]))
+    yield story.slide(f"{story.asker} wants the value, but knows only the blue nodes.")
+    yield story.slide(
+        "It keeps a bucket of at most 2 contacts for each marked subtree.",
+        story.buckets(),
+    )
+
+
+def _explain_halving(story: _Lookups) -> Iterator[Slide]:
+    distances = [story.distance(one) for one in (story.asker, *story.asked)]
+    is_halved = all(2 * after <= before for before, after in pairwise(distances))
+    expect(is_halved, f"the distances {distances} did not halve")
+    falling = " → ".join(map(str, distances))
+    yield story.slide(f"Each request at least halved the distance: {falling}.")
+    yield story.slide("Each node had a bucket for the half in which the key lies.")
+    yield story.slide("Halving n nodes takes log₂ n steps: only 20 for a million.")
 
 
 def _script(stage: Stage, sent: list[Sent]) -> Script:
-    story = _KademliaStory(stage, sent)
-    yield from story.choose_value()
-    yield from story.introduce()
-    yield from story.choose_asker()
-    holder = yield from story.look_up()
-    expect(holder, "the lookup did not find the value")
-    yield from story.crash(holder)
-    yield from story.look_up(tell_from=holder)
-    yield from story.repair()
+    story = _choose_value(stage, sent)
+    story.is_strict = True
+    yield from _introduce(story)
+    yield from story.tell((yield from story.run_lookup()))
+    victim = story.asked[-1]
+    expect(victim in story.holders, "the lookup did not find the value")
+    yield from _explain_halving(story)
+
+    yield story.nodes[victim].kill()
+    yield from story.read_holders()
+    yield from story.prepare(story.asker)
+    yield story.slide(f"Now {victim} crashes, and no node is told.")
+    exchanges = yield from story.run_lookup()
+    known = [one.request.target for one in exchanges].index(victim)
+    for request, reply in exchanges[:known]:
+        story.asked.append(request.target)
+        story.tell_reply(request.target, reply)
     yield story.slide(
-        "That is Kademlia: ask the closest node that you know for closer ones, and "
-        "keep k copies so that one crash loses nothing."
+        f"{story.asker} looks it up again, and asks {listed(story.asked)} first.",
+        trails=[],
+        messages=story.requests(),
+        sent=[one.request for one in exchanges[:known]],
     )
+    yield from story.tell(exchanges[known:])
+    yield from story.tell_repair()
+    yield from story.prepare(stage.memory["actor"])
+    yield story.slide(
+        "That is Kademlia: ask the closest node you know for closer ones."
+    )
+
+
+def look_up(stage: Stage, sent: list[Sent]) -> Script:
+    """Fetch the guide's value at one node, and replace the copies that are lost."""
+    story = _Lookups(stage, sent, stage.memory.get("value", b"hello"))
+    yield from story.read_holders()
+    yield from story.prepare(choose_actor(stage, unfit=story.holders))
+    asker = story.asker
+    if asker in story.holders:
+        yield story.slide(f"{asker} holds the value itself, so it asks no node.")
+        return
+    yield story.slide(f"{asker} wants the value, and knows the blue nodes.")
+    yield from story.tell((yield from story.run_lookup()))
+    if not story.holders:
+        with suppress(RequestTimeout):
+            yield story.nodes[asker].put(story.value)
+        yield from story.read_holders()
+        holders = listed(story.holders)
+        yield story.slide(f"No copy was left; {asker} stores a new one at {holders}.")
+    elif len(story.holders) < min(stage.config.k, len(stage.alive)):
+        yield from story.tell_repair()
 
 
 GUIDE = Guide(
     _script,
     {ASKER: "orange", KNOWN: "blue", HOLDS: "green", REQUEST: "red", REPLY: "purple"},
-    options={"k": 2, "alpha": 1, "port": PORT},
+    nodes=14,
+    options={"k": 2, "alpha": 1, "port": PORT, "converged": True},
+    action=look_up,
 )

@@ -6,11 +6,12 @@ from typing import NamedTuple
 
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Sent, Slide
-from p2pkit.textbook.guides.wording import CRASHED, counted, listed
+from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.wording import counted, listed
 from p2pkit.textbook.rumor import Feedback, Rumor, Tell
 
-K = 2
-ROUND_S = 1
+MAX_ROUNDS = 200
+"""A timeout is no wasted call, so among dead peers a node spreads a rumor forever."""
 
 MAX_TOLD_ROUNDS = 6
 """Later rounds get a slide only if they show a rule for the first time."""
@@ -27,6 +28,12 @@ class _Call(NamedTuple):
     source: str
     target: str
     was_news: bool | None  # None if there was no reply
+    sent: list[Sent]  # the call and its reply
+
+
+def _arrow(call: _Call) -> Trail:
+    color = CALL_COLORS[call.was_news]
+    return Trail((call.source, call.target), "", color, dashed=not call.was_news)
 
 
 def _state(node: Rumor, rumor: bytes) -> tuple[bool, int | None]:
@@ -39,8 +46,10 @@ class _RumorStory:
     def __init__(self, stage: Stage, sent: list[Sent]) -> None:
         self.stage = stage
         self.sent = sent
-        self.nodes = {one.name: one for one in stage.alive}
-        self.rumor = b""
+        self.nodes = all_nodes(stage)
+        self.k = stage.config.k
+        self.round_s = stage.config.round_s
+        self.body = self.rumor = b""
         self.round = 0
         self.informed: list[str] = []
         self.wasted: dict[str, int] = {}  # the counter of each spreader
@@ -50,19 +59,19 @@ class _RumorStory:
     def slide(self, text: str, calls: Sequence[_Call] = ()) -> Slide:
         looks = {}
         for name, node in self.nodes.items():
-            if not node.is_alive:
-                look = Look(UNAWARE, CRASHED)
-            elif name in self.wasted:
-                look = Look(SPREADING, f"wasted\n{self.wasted[name]} of {K}")
+            if name in self.wasted:
+                look = Look(SPREADING, f"wasted\n{self.wasted[name]} of {self.k}")
             else:
                 look = Look(STOPPED if name in self.informed else UNAWARE)
             angle = tau * node.index / len(self.nodes)
             looks[name] = look._replace(position=(0.85 * sin(angle), -0.5 * cos(angle)))
-        trails = [
-            Trail((source, target), "", CALL_COLORS[was_news], dashed=not was_news)
-            for source, target, was_news in calls
-        ]
-        return Slide(text, looks, trails)
+        return Slide(
+            text,
+            looks,
+            [_arrow(one) for one in self.calls if calls and one not in calls],
+            [_arrow(one) for one in calls],
+            sent=[message for one in calls for message in one.sent],
+        )
 
     def read_state(self) -> Script:
         alive = self.stage.alive
@@ -73,143 +82,122 @@ class _RumorStory:
             k: count for k, (_, count) in by_name.items() if count is not None
         }
 
-    def publish(self, origin: str, body: bytes) -> Script:
-        yield ROUND_S - self.stage.now() % ROUND_S + ROUND_S / 4  # between two rounds
-        self.rumor = yield self.nodes[origin].publish(body)
+    def publish(self, origin: str) -> Script:
+        note_action(self.stage, origin)
+        # Between two rounds
+        yield self.round_s - self.stage.now() % self.round_s + self.round_s / 4
+        self.body = self.stage.rng.randbytes(8)
+        self.rumor = yield self.nodes[origin].publish(self.body)
         self.round = 0
         yield from self.read_state()
 
     def run_round(self) -> Script:
         start = len(self.sent)
-        yield ROUND_S
+        yield self.round_s
         sent = self.sent[start:]
-        self.round = self.round + 1
-        was_news = {
-            (one.target, one.source): one.message.was_news
+        self.round += 1
+        replies = {
+            (one.target, one.message.tid): one
             for one in sent
             if isinstance(one.message, Feedback)
         }
-        pairs = [(x.source, x.target) for x in sent if isinstance(x.message, Tell)]
-        self.calls = [_Call(*pair, was_news.get(pair)) for pair in pairs]
+        self.calls = []
+        for tell in sent:
+            if isinstance(tell.message, Tell) and tell.message.body == self.body:
+                reply = replies.get((tell.source, tell.message.tid))
+                was_news = reply.message.was_news if reply else None
+                both = [tell, reply] if reply else [tell]
+                self.calls.append(_Call(tell.source, tell.target, was_news, both))
         yield from self.read_state()
 
-    def run_to_end(self) -> Script:
-        while self.wasted:
-            yield from self.run_round()
-
-    def tell_waste(self) -> str | None:
-        for source, target, was_news in self.calls:
-            if was_news is False and self.wasted.get(source) == 1:
-                return (
-                    f"{source} happens to pick {target}, which replies that it knew "
-                    f"the rumor, so {source} counts one wasted call."
-                )
+    def tell_waste(self) -> Slide | None:
+        for call in self.calls:
+            if call.was_news is False and self.wasted.get(call.source) == 1:
+                text = f"{call.target} knew it, so {call.source} counts a wasted call."
+                return self.slide(text, [call])
         return None
 
-    def tell_stop(self) -> str | None:
-        for source, target, _ in self.calls:
-            if source not in self.wasted:
-                return (
-                    f"{source} picks {target} and has now wasted k = {K} calls in a "
-                    "row, so it assumes that the rumor is old and stops."
+    def tell_stop(self) -> Slide | None:
+        for call in self.calls:
+            if call.source not in self.wasted:
+                text = (
+                    f"{call.source} has wasted k = {self.k} calls in a row, and stops."
                 )
+                return self.slide(text, [call])
         return None
 
-    def tell_round(self, before: list[str]) -> str:
-        new = [one for one in self.informed if one not in before]
+    def tell_round(self) -> Slide:
+        new = sorted({one.target for one in self.calls if one.was_news})
+        who = f"{len(self.calls)} spreaders call"
         if len(self.calls) == 1:
-            picks = f"{self.calls[0].source} picks one peer at random"
-        else:
-            picks = f"each of the {len(self.calls)} spreaders picks one peer at random"
-        if not new:
-            return f"{picks}, but every call is wasted, so the counts go up."
-        if len(new) == 1:
-            return f"{picks}; the rumor is news to {new[0]}, so it spreads it too."
-        return f"{picks}; the rumor is news to {listed(new)}, so they spread it too."
+            who = f"{self.calls[0].source} calls at random"
+        text = f"Round {self.round}: {who}, and it is news to {listed(new)}."
+        return self.slide(text, self.calls)
 
-    def first_rule(self) -> str | None:
-        """Return a sentence on a rule that this round is the first to show."""
-        for tell in self.untold:
-            if text := tell():
-                self.untold.remove(tell)
-                return text
-        return None
-
-    def outcome(self) -> str:
+    def tell_rounds(self, told: int) -> Script:
+        """Tell the first `told` rounds, each rule when it first shows, and the end."""
+        while self.wasted and self.round < MAX_ROUNDS:
+            yield from self.run_round()
+            if self.calls and self.round <= told:
+                yield self.tell_round()
+            for tell in list(self.untold):
+                if slide := tell():
+                    self.untold.remove(tell)
+                    yield slide
+        state = "the calls still go on" if self.wasted else "all spreaders have stopped"
+        yield self.slide(f"After {counted(self.round, 'round')}, {state}.")
         alive = [one.name for one in self.stage.alive]
         if missed := [one for one in alive if one not in self.informed]:
-            return (
-                f"{len(self.informed)} of the {len(alive)} live nodes know the rumor, "
-                f"and by chance no node ever picked {listed(missed)}"
+            yield self.slide(f"By chance, the rumor never reached {listed(missed)}.")
+        else:
+            yield self.slide(
+                "Every live node knows the rumor, which is not guaranteed."
             )
-        return f"all {len(alive)} live nodes know the rumor, which is not guaranteed"
-
-    def spread(self) -> Script:
-        yield self.slide(
-            "Each node can call any other, but none knows which of the others have "
-            "heard a rumor."
-        )
-        origin = self.stage.pick().name
-        yield from self.publish(origin, b"first")
-        yield self.slide(
-            f"{origin} starts a rumor, so from now on it calls one random peer in "
-            f"every round, until it has wasted k = {K} calls in a row on peers that "
-            "already know it."
-        )
-        while self.wasted:
-            before = self.informed
-            yield from self.run_round()
-            rule = self.first_rule()
-            if rule or self.round <= MAX_TOLD_ROUNDS:
-                text = rule or self.tell_round(before)
-                yield self.slide(f"Round {self.round}: {text}", self.calls)
-        yield self.slide(
-            f"After {counted(self.round, 'round')} every spreader has wasted {K} calls "
-            f"in a row and stopped: {self.outcome()}."
-        )
 
     def crash(self) -> Script:
         origin = self.stage.pick().name
-        yield from self.publish(origin, b"second")
+        yield from self.publish(origin)
         yield from self.run_round()
-        [(_, helper, _)] = self.calls
-        yield self.slide(
-            f"{origin} starts a second rumor, picks {helper} at random, and tells it.",
-            self.calls,
-        )
+        [(_, helper, _, _)] = self.calls
+        text = f"{origin} starts a second rumor, and tells {helper}."
+        yield self.slide(text, self.calls)
         yield self.nodes[origin].kill()
         yield from self.read_state()
-        yield self.slide(
-            f"Now {origin} crashes, although {len(self.nodes) - 2} nodes have not "
-            "heard its rumor yet."
-        )
+        yield self.slide(f"Now {origin} crashes, and only {helper} knows the rumor.")
         while len(self.informed) == 1:  # calls of the dead node time out
             expect(self.wasted, f"{helper} stopped before it told any node")
             yield from self.run_round()
         yield self.slide(
-            f"No node has to notice the crash: {helper} follows the same rule as "
-            f"{origin} did, so it picks {self.calls[0].target} at random and tells it.",
+            f"No node must notice: {helper} goes on and tells {self.calls[0].target}.",
             self.calls,
         )
-        yield from self.run_round()
-        if any(call.was_news for call in self.calls):
-            before = [call.source for call in self.calls]
-            text = self.tell_round(before)
-            yield self.slide(f"In the next round, {text}", self.calls)
-        yield from self.run_to_end()
-        yield self.slide(
-            f"The rumor outlives its source: when all have stopped, {self.outcome()}."
-        )
+        self.untold = []
+        yield from self.tell_rounds(self.round + 2)
 
 
 def _script(stage: Stage, sent: list[Sent]) -> Script:
     story = _RumorStory(stage, sent)
-    yield from story.spread()
+    yield story.slide("Each node can call any other, but not see what it knows.")
+    origin = stage.pick().name
+    yield from story.publish(origin)
+    yield story.slide(f"{origin} starts a rumor.")
+    yield story.slide("In each round, every spreader calls one random peer.")
+    yield from story.tell_rounds(MAX_TOLD_ROUNDS)
     yield from story.crash()
+    yield story.slide("A larger k misses fewer nodes, and costs more calls.")
     yield story.slide(
-        "That is rumor mongering: tell one random peer per round, and stop after k "
-        "wasted calls in a row; a larger k misses fewer nodes and costs more calls."
+        "That is rumor mongering: tell random peers until the news is old."
     )
+
+
+def start_a_rumor(stage: Stage, sent: list[Sent]) -> Script:
+    """Spread a new rumor from one node, until no node spreads it any more."""
+    story = _RumorStory(stage, sent)
+    yield story.slide("No node has heard the next rumor yet.")
+    origin = choose_actor(stage)
+    yield from story.publish(origin)
+    yield story.slide(f"{origin} starts the rumor.")
+    yield from story.tell_rounds(MAX_TOLD_ROUNDS)
 
 
 GUIDE = Guide(
@@ -221,5 +209,6 @@ GUIDE = Guide(
         NEWS: "red",
         WASTED: "purple",
     },
-    options={"k": K, "round_s": ROUND_S},
+    options={"k": 2, "round_s": 1},
+    action=start_a_rumor,
 )

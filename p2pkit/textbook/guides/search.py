@@ -1,14 +1,16 @@
 """The guides to flooding and to random walks, which search the same small overlay."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
+from typing import Any
 
 from p2pkit.core import Heard
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Sent, Slide
+from p2pkit.core.guide import Guide, Question, Sent, Slide
 from p2pkit.textbook import flooding, random_walk
-from p2pkit.textbook.guides.wording import CRASHED, counted, listed
+from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.wording import counted, listed
 
 POSITIONS = (
     (-1.0, 0.0), (-0.66, -0.42), (-0.66, 0.42), (-0.33, 0.0), (0.0, -0.42),
@@ -21,6 +23,8 @@ LINKS = (
 """No links cross, and no single crash disconnects the overlay."""
 
 FILE = "birch"
+
+ACTION_TTL = 3
 
 WAIT_S = 30
 """Time for some hundred steps, so that only a lost walker makes a search fail."""
@@ -56,156 +60,167 @@ class _Search:
     """The roles in a search, and its picture."""
 
     def __init__(
-        self, stage: Stage, sent: list[Sent], searcher: int, holder: int
+        self, stage: Stage, sent: list[Sent], searcher: str, holder: str
     ) -> None:
         self.stage = stage
         self.sent = sent
-        self.nodes = {one.name: one for one in stage.alive}
-        self.searcher = stage[searcher].name
-        self.holder = stage[holder].name
+        self.nodes = all_nodes(stage)
+        self.searcher = searcher
+        self.holder = stage.memory["holder"] = holder
         self.reached: dict[str, str] = {}  # the badge of each node that saw the query
 
-    def slide(self, text: str, trails: Iterable[Trail] = ()) -> Slide:
-        colors = dict.fromkeys(self.reached, REACHED)
-        colors |= {self.searcher: SEARCHER, self.holder: HOLDER}
+    def slide(self, text: str, trails: Iterable[Trail] = (), **parts: Any) -> Slide:
+        colors = dict.fromkeys(self.reached, REACHED) | {self.searcher: SEARCHER}
+        is_placed = len(self.nodes) == len(POSITIONS)
         looks = {
             name: Look(
                 colors.get(name, "gray"),
-                self.reached.get(name, "") if node.is_alive else CRASHED,
-                position=POSITIONS[node.index],
+                self.reached.get(name, ""),
+                rings=[HOLDER] * (name == self.holder),
+                position=POSITIONS[node.index] if is_placed else None,
             )
             for name, node in self.nodes.items()
         }
-        return Slide(text, looks, list(trails))
+        return Slide(text, looks, list(trails), **parts)
+
+    def moving(
+        self, text: str, sent: list[Sent], color: str, earlier: Iterable[Sent] = ()
+    ) -> Slide:
+        """Return a slide about messages that are sent at once."""
+        arrows = _arrows(sent, color)
+        trails = [one for one in _arrows(earlier, color) if one not in arrows]
+        return self.slide(text, trails, messages=arrows, sent=sent)
 
     def introduce(self) -> Script:
-        yield self.nodes[self.holder].share(FILE)
-        yield self.slide(
-            f"{self.searcher} wants a file that {self.holder} has, but there is no "
-            "index, and each node knows only the neighbors that it has a link to."
-        )
+        if self.nodes[self.holder].is_alive:
+            yield self.nodes[self.holder].share(FILE)  # a restart loses it
+        yield self.slide(f"{self.searcher} wants a file that {self.holder} has.")
 
     def search(self, **limits: float) -> Script:
         """Search until no more is sent; return the hits and the messages."""
         start = len(self.sent)
         self.reached = {}
+        note_action(self.stage, self.searcher)
         hits = yield self.nodes[self.searcher].search(FILE, **limits)
         yield 1.0
         return hits, self.sent[start:]
+
+
+def _roles(stage: Stage) -> tuple[str, str]:
+    """Return the searcher and the holder for the reader's own search."""
+    holder = stage.memory.get("holder", stage.seats[-1].name)
+    return choose_actor(stage, unfit=[holder]), holder
 
 
 def _of_type(sent: Iterable[Sent], kind: type) -> list[Sent]:
     return [one for one in sent if isinstance(one.message, kind)]
 
 
-def _arrows(
-    sent: Iterable[Sent], color: str, label: str = "", *, dashed: bool = False
-) -> list[Trail]:
+def _arrows(sent: Iterable[Sent], color: str, label: str = "") -> list[Trail]:
     pairs = dict.fromkeys((one.source, one.target) for one in sent)
-    return [Trail(pair, label, color, dashed) for pair in pairs]
+    return [Trail(pair, label, color, dashed=color == HIT) for pair in pairs]
 
+
+def _chain(sent: Sequence[Sent], color: str) -> Trail:
+    """Return the way of one message that is passed from node to node."""
+    peers = (sent[0].source, *(one.target for one in sent))
+    return Trail(peers, "", color, dashed=color == HIT)
+
+
+NO_INDEX = "There is no index, and each node knows only its neighbors."
 
 # Flooding.
+
+HIT_RULE = "A hit goes back along the red arrow on which the query came first."
 
 
 class _Flood(_Search):
     def flood(self, ttl: int) -> Script:
-        """Return the queries by hop, the hit's messages, and who told whom first."""
+        """Return the queries, those that were news, and the messages of the hit."""
         _, sent = yield from self.search(ttl=ttl)
         queries = _of_type(sent, flooding.Query)
-        waves = [list(x) for _, x in groupby(queries, lambda one: one.message.hops)]
+        ids = {one.message.id for one in queries}
         first_from = {
             name: self.stage.name_of(heard.sender)
             for name, heard in self.stage.events(Heard)
-            if heard.what == queries[0].message.id and heard.sender is not None
+            if heard.what in ids and heard.sender is not None
         }
+        firsts = [one for one in queries if first_from.get(one.target) == one.source]
         self.reached = {self.searcher: f"TTL {ttl}"}
-        return waves, _of_type(sent, flooding.QueryHit), first_from
+        return queries, firsts, _of_type(sent, flooding.QueryHit)
 
-    def arrive(self, wave: list[Sent], first_from: Mapping[str, str]) -> list[Sent]:
-        """Mark the nodes that a wave reaches first; return the copies they drop."""
-        copies = []
-        for one in wave:
-            if first_from.get(one.target) == one.source:
-                self.reached[one.target] = f"TTL {one.message.ttl - one.message.hops}"
-            elif self.nodes[one.target].is_alive:
-                copies.append(one)
-        return copies
+    def arrive(self, firsts: Iterable[Sent]) -> None:
+        for one in firsts:
+            self.reached[one.target] = f"TTL {one.message.ttl - one.message.hops}"
 
-    def succeed(self) -> Script:
-        """Tell a flood with a TTL of 2; return the node that relayed the hit."""
-        searcher = self.searcher
-        holder = self.holder
-        (first, second), hits, first_from = yield from self.flood(2)
-        self.arrive(first, first_from)
-        near = listed(one.target for one in first)
-        yield self.slide(
-            f"{searcher} cannot know the way, so it sends a query to all its "
-            "neighbors, with a time to live (TTL) of 2 that falls by one on each hop.",
-            _arrows(first, QUERY),
-        )
-        copies = self.arrive(second, first_from)
-        yield self.slide(
-            f"The query is new to {near} and has TTL left, so each forwards it to all "
-            "its neighbors except the sender.",
-            _arrows(second, QUERY),
-        )
-        if copies:
-            receivers = sorted({one.target for one in copies})
-            yield self.slide(
-                "A node drops a query that it has already seen, so "
-                f"{len(copies)} of those {len(second)} messages, shown here, to "
-                f"{listed(receivers)}, {'are' if copies[1:] else 'is'} wasted.",
-                _arrows(copies, QUERY),
+    def tell_waves(self, queries: list[Sent], firsts: list[Sent]) -> Iterator[Slide]:
+        earlier: list[Sent] = []
+        for hops, group in groupby(queries, lambda one: one.message.hops):
+            wave = list(group)
+            news = [one for one in wave if one in firsts]
+            self.arrive(news)
+            senders = sorted({one.source for one in wave})
+            verb = "forward" if senders[1:] else "forwards"
+            text = f"{listed(senders)} {verb} it to all other neighbors."
+            if hops == 1:
+                text = f"{self.searcher} sends a query to all its neighbors."
+            yield self.moving(text, wave, QUERY, earlier)
+            earlier += news
+            if hops == 1:
+                ttl = wave[0].message.ttl
+                text = (
+                    f"Its time to live (TTL) starts at {ttl}, and falls with each hop."
+                )
+                yield self.slide(text, _arrows(earlier, QUERY))
+            arrived = [one for one in wave if self.nodes[one.target].is_alive]
+            if copies := [one for one in arrived if one not in news]:
+                wasted = counted(len(copies), "message")
+                text = f"A node drops a query that it has seen: {wasted} wasted."
+                yield self.moving(text, copies, QUERY)
+
+    def tell_flood(self, ttl: int) -> Script:
+        """Run a flood and tell it hop by hop; return the messages of its hit."""
+        queries, firsts, hits = yield from self.flood(ttl)
+        yield from self.tell_waves(queries, firsts)
+        tree = _arrows(firsts, QUERY)
+        if missed := [x.name for x in self.stage.alive if x.name not in self.reached]:
+            text = (
+                f"The flood ends without reaching {counted(len(missed), 'live node')}."
             )
-        if missed := [name for name in self.nodes if name not in self.reached]:
-            yield self.slide(
-                "The TTL is now 0, so no node forwards the query again, and it never "
-                f"reaches {listed(missed)}."
-            )
-        expect(len(hits) == 2, f"the hit took {counted(len(hits), 'hop')}, not 2")
-        relay = hits[0].target
+            yield self.slide(text, tree)
+        if not hits:
+            yield self.slide(f"It misses {self.holder}, so the search fails.", tree)
+            return hits
         yield self.slide(
-            f"{holder} has the file, so it sends a hit back the way that the query "
-            f"came: to {relay}, which remembers that it got the query from {searcher}.",
-            _arrows(hits, HIT, dashed=True),
+            f"Your turn: {self.holder} has the file; where does it send its hit?",
+            tree,
+            question=Question(hits[0].target, HIT_RULE),
         )
-        return relay
+        yield self.tell_hit("The hit goes back the way that the query came.", hits)
+        return hits
 
-    def flood_at_once(self, ttl: int) -> Script:
-        """Return all queries of a flood and the messages of its hit."""
-        waves, hits, first_from = yield from self.flood(ttl)
-        queries = [one for wave in waves for one in wave]
-        self.arrive(queries, first_from)
-        return queries, hits
+    def tell_hit(self, text: str, hits: list[Sent]) -> Slide:
+        return self.slide(text, messages=[_chain(hits, HIT)], sent=hits)
 
     def fail_and_repair(self, relay: str) -> Script:
-        searcher = self.searcher
         holder = self.holder
         yield self.nodes[relay].kill()
         self.reached = {}
         yield self.slide(
-            f"Now {relay} crashes, which breaks the only path of 2 hops from "
-            f"{searcher} to {holder}."
+            f"Now {relay} crashes, on the only path of 2 hops to {holder}."
         )
-        few, hits = yield from self.flood_at_once(2)
+        few, firsts, hits = yield from self.flood(2)
         expect(not hits, "the flood found the file despite the crash")
-        yield self.slide(
-            f"The same search now fails, because {relay} forwards nothing and the TTL "
-            "runs out on every other path.",
-            _arrows(few, QUERY),
-        )
-        many, hits = yield from self.flood_at_once(3)
+        self.arrive(firsts)
+        text = "The same search fails: the TTL runs out on all other paths."
+        yield self.moving(text, few, QUERY)
+        many, firsts, hits = yield from self.flood(3)
         expect(hits, "a TTL of 3 did not find the file")
-        yield self.slide(
-            f"{searcher} gets no hit, so it searches again with a TTL of 3, which "
-            f"reaches {holder} but costs {len(many)} queries instead of {len(few)}.",
-            _arrows(many, QUERY),
-        )
-        yield self.slide(
-            "A flood tries every path, so it has found a way around the crash, and the "
-            f"hit returns through {listed(one.target for one in hits[:-1])}.",
-            _arrows(hits, HIT, dashed=True),
+        self.arrive(firsts)
+        text = f"A TTL of 3 finds {holder}, with {len(many)} queries, not {len(few)}."
+        yield self.moving(text, many, QUERY)
+        yield self.tell_hit(
+            "A flood tries every path, so it gets around the crash.", hits
         )
 
 
@@ -218,14 +233,21 @@ def _flood_script(stage: Stage, sent: list[Sent]) -> Script:
         for holder in _neighbors(relay)
         if _hops(searcher, holder, without=relay) == 3
     ]
-    story = _Flood(stage, sent, *stage.rng.choice(pairs))
+    searcher, holder = stage.rng.choice(pairs)
+    story = _Flood(stage, sent, stage[searcher].name, stage[holder].name)
     yield from story.introduce()
-    relay = yield from story.succeed()
-    yield from story.fail_and_repair(relay)
-    yield story.slide(
-        "That is flooding: forward each new query to all other neighbors until its TTL "
-        "runs out; a larger TTL finds more and costs more messages."
-    )
+    yield story.slide(NO_INDEX)
+    hits = yield from story.tell_flood(2)
+    expect(len(hits) == 2, f"the hit took {counted(len(hits), 'hop')}, not 2")
+    yield from story.fail_and_repair(hits[0].target)
+    yield story.slide("That is flooding: a larger TTL finds more, and costs more.")
+
+
+def search(stage: Stage, sent: list[Sent]) -> Script:
+    """Flood a query for the guide's file from one node."""
+    story = _Flood(stage, sent, *_roles(stage))
+    yield from story.introduce()
+    yield from story.tell_flood(ACTION_TTL)
 
 
 FLOODING = Guide(
@@ -233,9 +255,12 @@ FLOODING = Guide(
     {SEARCHER: "orange", HOLDER: "green", REACHED: "blue", QUERY: "red", HIT: "purple"},
     options={"topology": LINKS},
     edges=("link",),
+    action=search,
 )
 
 # Random walks.
+
+WALK_RULE = "The walker carries the address of the node that searches."
 
 
 class _Walk(_Search):
@@ -243,52 +268,59 @@ class _Walk(_Search):
         self.reached |= {one.target: f"step {one.message.hops}" for one in steps}
 
     def tell_step(self, step: Sent, came_from: str | None) -> str:
-        source, target = step.source, step.target
-        choices = len(_neighbors(self.nodes[source].index))
-        picks = f"one of its {choices} neighbors at random"
+        source = step.source
+        target = step.target
         if came_from is None:
-            return f"{source} sends a single query, a walker, to {picks}: {target}."
-        text = f"{source} lacks the file, so it passes the walker to {picks}: {target}"
+            return (
+                f"{source} sends one query, a walker, to a random neighbor: {target}."
+            )
         if target == came_from:
-            return f"{text}, although it has just come from there."
+            return f"{source} picks at random too, and sends it back to {target}."
         if target in self.reached:
-            return f"{text}, although it has been there before."
-        return f"{text}."
+            return f"{source} picks {target}, where the walker has been before."
+        return f"{source} passes the walker to a random neighbor: {target}."
 
-    def succeed(self) -> Script:
-        searcher = self.searcher
+    def tell_check(self, checks: list[Sent]) -> Slide:
+        there = Trail((checks[0].source, self.searcher), "go on?", "gray", dashed=True)
+        text = f"Every fourth step, the walker asks {self.searcher} whether to go on."
+        return self.slide(text, messages=[there], sent=checks[:1])
+
+    def tell_walk(self) -> Script:
+        """Run a search with one walker and tell it; return its hits."""
         holder = self.holder
         hits, sent = yield from self.search(walkers=1, wait_s=WAIT_S)
-        expect(hits, f"the walker did not find the file within {WAIT_S} s")
         steps = _of_type(sent, random_walk.Query)
         checks = _of_type(sent, random_walk.Check)
         told = steps[:MAX_TOLD_STEPS]
-        rest = steps[MAX_TOLD_STEPS:]
         for index, step in enumerate(told):
             text = self.tell_step(step, told[index - 1].source if index else None)
             self.visit([step])
-            trail = _arrows(told[:index], "gray")
-            yield self.slide(text, [*trail, *_arrows([step], WALKER)])
+            yield self.moving(text, [step], WALKER, told[:index])
             is_due = step.message.hops == random_walk.CHECK_EVERY
             if is_due and checks and checks[0].source == step.target:
-                yield self.slide(
-                    "A walker must not run forever, so after every fourth step its "
-                    f"node asks {searcher} whether to go on, and {searcher}, which has "
-                    "no hit yet, says yes.",
-                    [Trail((step.target, searcher), "go on?", "gray", dashed=True)],
-                )
-        if rest:
+                yield self.tell_check(checks)
+        if rest := steps[MAX_TOLD_STEPS:]:
             self.visit(rest)
+            more = counted(len(rest), "more step")
+            text = f"Nothing steers the walker to the file: it takes {more}."
+            yield self.slide(text, messages=[_chain(rest, WALKER)], sent=rest)
+        way = _arrows(steps, WALKER)
+        if hits:
             yield self.slide(
-                "Nothing steers the walker toward the file, so it takes "
-                f"{counted(len(rest), 'more random step')} to reach {holder}.",
-                _arrows(rest, WALKER),
+                f"Your turn: {holder} has the file; where does it send its hit?",
+                way,
+                question=Question(self.searcher, WALK_RULE),
             )
-        yield self.slide(
-            f"{holder} has the file, so the walk ends after {len(steps)} steps, and "
-            f"{holder} sends a hit straight to {searcher}.",
-            _arrows(_of_type(sent, random_walk.QueryHit), HIT, dashed=True),
-        )
+            text = f"{holder} answers directly, after {counted(len(steps), 'step')}."
+            yield self.moving(text, _of_type(sent, random_walk.QueryHit), HIT)
+        elif steps and not self.nodes[steps[-1].target].is_alive:
+            text = f"{steps[-1].target} is dead, so the only walker is lost."
+            yield self.slide(text, way)
+        else:
+            yield self.slide(
+                f"The search times out after {WAIT_S} s without a hit.", way
+            )
+        return hits
 
     def fail(self) -> Script:
         """Crash the node that a walker is on its way to; return its name."""
@@ -298,17 +330,13 @@ class _Walk(_Search):
         yield self.nodes[searcher].apply(_begin_search)
         yield 0.01  # less than a link's latency
         [step] = self.sent[start:]
-        yield self.slide(
-            f"In a second search, {searcher} picks {step.target} at random for the "
-            "walker's first step.",
-            _arrows([step], WALKER),
-        )
+        text = f"In a second search, {searcher} sends the walker to {step.target}."
+        yield self.moving(text, [step], WALKER)
         yield self.nodes[step.target].kill()
         yield WAIT_S
         expect(self.sent[start:] == [step], "the walker survived the crash")
         yield self.slide(
-            f"{step.target} crashes before it can pass the walker on, and it was the "
-            "only walker, so the search times out without a hit.",
+            f"{step.target} crashes with the only walker, so the search times out.",
             _arrows([step], WALKER, "lost"),
         )
         return step.target
@@ -319,13 +347,14 @@ class _Walk(_Search):
         steps = _of_type(sent, random_walk.Query)
         first = [one for one in steps if one.message.hops == 1]
         self.visit(first)
+        counts = Counter(one.target for one in first)
         yield self.slide(
-            f"So that one loss does not end the search, {searcher} now sends "
-            f"{walkers} walkers, and picks a random neighbor for each.",
-            (
+            f"To survive a loss, {searcher} now sends {walkers} walkers at once.",
+            messages=[
                 Trail((searcher, peer), f"\N{MULTIPLICATION SIGN}{count}", WALKER)
-                for peer, count in Counter(one.target for one in first).items()
-            ),
+                for peer, count in counts.items()
+            ],
+            sent=first,
         )
         if hits:
             yield self.winner_slide(steps, victim)
@@ -333,11 +362,8 @@ class _Walk(_Search):
         lost = sum(one.target == victim for one in steps)
         expect(lost == walkers, f"{walkers - lost} walkers found nothing")
         self.reached = dict.fromkeys((one.target for one in steps), "")
-        yield self.slide(
-            f"By chance, all {walkers} walkers step onto {victim} before they find the "
-            "file, so this search fails too.",
-            _arrows(steps, WALKER),
-        )
+        text = f"By chance all {walkers} step onto {victim}, so this search fails too."
+        yield self.slide(text, _arrows(steps, WALKER))
         yield from self.repair(victim, 2 * walkers)
 
     def winner_slide(self, steps: list[Sent], victim: str) -> Slide:
@@ -347,14 +373,12 @@ class _Walk(_Search):
             path.insert(0, next(x for x in earlier if x.target == path[0].source))
         self.reached = {}
         self.visit(path)
-        found = f"reaches {self.holder} in {len(path)} steps, which is all it needs"
+        found = f"reaches {self.holder} in {len(path)} steps"
+        text = f"They move independently, and the fastest {found}."
         if lost := [one for one in steps if one.target == victim]:
-            loss = f"The search loses {counted(len(lost), 'walker')} at {victim}"
-            text = f"{loss}, but another {found}."
-        else:
-            text = f"The walkers move independently, and the fastest {found}."
-        trails = [*_arrows(lost, WALKER, "lost"), *_arrows(path, WALKER)]
-        return self.slide(text, trails)
+            text = f"The search loses {len(lost)} at {victim}, but one {found}."
+        trails = _arrows(lost, WALKER, "lost")
+        return self.slide(text, trails, messages=[_chain(path, WALKER)], sent=path)
 
 
 def _begin_search(node: random_walk.RandomWalk) -> None:
@@ -365,15 +389,22 @@ def _begin_search(node: random_walk.RandomWalk) -> None:
 def _walk_script(stage: Stage, sent: list[Sent]) -> Script:
     indexes = range(len(POSITIONS))
     pairs = [(a, b) for a in indexes for b in indexes if _hops(a, b) == 3]
-    story = _Walk(stage, sent, *stage.rng.choice(pairs))
+    searcher, holder = stage.rng.choice(pairs)
+    story = _Walk(stage, sent, stage[searcher].name, stage[holder].name)
     yield from story.introduce()
-    yield from story.succeed()
+    yield story.slide(NO_INDEX)
+    hits = yield from story.tell_walk()
+    expect(hits, f"the walker did not find the file within {WAIT_S} s")
     victim = yield from story.fail()
     yield from story.repair(victim)
-    yield story.slide(
-        "That is a random walk: pass the query to one random neighbor per step; more "
-        "walkers are faster and survive losses, but cost more messages."
-    )
+    yield story.slide("That is a random walk: more walkers are faster, and cost more.")
+
+
+def walk(stage: Stage, sent: list[Sent]) -> Script:
+    """Send one walker for the guide's file from one node."""
+    story = _Walk(stage, sent, *_roles(stage))
+    yield from story.introduce()
+    yield from story.tell_walk()
 
 
 RANDOM_WALK = Guide(
@@ -387,4 +418,5 @@ RANDOM_WALK = Guide(
     },
     options={"topology": LINKS},
     edges=("link",),
+    action=walk,
 )

@@ -1,9 +1,9 @@
 """Parts of the guides' sentences."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from itertools import pairwise
 
-CRASHED = "crashed"
-"""The badge of a dead node."""
+from p2pkit.textbook.kademlia import ID_BITS
 
 
 def listed(items: Iterable[object]) -> str:
@@ -27,3 +27,15 @@ def counted(number: int, noun: str) -> str:
     ('1 hop', '2 hops')
     """
     return f"{number} {noun}{'s' * (number != 1)}"
+
+
+def shown_bits(ids: Collection[int], at_least: int) -> int:
+    """Return how many leading bits tell ids of 160 bits apart.
+
+    Examples
+    --------
+    >>> shown_bits([0b0100 << 156, 0b0110 << 156], at_least=2)
+    3
+    """
+    differing = (ID_BITS + 1 - (a ^ b).bit_length() for a, b in pairwise(sorted(ids)))
+    return min(max([at_least, *differing]), ID_BITS)

@@ -25,7 +25,6 @@ class Looks {
     this.roles = [];
     this.kindOrder = []; // the most frequent first
     this.counts = new Map(); // kind -> about how many edges
-    this.seen = new Set(); // the message types that have passed
     this.range = { color: [0, 1], size: [0, 1] };
     this.retheme();
   }
@@ -62,10 +61,15 @@ class Looks {
     return high > low ? Math.min(1, Math.max(0, (value - low) / (high - low))) : 0;
   }
 
+  // In a guide, the slide says how an attacker looks.
+  isStar(node) {
+    return node.role === ATTACKER && !this.drawing.view.guide;
+  }
+
   fill(scene, node, settings) {
-    const own = settings.color_by === "state" && node.role !== ATTACKER && this.drawing.fill(node);
+    const own = settings.color_by === "state" && !this.isStar(node) && this.drawing.fill(node);
     if (own) return own;
-    if (node.state === "dead") return this.colors.states.dead;
+    if (node.state === "dead") return this.drawing.isLarge ? this.inks.paper : this.colors.states.dead;
     if (settings.color_by === "state" || node.state === "foreign") {
       if (node.role === ATTACKER && node.state === "alive") return this.colors.attacker;
       const tip = scene.blocks.get(scene.tips.get(node.name));
@@ -80,13 +84,13 @@ class Looks {
   // In eight steps, so that a value that hardly changes does not redraw everything.
   size(scene, node, settings, count) {
     const usual = Math.min(this.drawing.maxRadius, Math.max(3, Math.min(scene.tips.size || count <= 40 ? this.drawing.radius : 11, 1000 / Math.max(count, 1))));
-    if (!settings.size_by || settings.size_by === "state") return usual;
+    if (!settings.size_by || settings.size_by === "state") return this.drawing.isLarge ? this.drawing.largeRadius : usual;
     const share = this.share("size", scene.quantity(node.name, settings.size_by));
     return usual * (0.6 + 1.8 * Math.round(7 * share) / 7);
   }
 
   shape(node) {
-    if (node.state !== "alive" || !node.role) return SHAPES[node.state] ?? "dot";
+    if (node.state !== "alive" || !node.role || this.drawing.view.guide) return SHAPES[node.state] ?? "dot";
     if (!this.roles.includes(node.role)) this.roles = [...this.roles, node.role].sort();
     if (node.role === ATTACKER) return "star";
     const shapes = this.roles.includes(ATTACKER) ? ROLE_SHAPES.filter((one) => one !== "star") : ROLE_SHAPES;
@@ -96,7 +100,7 @@ class Looks {
   node(scene, node, settings, count) {
     const ghost = node.state === "dead";
     // A star has half the area of a dot.
-    const size = this.size(scene, node, settings, count) * (node.role === ATTACKER && node.state === "alive" ? 1.6 : 1);
+    const size = this.size(scene, node, settings, count) * (this.isStar(node) && node.state === "alive" && !this.drawing.isLarge ? 1.6 : 1);
     const color = { background: this.fill(scene, node, settings), border: ghost || settings.color_by !== "state" ? this.inks.muted : this.inks.paper };
     return {
       id: node.name,
@@ -153,7 +157,6 @@ class Looks {
   // Types without a color of their own share one look.
   message(label) {
     const color = this.messages[label];
-    this.seen.add(label);
     if (!this.byColor.has(color)) {
       const shape = MESSAGE_SHAPES[this.palette.messages.indexOf(color) % MESSAGE_SHAPES.length] ?? "dot";
       this.byColor.set(color, { color: color ? this.themed(color) : this.colors.other, shape, isOther: !color });
@@ -186,7 +189,7 @@ class Looks {
       if (state === "alive" && roles.size > Number(roles.has(ATTACKER))) continue;
       const mark = state === "dead" ? "ghost" : SHAPES[state];
       const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : this.inks.muted;
-      rows.push([mark, color, STATES[state]]);
+      rows.push([mark, state === "dead" && this.drawing.isLarge ? this.inks.paper : color, STATES[state]]);
     }
     const alive = settings.color_by === "state" && !scene.tips.size && !this.drawing.colorsAll ? this.colors.states.alive : this.inks.muted;
     for (const role of this.roles.filter((one) => roles.has(one))) {
@@ -208,11 +211,6 @@ class Looks {
       const label = isTraffic ? "talked to an attacker" : `poisoned entries: ${poisoned} of ${honest.length}`;
       if (poisoned) rows.push(["line", this.colors.attacker, label]);
     }
-    for (const label of Object.keys(this.messages).filter((one) => this.seen.has(one))) {
-      const { shape, color } = this.message(label);
-      rows.push([`${shape} small`, color, label]);
-    }
-    if ([...this.seen].some((label) => !this.messages[label])) rows.push(["dot small", this.colors.other, "other messages"]);
     return rows;
   }
 

@@ -3,6 +3,7 @@
 const MAX_LABELS = 250; // nodes up to which names are written beside them
 const MAX_PAIRS = 10000; // edges drawn at most: more make a gray disc and a slow page
 const MARGIN_PX = [54, 40]; // around the drawing, for names and the key
+const LARGE_MARGIN_PX = [10, 10]; // where the names are inside the nodes
 const EASE_MS = 500; // how long a node takes to its new place
 
 // One copy of vis-network a page, however many views: half a megabyte of script each.
@@ -41,7 +42,7 @@ class Stage {
     this.places = new Map();
     this.moving = new Map(); // name -> {x, y, from_x, from_y, began}
     this.hovered = null;
-    this.draws = this.placings = 0;
+    this.draws = this.placings = this.easedAt = 0;
     this.network = new vis.Network(holder, { nodes: this.nodes, edges: this.edges }, { ...model.options, autoResize: false });
     this.network.on("afterDrawing", () => { this.draws += 1; });
     this.network.on("dragEnd", (event) => this.keepDragged(event.nodes));
@@ -61,7 +62,9 @@ class Stage {
       const body = this.network.body.nodes[name];
       if (!from || !body || this.physics) continue;
       if (Math.hypot(to.x - body.x, to.y - body.y) < 0.5) continue;
-      this.moving.set(name, { ...to, from_x: body.x, from_y: body.y, began: performance.now() });
+      // A node that gets a new place in every frame must advance nevertheless.
+      const began = this.moving.has(name) ? this.easedAt : performance.now();
+      this.moving.set(name, { ...to, from_x: body.x, from_y: body.y, began });
     }
   }
 
@@ -127,7 +130,9 @@ class Stage {
     return { title, ...item, label: " ", ...(this.places.get(item.id) ?? { x: 0, y: 0 }) };
   }
 
-  ease(now) {
+  // By the clock: the timestamp of a late animation frame is earlier than the moves that began in it.
+  ease() {
+    const now = this.easedAt = performance.now();
     if (!this.moving.size) return;
     for (const [name, move] of this.moving) {
       const body = this.network.body.nodes[name];
@@ -167,8 +172,9 @@ class Stage {
     if (!this.hasSize || !places.length) return;
     const spans = ["x", "y"].map((axis) => places.reduce(([a, b], one) => [Math.min(a, one[axis]), Math.max(b, one[axis])], [Infinity, -Infinity]));
     const sizes = [this.holder.clientWidth / magnified, this.holder.clientHeight / magnified];
-    const scaleBeside = (taken) => Math.min(drawing.axis ? 2.5 : 1.2, ...spans.map(([low, high], i) =>
-      (sizes[i] - taken[i] - 2 * Math.min(MARGIN_PX[i], sizes[i] / 8)) / Math.max(high - low, 1)));
+    const margins = drawing.isLarge ? LARGE_MARGIN_PX : MARGIN_PX;
+    const scaleBeside = (taken) => Math.min(drawing.axis || drawing.isLarge ? 2.5 : 1.2, ...spans.map(([low, high], i) =>
+      (sizes[i] - taken[i] - 2 * Math.min(margins[i], sizes[i] / 8)) / Math.max(high - low, 1)));
     // The chart is in the lower right corner: the graph goes beside it or above it.
     const [wide, high] = drawing.chartSize(...sizes);
     const taken = scaleBeside([wide, 0]) >= scaleBeside([0, high]) ? [wide, 0] : [0, high], scale = scaleBeside(taken);

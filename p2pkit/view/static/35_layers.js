@@ -1,5 +1,6 @@
 // Layers: canvases over the drawing, so that what changes often does not redraw the graph.
 
+import { paintInside } from "./modules/large.js";
 import { around, beside, Room } from "./modules/room.js";
 import { curve } from "./modules/shapes.js";
 
@@ -82,7 +83,7 @@ class Layer {
     Object.assign(context, { strokeStyle: color, lineWidth: width });
     context.setLineDash(dashes);
     context.beginPath();
-    context.arc(...at, this.radius(name) + 4.5, 0, 7);
+    context.arc(...at, (this.view.drawing.isLarge ? this.view.drawing.reach(this, name) - 1 : this.radius(name)) + 4.5, 0, 7);
     context.stroke();
     context.setLineDash([]);
   }
@@ -102,8 +103,8 @@ class Labels extends Layer {
     const context = this.begin(), { node, link } = view.selection;
     const pointed = [...view.pointed].filter((name) => stage.shown.nodes.has(name));
     const { axis, viewer } = view.drawing, onRing = axis && !axis.isRow ? viewer?.name : null;
-    if (view.guide) return view.guide.paint(context, this);
-    this.paintNeighbors(context, stage.hovered ?? (pointed.length ? null : view.player.hops.length ? onRing : node ?? onRing));
+    const usual = view.guide ? null : onRing;
+    this.paintNeighbors(context, stage.hovered ?? (pointed.length ? null : view.player.hops.length ? usual : node ?? usual));
     // The nodes that the reader looks for get their names first; captions name those of a path.
     const first = [node, stage.hovered, ...pointed.slice(0, MAX_NEEDED)], { involved, current } = view.player;
     const needed = [...new Set([...first, ...(current ? [current.source, current.target] : []), ...(involved.size <= MAX_NEEDED ? involved : [])])]
@@ -118,6 +119,11 @@ class Labels extends Layer {
     if (node) this.ring(context, node, inks.ink, 2.5);
     const others = stage.shown.nodes.size <= MAX_LABELS ? [...stage.shown.nodes.keys()].filter((name) => !needed.includes(name)) : [];
     for (const placed of [...names, ...others.flatMap((name) => this.placeName(context, name, false, false))]) this.name(context, ...placed);
+    for (const name of view.drawing.isLarge ? stage.shown.nodes.keys() : []) {
+      const lines = view.drawing.linesInside(this, name);
+      if (lines.length) paintInside(context, this, name, lines);
+    }
+    view.guide?.placeTargets();
   }
 
   paintNeighbors(context, name) {
@@ -148,6 +154,7 @@ class Labels extends Layer {
   // Returns the arguments of `name` for a spot that is free, preferably outward of its node; or else none.
   placeName(context, name, isNeeded, isBold) {
     const { drawing } = this.view, { x, y } = this.stage.at(name), [left, top] = this.at(name), far = Math.hypot(x, y);
+    if (drawing.linesInside(this, name).length) return [];
     const outward = drawing.nameSide(name) ?? (far ? [x / far, y / far] : [0, 1]);
     const font = context.font = `${isBold ? "700 12px" : "11px"} ${FONT}`;
     const size = [context.measureText(name).width, NAME_HEIGHT_PX], reach = drawing.reach(this, name) + (isBold ? 7 : 4);

@@ -129,7 +129,8 @@ class Panel {
     const shown = view.scene.nodes.get(node);
     if (!shown || shown.state === "foreign") return [];
     if (about.can.includes("details")) {
-      const past = view.isLive ? [] : [{ note: "These tables show the present, not the paused moment." }];
+      const moment = view.player.isAtRest ? "paused moment" : "step that is drawn";
+      const past = view.isLive && view.player.isAtRest ? [] : [{ note: `These tables show the present, not the ${moment}.` }];
       return [...past, ...listed(await ask("details", { node }))];
     }
     const tables = (saved.tables?.nodes[node] ?? []).map((one) => ({ ...one, title: `${one.title} at ${seconds(saved.tables.at_s)}` }));

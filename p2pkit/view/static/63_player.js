@@ -1,10 +1,11 @@
 // Player: a path on the overlay, step by step or in its own time, with a caption for each step.
 
 import { costDetails, costText, dimOthers, styleOf } from "./modules/operation.js";
-import { trailCurve } from "./modules/decorations.js";
+import { paintMoving, trailCurve } from "./modules/decorations.js";
 import { arrowTip } from "./modules/shapes.js";
 import { closePacket, openPacket } from "./modules/packet.js";
 import { Pictures } from "./modules/pictures.js";
+import { writeSentence } from "./modules/sentence.js";
 import { SpaceTime } from "./modules/space_time.js";
 
 const HOVER_PX = 7; // how near the pointer must be to a hop
@@ -187,7 +188,7 @@ class Player {
     const step = this.pointed ?? count, hop = this.hops[step - 1];
     this.count = count;
     setText(this.counter, this.hops.length ? `${this.title}: step ${step} of ${this.hops.length}` : this.title ?? "");
-    setText(this.caption, hop ? hop.caption || `${hop.source} to ${hop.target}` : "");
+    writeSentence(this.caption, hop ? hop.caption || `${hop.source} to ${hop.target}` : "", this.view);
   }
 
   paint(context, layer, now) {
@@ -233,7 +234,11 @@ class Player {
       context.setLineDash([]);
       arrowTip(context, arrow.end, arrow.angle, 1.3 * px);
     }
-    layer.paintMessages(context, begun.filter((hop) => hop.moving && hop.ok && hop !== current).map((hop) => [hop, shareOf(hop)]), false);
+    const moving = begun.filter((hop) => hop.moving && hop.ok), { drawing } = this.view;
+    if (drawing.isLarge) {
+      const tools = drawing.tools(context, layer);
+      for (const hop of moving) paintMoving(tools, [[[hop.source, hop.target], "", hop.role === "back" ? "purple" : "red"]], shareOf(hop));
+    } else layer.paintMessages(context, moving.map((hop) => [hop, shareOf(hop)]), false);
     for (const name of current?.returned ?? []) layer.ring(context, name, this.color(current), 2.5, [4, 3]);
   }
 

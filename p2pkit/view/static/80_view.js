@@ -35,7 +35,7 @@ class View {
   }
 
   receive(message) {
-    if (this.guide) return this.guide.hold(message);
+    if (this.guide && message.type !== "reply") return this.guide.hold(message);
     if (message.guide && this.guide === undefined) return (this.guide = new Guide(this, message)).show(); // null after it
     const handlers = { hello: "onHello", frames: "onFrames", set: "onSet", reply: "onReply", play: "onPlay", places: "onPlaces", about: "onAbout", ended: "onEnded", lost: "onLost", silence: "onSilence" };
     if (message.from !== this.me && message.type in handlers) this[handlers[message.type]](message);
@@ -199,7 +199,10 @@ class View {
   }
 
   ask(name, args) {
-    if (!this.about.live) return Promise.resolve({ ok: false, error: "The cluster has ended." });
+    return this.about.live ? this.call(name, args) : Promise.resolve({ ok: false, error: "The cluster has ended." });
+  }
+
+  call(name, args) {
     const call = Math.random().toString(36).slice(2);
     const answered = new Promise((resolve) => this.calls.set(call, resolve));
     this.port.send({ type: "command", from: this.me, call, name, args });
@@ -264,6 +267,7 @@ class View {
   // While a path is replayed or stepped through: shows the overlay as it was at that step.
   followStep() {
     const { film, stepped, player: { at_s } } = this;
+    if ((at_s === null) === Boolean(stepped) && this.selection.node) this.panel.refresh(); // for its note on the present
     if (at_s === null) {
       this.changed.all ||= Boolean(stepped);
       this.stepped = null;
@@ -303,13 +307,14 @@ class View {
     if (this.changed.all || (this.changed.pairs.size && this.looks.rank(this.scene))) this.drawAll();
     else if (this.changed.nodes.size || this.changed.pairs.size) this.drawChanged();
     this.changed = { nodes: new Set(), pairs: new Set(), all: false };
-    this.stage.ease(now);
+    this.stage.ease();
     this.drawing.repaint();
-    this.pulses.paint(now);
+    const isTelling = this.guide?.paintMessages(this.pulses, now);
+    if (!this.guide) this.pulses.paint(now);
     this.stats.painted(performance.timeOrigin + performance.now());
     if (now - this.chromeAt > CHROME_MS) this.chrome(now);
     else this.later ??= setTimeout(() => this.chrome(), CHROME_MS);
-    if (this.pulses.isBusy || this.player.isBusy || this.stage.moving.size || this.timeline.playing) this.wake();
+    if (isTelling || this.pulses.isBusy || this.player.isBusy || this.stage.moving.size || this.timeline.playing) this.wake();
   }
 
   // Quantities change all the time, and each change of color draws everything.

@@ -3,7 +3,7 @@
 
 import { Drawing } from "./modules/drawing.js";
 import { Header } from "./modules/header.js";
-import { distinctRows, holdHeight } from "./modules/legend.js";
+import { distinctRows } from "./modules/legend.js";
 import { leaveWheelToPage } from "./modules/wheel.js";
 
 const LASTING_CLASSES = ["p2pkit", "p2p-presenting", "p2p-with-side"]; // the others belong to one scene
@@ -32,6 +32,7 @@ Object.assign(View.prototype, {
     this.resume();
     this.say(this.said ?? "");
     this.player.play(this.played);
+    this.guide?.update();
     if (this.about.autoplay && this.film.frames.length && !matchMedia("(prefers-reduced-motion: reduce)").matches) this.timeline.loop();
     if (this.refocus) this.root.querySelector(`[aria-label="${this.refocus}"]`)?.focus();
   },
@@ -43,17 +44,17 @@ Object.assign(View.prototype, {
     this.legend = make("div", { className: "p2p-legend" });
     this.caption = make("span", { className: "p2p-caption" });
     this.status = make("p", { className: "p2p-status", role: "status" });
+    this.summary = make("p", { className: "p2p-summary", textContent: this.about.summary ?? "" });
     this.ticker = make("p", { className: "p2p-ticker" });
     this.faults = make("div", { className: "p2p-faults" });
     this.place.append(this.faults, this.notice);
     this.side = make("div", { className: "p2p-side" }, this.hints, this.toolbar.element, this.panel.head, this.actions.element, this.panel.tables.element,
       this.panel.flights.element, this.history.element, this.conditions.element, this.display.element);
     const stage = make("div", { className: "p2p-stage" }, this.place, this.pieces.element, this.bars.element, this.blocks.element, this.player.diagram.element);
-    const story = make("div", { className: "p2p-story" }, this.picker.element, this.player.element, this.ticker, this.status);
-    const foot = make("div", { className: "p2p-foot" }, this.legend, this.caption);
-    this.footSizes = holdHeight(foot);
+    const story = make("div", { className: "p2p-story" }, this.summary, this.picker.element, this.player.element, this.ticker, this.status);
+    const foot = make("div", { className: "p2p-foot", tabIndex: 0, role: "group", "aria-label": "Legend" }, this.legend, this.caption);
     this.root.replaceChildren(this.header.element, this.meters.element,
-      make("div", { className: "p2p-middle" }, stage, story, this.timeline.element, this.side, foot));
+      make("div", { className: "p2p-middle" }, story, stage, this.timeline.element, this.side, foot));
   },
 
   // The whole film is new: draw what it shows now.
@@ -69,14 +70,15 @@ Object.assign(View.prototype, {
   },
 
   fit() {
-    if (this.guide) this.guide.fit();
-    else if (!this.isMoved) this.stage?.fit(this.scale);
+    if (!this.isMoved) this.stage?.fit(this.scale);
   },
 
   retheme() {
     if (!this.stage) return;
     this.looks.retheme();
     this.player.diagram.draw();
+    this.drawing.update();
+    this.guide?.update();
     this.changed.all = true;
     this.stage.redraw();
     this.chrome();
@@ -158,11 +160,12 @@ Object.assign(View.prototype, {
     this.chromeAt = now;
     if (!this.stage) return;
     for (const part of this.parts) part.update();
+    this.player.say(this.player.count); // its names follow the nodes' colors
     const { ticker, live } = this.about;
     const hints = live ? this.about.hints ?? [] : RECORDING_HINTS;
     if (hasChanged(this.hintList, hints)) this.hintList.replaceChildren(...hints.map((textContent) => make("li", { textContent })));
     this.hints.hidden = !hints.length;
-    this.ticker.hidden = !this.player.element.hidden || this.picker.isOn;
+    this.summary.hidden = this.ticker.hidden = !this.player.element.hidden || this.picker.isOn;
     setText(this.ticker, ticker && live && this.isLive ? `Workload: ${ticker.ok ? "" : "failed: "}${ticker.text}` : "");
     this.describe();
   },
@@ -200,7 +203,6 @@ Object.assign(View.prototype, {
 
   takeDown() {
     this.sizes?.disconnect();
-    this.footSizes?.disconnect();
     clearTimeout(this.later);
     this.later = undefined;
     clearTimeout(this.panel?.timer);
@@ -214,6 +216,7 @@ Object.assign(View.prototype, {
 
   close() {
     this.observer.disconnect();
+    this.guide?.close();
     this.theme.close();
     this.presentation.close();
     this.takeDown();

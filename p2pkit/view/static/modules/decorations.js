@@ -1,6 +1,7 @@
 // The parts of the nodes' looks: groups, the id space, trails, and what is on a node.
 // Each function takes the tools that `Drawing.paint` prepares.
 
+import { clearBend, paintLargeKey, paintThinRing } from "./large.js";
 import { placePill } from "./room.js";
 import { arrowTip, circle, curve, font, inkOn, polygon } from "./shapes.js";
 
@@ -8,6 +9,7 @@ const MAX_DECORATED = 250; // nodes up to which badges, cells and rings are legi
 const MAX_LABELED_KEYS = 12;
 const CELLS_PER_ROW = 8;
 const KEY_LANES = 3;
+const FADED = 0.4; // the opacity of the arrows that a sentence is not about
 const LABEL_SHARES = [0.5, 0.4, 0.6, 0.3, 0.7]; // where along an arrow its label may stand
 
 export function paintGroups(tools, looks) {
@@ -37,7 +39,7 @@ export function paintGroups(tools, looks) {
 }
 
 export function paintIdSpace(tools, axis) {
-  const { viewer, living } = tools.drawing, keys = new Map();
+  const { viewer, living, isLarge } = tools.drawing, keys = new Map();
   for (const [, look] of living) {
     for (const key of look.keys ?? []) {
       if (!keys.has(String(key))) keys.set(String(key), { key, holders: [] });
@@ -45,12 +47,14 @@ export function paintIdSpace(tools, axis) {
     }
   }
   const { keyAt, hasArrows } = tools.drawing.view.player;
-  if (!keys.size && keyAt !== undefined && !hasArrows) keys.set("", { key: [keyAt, "key", "red"], holders: [] });
+  if (!keys.size && keyAt !== undefined && !hasArrows) keys.set("", { key: [keyAt, "key", "green"], holders: [] });
   if (axis.isRow) paintTree(tools, axis);
+  else if (isLarge && (keys.size || viewer?.ranges)) paintThinRing(tools);
   else if (keys.size || living.some(([, look]) => look.ranges)) paintRing(tools, axis);
   for (const range of viewer?.ranges ?? []) (axis.isRow ? paintSubtree : paintArc)(tools, axis, range);
   if (axis.isRow) paintBits(tools, axis);
   if (viewer?.ranges) tools.layer.ring(tools.context, viewer.name, tools.inks.ink, 2.5);
+  if (isLarge) return keys.forEach(({ key }) => paintLargeKey(tools, axis, key));
   [...keys.values()].sort((a, b) => a.key[0] - b.key[0])
     .forEach((one, i) => paintKey(tools, axis, one, i % KEY_LANES, keys.size <= MAX_LABELED_KEYS));
 }
@@ -177,17 +181,20 @@ export function trailCurve({ layer, px, drawing }, from, to) {
   if (!ends) return null;
   // To one side, so that the way back does not cover the way there.
   const [x1, y1, x2, y2] = ends, aside = [(x1 + x2) / 2 + 0.1 * (y2 - y1), (y1 + y2) / 2 - 0.1 * (x2 - x1)];
+  const isClear = drawing.isLarge && !drawing.axis?.isRow;
   return curve(
     ends,
-    drawing.bend(layer, ends) ?? aside,
+    isClear ? clearBend({ layer, drawing }, from, to) : drawing.bend(layer, ends) ?? aside,
     drawing.reach(layer, from),
     drawing.reach(layer, to) + 0.5 * px,
   );
 }
 
-export function paintTrails(tools) {
-  const { context, inks, px, drawing } = tools, labels = [];
-  for (const [names, label, name, isDashed, width = 1] of drawing.living.flatMap(([, look]) => look.trails ?? [])) {
+// The trails among `marked` stand out from the others.
+export function paintTrails(tools, marked = []) {
+  const { context, inks, px, drawing } = tools, labels = [], texts = marked.map(String);
+  for (const trail of drawing.trails) {
+    const [names, label, name, isDashed, width = 1] = trail, isMarked = texts.includes(String(trail));
     const color = drawing.color(name) ?? inks.ink;
     let last;
     Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 0.24 * px * width });
@@ -196,28 +203,54 @@ export function paintTrails(tools) {
       const arrow = trailCurve(tools, names[i - 1], names[i]);
       if (!arrow) continue;
       last = arrow;
+      if (isMarked) paintBand(context, last.path, 0.75 * px);
+      context.globalAlpha = marked.length && !isMarked ? FADED : 1;
       context.stroke(last.path);
       arrowTip(context, last.end, last.angle, px * Math.max(1, 0.42 * width));
     }
     if (label && last) labels.push([label, LABEL_SHARES.map(last.at), color]);
   }
   context.setLineDash([]);
+  context.globalAlpha = 1;
   for (const label of labels) placePill(tools, ...label);
+}
+
+function paintBand(context, path, extra) {
+  context.save();
+  context.setLineDash([]);
+  Object.assign(context, { globalAlpha: 0.16, lineWidth: context.lineWidth + extra });
+  context.stroke(path);
+  context.restore();
+}
+
+// A dot on each trail, at a share of its way from the first node to the last.
+export function paintMoving(tools, trails, share) {
+  const { context, inks, px, drawing } = tools;
+  for (const [names, , name] of trails) {
+    const far = Math.min(share, 0.999) * (names.length - 1), leg = Math.floor(far);
+    const arrow = trailCurve(tools, names[leg], names[leg + 1]);
+    if (!arrow) continue;
+    Object.assign(context, { fillStyle: drawing.color(name) ?? inks.ink, strokeStyle: inks.paper, lineWidth: 2.5 });
+    circle(context, arrow.along(far - leg), 0.62 * px);
+    context.fill();
+    context.stroke();
+  }
 }
 
 export function paintNodeParts(tools) {
   const { context, layer, inks, px, drawing } = tools;
   if (drawing.living.length > MAX_DECORATED) return;
-  for (const [name, { badge, cells = [], rings = [] }] of drawing.living) {
+  const ringPx = drawing.ringPx(layer);
+  for (const [name, { cells = [], rings = [] }] of drawing.living) {
     const at = layer.at(name), body = layer.stage.network.body.nodes[name];
     if (!at || !body) continue;
     const [x, y] = at, radius = layer.radius(name), reach = drawing.reach(layer, name);
     rings.forEach((color, i) => {
-      Object.assign(context, { strokeStyle: drawing.color(color) ?? inks.edge, lineWidth: 2.8 });
-      circle(context, at, radius + 4 * i + 3);
+      Object.assign(context, { strokeStyle: drawing.color(color) ?? inks.edge, lineWidth: 0.7 * ringPx });
+      circle(context, at, radius + ringPx * (i + 0.7));
       context.stroke();
     });
-    const side = 0.75 * px, left = x - side * Math.min(cells.length, CELLS_PER_ROW) / 2;
+    const side = 0.75 * Math.min(px, 16), left = x - side * Math.min(cells.length, CELLS_PER_ROW) / 2;
     cells.forEach((color, i) => {
       context.fillStyle = drawing.color(color) ?? `${inks.edge}40`;
       context.fillRect(
@@ -227,9 +260,10 @@ export function paintNodeParts(tools) {
         side - 1,
       );
     });
-    if (!badge) continue;
+    const badge = drawing.badgeOf(name), inside = drawing.linesInside(layer, name);
+    if (!badge || inside.length > 1) continue;
     Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
-    if (Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
+    if (inside.length || Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
       const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
       const spots = [-1, 1].map((down) => [x + side * 0.5 * reach, y + down * (0.9 * reach + 0.5 * px + 3)]);
       placePill({ ...tools, px: px - 1 }, badge, [...spots, [x + side * (reach + 2), y]], inks.edge, side);

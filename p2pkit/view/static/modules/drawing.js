@@ -3,6 +3,7 @@
 import { axisOf } from "./axis.js";
 import { paintChart } from "./chart.js";
 import { paintGroups, paintIdSpace, paintNodeParts, paintTrails, uncoverNodes } from "./decorations.js";
+import { BELOW_ROW, largeRadius, MAX_LARGE_NODES } from "./large.js";
 import { brief, font } from "./shapes.js";
 
 const SCALE = 400; // units of vis-network in one of the layout
@@ -10,6 +11,9 @@ const BOX_MARGIN = 0.12; // for the box of a group and its label, in units of th
 const MIN_COMPLETE_NODES = 6;
 const COMPLETE_SHARE = 0.8; // of all possible edges, from which they are only a gray disc
 const MAX_LEGEND_ROWS = 12;
+const MAX_LETTERS = 9; // of a line inside a large node
+const LEGIBLE_PX = [12, 17]; // the radius from which a node holds its name, and a badge too
+const PALE = { light: "#dfe3ea", dark: "#39424f" }; // a large gray node differs from the others in lightness too
 
 // The parts of a look that no single operation decides.
 const lasting = ({ at, position, group, ranges, sees }) => ({ at, position, group, ranges, sees });
@@ -33,6 +37,7 @@ export class Drawing {
       scene,
       scene.number,
       view.selection.node,
+      view.settings.size_by,
       hops,
       picture,
       current,
@@ -41,7 +46,8 @@ export class Drawing {
     ];
     if (inputs.every((one, i) => one === this.inputs?.[i])) return;
     const isNewFilm = this.film !== view.film, isPlaced = stage.placings !== this.inputs?.at(-1);
-    const framing = () => JSON.stringify([this.radius, this.maxRadius, this.complete, this.chart, this.corners()]);
+    const framing = () =>
+      JSON.stringify([this.radius, this.largeRadius, this.maxRadius, this.complete, this.chart, this.corners()]);
     const before = framing();
     this.film = view.film;
     this.findComplete();
@@ -53,7 +59,7 @@ export class Drawing {
     if (isNewFilm || isPlaced || scene.looks.size !== this.lookCount) this.findAxis();
     this.lookCount = scene.looks.size;
     if (this.living.some(([, look]) => look.badge)) this.radius = 21;
-    if (view.guide) this.radius = view.guide.radius;
+    this.findForm();
     this.findViewer();
     this.findFills();
     this.move();
@@ -120,6 +126,44 @@ export class Drawing {
     this.maxRadius = this.axis ? Math.max(2, Math.floor(0.42 * SCALE * this.axis.gap)) : Infinity;
   }
 
+  // Panels of pieces or blocks leave no room for large nodes, and a protocol's own positions may be close or move.
+  findForm() {
+    const { scene, stage, guide, isFree, settings } = this.view;
+    const isSmall = scene.nodes.size <= MAX_LARGE_NODES && !settings.size_by &&
+      !(scene.tips.size || scene.holdings.size || scene.bars.size) &&
+      !(isFree && this.living.some(([, look]) => look.position));
+    const names = guide ? Object.keys(guide.places) : isSmall ? [...scene.nodes.keys()] : [];
+    this.points = names.map((name) => stage.places.get(name)).filter(Boolean).map(({ x, y }) => [x, y]);
+    this.isLarge = this.points.length > 0;
+    this.largeRadius = this.isLarge ? largeRadius(this.points, this.axis?.isRow) : null;
+  }
+
+  get radiusInLayout() {
+    return this.largeRadius / SCALE;
+  }
+
+  get trails() {
+    return this.living.flatMap(([, look]) => look.trails ?? []);
+  }
+
+  // What a viewer sees in a node is also written on it, unless it is what the viewer sees in itself.
+  badgeOf(name) {
+    const { sees, name: viewer } = this.viewer ?? {}, seen = sees?.[name];
+    return this.looks.get(name)?.badge || (sees?.[viewer] && seen !== sees[viewer] && seen) || "";
+  }
+
+  // The name of a large node, and its badge if that fits too.
+  linesInside(layer, name) {
+    if (!this.isLarge) return [];
+    const { scene, stage, guide } = this.view, radius = layer.radius(name), node = scene.nodes.get(name);
+    const isRound = stage.network.body.nodes[name]?.options.shape === "dot";
+    if (!node || !isRound || (!guide && (radius < LEGIBLE_PX[0] || name.length > MAX_LETTERS))) return [];
+    const badge = this.badgeOf(name).split("\n").filter(Boolean);
+    const fits = guide || (radius >= LEGIBLE_PX[1] && badge.every((line) => line.length <= MAX_LETTERS));
+    if (!fits) return [name];
+    return node.state === "dead" && !this.viewer?.sees ? [name, ...badge.slice(0, -1), "crashed"] : [name, ...badge];
+  }
+
   findViewer() {
     const { selection, player } = this.view, able = this.living.filter(([, look]) => look.sees || look.ranges);
     const chosen = selection.node ?? player.hops[0]?.source;
@@ -131,7 +175,7 @@ export class Drawing {
     const { scene, changed } = this.view, sees = this.viewer?.sees;
     for (const [name, look] of this.looks) {
       const isSeen = sees || scene.nodes.get(name)?.state !== "dead";
-      const fill = isSeen ? this.color(sees?.[name] ?? look.color ?? this.rangeColor(name, look)) : undefined;
+      const fill = isSeen ? this.fillOf(sees?.[name] ?? look.color ?? this.rangeColor(name, look)) : undefined;
       if (fill !== this.fills.get(name)) changed.nodes.add(name);
       this.fills.set(name, fill);
     }
@@ -166,6 +210,11 @@ export class Drawing {
     return wave[Math.max(0, Math.min(wave.length - 1, Math.floor(share * wave.length)))];
   }
 
+  fillOf(category) {
+    const color = this.color(category), isGray = color && color === this.shown.legend.hues.gray;
+    return this.isLarge && isGray ? PALE[this.view.theme.isDark ? "dark" : "light"] : color;
+  }
+
   // A node whose look no longer has a position returns to its place in the layout.
   move() {
     const { view, view: { stage } } = this, moved = {}, before = this.positioned.size;
@@ -184,6 +233,7 @@ export class Drawing {
   }
 
   corners() {
+    if (this.isLarge) return this.largeCorners().map(([x, y]) => ({ x, y }));
     const ys = (this.living ?? []).filter(([, look]) => look.group && look.position).map(([, look]) =>
       look.position[1]
     );
@@ -191,6 +241,13 @@ export class Drawing {
       ? [[0, Math.min(...ys) - BOX_MARGIN], [0, Math.max(...ys) + BOX_MARGIN]]
       : [];
     return (this.axis?.corners() ?? boxes).map(([x, y]) => ({ x: x * SCALE, y: y * SCALE }));
+  }
+
+  // The rims of the nodes, and the tree and the arcs of a row.
+  largeCorners() {
+    const rim = 1.2 * this.largeRadius, around = (this.axis?.corners() ?? []).map(([x, y]) => [x * SCALE, y * SCALE]);
+    if (this.axis?.isRow) return [[-SCALE, around[0][1]], [SCALE, BELOW_ROW * SCALE]];
+    return [...this.points, ...around].flatMap(([x, y]) => [[x - rim, y - rim], [x + rim, y + rim]]);
   }
 
   // In pixels, with its margin.
@@ -202,10 +259,10 @@ export class Drawing {
 
   // The control point of a curve between two nodes of a ring or a row; else null.
   bend(layer, [x1, y1, x2, y2]) {
-    if (this.view.guide && !this.axis?.isRow) return this.view.guide.bend(layer, [x1, y1, x2, y2]);
     if (!this.axis) return null;
     const [x, y] = [(x1 + x2) / 2, (y1 + y2) / 2], long = Math.hypot(x2 - x1, y2 - y1), unit = SCALE * layer.scale;
-    if (this.axis.isRow) return [x, y + 0.5 * Math.sqrt(long * unit)];
+    // Between large nodes there is room for the way back beside the way there.
+    if (this.axis.isRow) return [x, y + (this.isLarge && x1 > x2 ? 0.36 : 0.5) * Math.sqrt(long * unit)];
     const [middle_x, middle_y] = layer.toPage({ x: 0, y: 0 }), share = 0.55 * Math.min(1, Math.sqrt(long / unit));
     return [x + (middle_x - x) * share, y + (middle_y - y) * share];
   }
@@ -220,22 +277,34 @@ export class Drawing {
 
   // A node's radius with its rings, in pixels.
   reach(layer, name) {
-    return layer.radius(name) + 4 * (this.looks?.get(name)?.rings?.length ?? 0);
+    return layer.radius(name) + this.ringPx(layer) * (this.looks?.get(name)?.rings?.length ?? 0);
+  }
+
+  // The room for one ring around a node.
+  ringPx(layer) {
+    return this.isLarge ? Math.max(4, 0.17 * this.largeRadius * layer.scale) : 4;
+  }
+
+  // What the painters of decorations.js and large.js take. `px` is the size of type.
+  tools(context, layer) {
+    const usual = Math.min(Math.min(layer.half.x / 37.5, layer.half.y / 21), 20);
+    const px = Math.round(Math.max(11, this.isLarge ? 0.44 * this.largeRadius * layer.scale : usual));
+    const point = ([x, y]) => layer.toPage({ x: x * SCALE, y: y * SCALE });
+    return { context, layer, inks: this.view.looks.inks, px, point, unit: SCALE * layer.scale, drawing: this };
   }
 
   paint(context, layer) {
     const { scene, looks: { inks }, player } = this.view, [wide, high] = [2 * layer.half.x, 2 * layer.half.y];
     if (!scene.looks.size || !this.living) return;
-    const px = this.view.guide?.px ?? Math.round(Math.min(Math.max(Math.min(wide / 75, high / 42), 11), 20));
-    const point = ([x, y]) => layer.toPage({ x: x * SCALE, y: y * SCALE });
-    const tools = { context, layer, inks, px, point, unit: SCALE * layer.scale, drawing: this };
+    const tools = this.tools(context, layer), px = Math.min(tools.px, Math.max(11, Math.round(wide / 75)));
     const [across, down] = this.chartSize(wide, high);
     layer.room.take([wide - across / 2, high - down / 2], [across, down]);
     context.save();
     paintGroups(tools, scene.looks);
     if (this.axis) paintIdSpace(tools, this.axis);
     uncoverNodes(tools);
-    if (!player.hasArrows) paintTrails(tools);
+    if (!player.hasArrows) paintTrails(tools, this.view.guide?.slide.messages);
+    if (this.isLarge) uncoverNodes(tools);
     paintNodeParts(tools);
     if (across) {
       const charted = this.shown.legend.is_of_operation ? this.shown : scene;
@@ -245,7 +314,7 @@ export class Drawing {
     if (this.viewer?.sees) layer.ring(context, this.viewer.name, inks.ink, 2.5);
     const { error, is_truncated } = this.shown.legend;
     const note = [
-      this.viewer && `as ${this.viewer.name} sees it`,
+      this.viewer && !this.view.guide && `as ${this.viewer.name} sees it`,
       is_truncated && "too many events: only the latest are drawn",
     ].filter(Boolean).join("; ");
     const text = error ? `The drawing failed in ${error}` : note, [right, y] = [wide - 12, 14];
@@ -260,16 +329,16 @@ export class Drawing {
     const { settings, looks } = this.view, { colors, scale } = this.shown.legend;
     const drawn = [...this.living ?? [], ...this.view.player.pictures.outcome?.looks ?? []];
     const has = (part, name) => drawn.some(([, look]) => look[part]?.some((one) => one[2] === name));
-    const mark = (name) => (has("trails", name) ? "line" : has("keys", name) ? "diamond" : "dot");
+    const isRing = (name) =>
+      drawn.some(([, look]) => look.rings?.includes(name)) && !drawn.some(([, look]) => look.color === name);
+    const mark = (
+      name,
+    ) => (has("trails", name) ? "line" : isRing(name) ? "ring" : has("keys", name) ? "diamond" : "dot");
     const rows = Object.entries(colors).slice(0, MAX_LEGEND_ROWS)
-      .map(([name, color]) => [mark(name), color, name]);
+      .map(([name, color]) => [mark(name), mark(name) === "dot" ? this.fillOf(name) ?? color : color, name]);
     if (this.axis?.isRow && this.viewer?.ranges) {
-      rows.push(["dot", this.color("gray"), `unknown to ${this.viewer.name}`]);
-      rows.push([
-        "ramp",
-        [0, 1, 2].map((i) => this.color((this.viewer.ranges[i] ?? this.viewer.ranges[0])[3])).join(","),
-        `known to ${this.viewer.name}`,
-      ]);
+      rows.push(["dot", this.color(this.viewer.ranges[0]?.[3] ?? "blue"), `known to ${this.viewer.name}`]);
+      rows.push(["dot", this.fillOf("gray"), `unknown to ${this.viewer.name}`]);
     }
     if (!scale || settings.color_by !== "state") return rows;
     return [["ramp", looks.colors.wave.join(","), `${scale[0]} ${brief(scale[1])} to ${brief(scale[2])}`], ...rows];

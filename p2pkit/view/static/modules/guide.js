@@ -1,38 +1,50 @@
-// The guided mode: a view shows one slide at a time, and then hands over its controls.
+// The guided mode: a view shows one slide at a time. After the last, the reader kills nodes and runs the
+// guide's action, which Python answers with more slides; one button opens all other controls.
 //
-// A slide is a scene, which the view draws as always. Until the hand-over, the view gets
-// none of the cluster's messages.
+// A slide is a scene, which the view draws as always. Until then, the view gets none of the cluster's frames.
 
-import { uncoverNodes } from "./decorations.js";
+import { paintMoving, trailCurve } from "./decorations.js";
 import { button, make, setText, swatch } from "./dom.js";
-import { circle, font, inkOn, pill, polygon } from "./shapes.js";
+import { closePacket, openPacket, packetBar, wireText } from "./packet.js";
+import { writeSentence } from "./sentence.js";
 
-const SCALE = 400; // units of vis-network in one of the layout
-const RADII = { row: 31, ring: 61, free: 34 }; // of a node, in those units
-const BELOW_ROW = 0.36; // room for the arcs, in units of the layout
-const MARGIN_PX = 14;
-const BENDS = [0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0].flatMap((one) => [one, -one]); // in lengths of an arrow
-const RETURN_BEND = 0.2; // more for an arrow that has to take the side of the opposite one
-const CLEAR_RADII = 1.5; // between an arrow and the middle of a node that it passes
+const { document, matchMedia } = globalThis;
+
+const LEG_MS = 900; // of a message from one node to the next
+const MAX_FLIGHT_MS = 4000; // of a message over all its legs
+const READ_MS = 2000; // for which Play shows a slide after its messages have arrived
+const REACH_PX = 12; // how near to an arrow a click must be
 const HELD_TYPES = ["hello", "ended", "silence"];
 const STEPS = { ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1 };
 const SETTINGS = { color_by: "state", size_by: null, kinds: null, paused: false, at_s: null, selected: null };
 const WITHOUT_PYTHON = "For the full controls, run this guide with p2pkit demo --guided, or in a notebook.";
+const KILL_HINT = "Click a node to kill or restart it, or an arrow to open its packet.";
 
-// Each once, although several nodes may list it.
-function keysOf({ frame }) {
-  const keys = Object.values(frame.looks).flatMap((look) => look.keys ?? []);
-  return [...new Map(keys.map((key) => [String(key), key])).values()];
+// The last picture again, if there were messages.
+function costSlides({ slides, cost: { messages, wire_bytes, header_bytes } }) {
+  const which = messages === 1 ? "This message" : `These ${messages} messages`;
+  const text = `${which} took ${wireText(wire_bytes, header_bytes)}.`;
+  return messages ? [{ ...slides.at(-1), text, messages: [], question: null }] : [];
 }
 
 export class Guide {
   constructor(view, hello) {
     Object.assign(this, hello.guide, { view, index: 0, held: { hello } });
+    this.isReaders = false; // whether the reader has taken the controls
+    this.remark = ""; // on the reader's answer, or an error
     this.text = make("p", { className: "p2p-sentence", role: "status" });
     this.count = make("span", { className: "p2p-note" });
-    this.note = make("span", { className: "p2p-note" });
+    this.note = make("span", { className: "p2p-note p2p-guide-note" });
+    this.extra = make("div", { className: "p2p-extra", hidden: !this.slides.some((one) => one.opened) });
+    this.targets = make("div", { className: "p2p-targets" }); // a button over each node
     this.back = button("Back", "The step before (←)", () => this.step(-1));
     this.next = button("Next", "The next step (→)", () => this.advance(), { className: "p2p-primary" });
+    this.act = button(this.action, "Run it on the nodes as they are now", () => this.tell(), { className: "p2p-act" });
+    this.play = button("Play", "Go on without clicks", () => this.setPlaying(!this.isPlaying), {
+      className: "p2p-play",
+    });
+    const more = button("All controls", "Tables, faults, time and other actions", () => this.openAll());
+    this.controls = make("div", { className: "p2p-row", hidden: true }, this.act, this.play, more);
   }
 
   // Keeps the cluster's state for the hand-over.
@@ -47,72 +59,230 @@ export class Guide {
     return this.held.hello.about.live && !this.held.ended;
   }
 
-  // The view gets a slide as a film of one frame.
-  show() {
-    const { view, places, held: { hello } } = this, { frame } = this.slides[this.index];
-    const looks = Object.entries(frame.looks).map(([name, look]) => [name, { ...look, badge: "", keys: [] }]);
-    view.onHello({
-      ...hello,
-      about: { ...hello.about, scene: "guide", live: false, can: [], autoplay: false, flights: null },
-      film: [{ ...frame, looks: Object.fromEntries(looks) }],
-      places: { ...places },
-      is_free: false,
-      settings: { ...SETTINGS, show_dead: true },
-      play: { type: "play", number: -1, hops: [] },
-    });
-    this.update();
-  }
-
-  // Replaces all that stands around the drawing.
-  arrange() {
-    const { view } = this, { colors } = this.slides[0].frame.legend;
-    const rows = this.legend.map(([mark, name]) => make("span", {}, swatch(mark, colors[name]), name));
-    const heading = make(view.port.isPage ? "h1" : "h2", { textContent: this.title });
-    const settings = make("span", { className: "p2p-note", textContent: this.settings });
-    const buttons = make("div", { className: "p2p-row" }, this.count, this.back, this.next);
-    view.place.inert = true;
-    view.root.replaceChildren(make(
-      "div",
-      { className: "p2p-guide", tabIndex: -1, onkeydown: (event) => this.onKey(event) },
-      make("header", {}, heading, settings, this.note),
-      this.text,
-      make("div", { className: "p2p-stage" }, view.place),
-      make("footer", {}, make("div", { className: "p2p-legend" }, ...rows), buttons),
-    ));
-    // A page of its own takes the keys at once; one in a frame must not take the focus.
-    if (view.port.isPage && globalThis.top === globalThis.self) view.root.firstChild.focus();
+  get slide() {
+    return this.slides[this.index];
   }
 
   get isLast() {
     return this.index === this.slides.length - 1;
   }
 
-  update() {
-    const { index, slides, isLast, isLive } = this;
-    setText(this.text, slides[index].text.replace(/ (=|XOR) (?=\d)/g, "\u00a0$1\u00a0")); // no break in a formula
-    this.count.textContent = `${index + 1} of ${slides.length}`;
-    this.back.setAttribute("aria-disabled", index === 0);
-    this.next.textContent = !isLast ? "Next" : isLive ? "Take the controls" : "Start again";
-    this.note.textContent = isLast && !isLive ? WITHOUT_PYTHON : "";
+  get flight_ms() {
+    const legs = Math.max(0, ...this.slide.messages.map(([names]) => names.length - 1));
+    return Math.min(legs * LEG_MS, MAX_FLIGHT_MS);
   }
 
-  step(by) {
-    this.index = Math.max(0, Math.min(this.slides.length - 1, this.index + by));
-    this.show();
+  // --- what is shown ---------------------------------------------------------------
+
+  // The view gets a slide as a film of one frame.
+  show(remark = "") {
+    const { view, places, held: { hello } } = this;
+    const { opened } = this.slide;
+    closePacket(view);
+    this.extra.replaceChildren(...(opened ? [packetBar(opened.content, opened.options)] : []));
+    this.remark = remark;
+    this.shownAt = matchMedia("(prefers-reduced-motion: reduce)").matches ? -Infinity : performance.now();
+    view.onHello({
+      ...hello,
+      about: { ...hello.about, scene: "guide", live: false, can: [], autoplay: false, flights: null },
+      film: [this.slide.frame],
+      places: { ...places },
+      is_free: false,
+      settings: { ...SETTINGS, show_dead: true },
+      play: { type: "play", number: -1, hops: [] },
+    });
+    this.update();
+    this.schedule();
+  }
+
+  // Replaces all that stands around the drawing.
+  arrange() {
+    const { view } = this;
+    const heading = make(view.port.isPage ? "h1" : "h2", { textContent: this.title });
+    const buttons = make("div", { className: "p2p-row" }, this.count, this.back, this.next);
+    this.rows = make("div", { className: "p2p-legend" });
+    const stage = make(
+      "div",
+      {
+        className: "p2p-stage",
+        onclick: (event) => this.open(this.sentAt(event)),
+        onpointermove: (event) => stage.style.cursor = this.sentAt(event) ? "pointer" : "",
+      },
+      view.place,
+      this.targets,
+    );
+    view.place.inert = true;
+    view.root.replaceChildren(make(
+      "div",
+      { className: "p2p-guide", tabIndex: -1, onkeydown: (event) => this.onKey(event) },
+      make("header", {}, heading, this.note, this.controls),
+      this.text,
+      stage,
+      this.extra,
+      make("footer", {}, this.rows, buttons),
+    ));
+    // A page of its own takes the keys at once; one in a frame must not take the focus.
+    if (view.port.isPage && globalThis.top === globalThis.self) view.root.firstChild.focus();
+  }
+
+  // The colors are known only once the view has drawn the slide.
+  update() {
+    const { view, index, slides, slide, isLast, isLive, isReaders } = this;
+    if (!view.stage) return;
+    const color = (mark, name) => view.drawing[mark === "dot" ? "fillOf" : "color"](name);
+    this.rows.replaceChildren(
+      ...this.legend.map(([mark, name]) => make("span", {}, swatch(mark, color(mark, name)), name)),
+    );
+    writeSentence(this.text, this.remark || slide.text, view);
+    this.text.classList.toggle("p2p-asking", Boolean(slide.question));
+    this.count.textContent = `${index + 1} of ${slides.length}`;
+    this.back.setAttribute("aria-disabled", index === 0);
+    this.next.setAttribute("aria-disabled", isLast && isReaders);
+    setText(this.next, !isLast || isReaders ? "Next" : isLive ? "Take the controls" : "Start again");
+    setText(this.play, this.isPlaying ? "Pause" : "Play");
+    setText(this.note, this.noteText());
+    this.controls.hidden = !isReaders || !isLive;
+    this.placeTargets();
+  }
+
+  noteText() {
+    if (this.held.silence?.text) return this.held.silence.text;
+    if (this.slide.question) return "Click a node to answer, or press Next.";
+    if (this.isReaders) return this.held.ended?.text ?? KILL_HINT;
+    if (this.slide.sent.length) return "Click an arrow to open its packet.";
+    return this.isLast && !this.isLive ? WITHOUT_PYTHON : this.settings;
+  }
+
+  // Real buttons, so that a keyboard and a screen reader reach the nodes too.
+  placeTargets() {
+    const { view: { scene, labels }, targets } = this;
+    const isClickable = labels?.half && (this.slide.question || (this.isReaders && this.isLive));
+    const names = isClickable ? [...scene.nodes.keys()].filter((name) => labels.at(name)) : [];
+    if (String(names) !== String(this.targeted)) {
+      if (targets.contains(document.activeElement)) this.view.root.firstChild.focus({ preventScroll: true });
+      targets.replaceChildren(...names.map((name) => button("", "", () => this.pick(name))));
+      this.targeted = names;
+    }
+    names.forEach((name, i) => {
+      const [x, y] = labels.at(name), size = `${2 * labels.radius(name) + 6}px`;
+      const verb = this.slide.question ? "Answer" : scene.nodes.get(name).state === "dead" ? "Restart" : "Kill";
+      Object.assign(targets.children[i], { title: `${verb} ${name}` }).setAttribute("aria-label", `${verb} ${name}`);
+      Object.assign(targets.children[i].style, { left: `${x}px`, top: `${y}px`, width: size, height: size });
+    });
+  }
+
+  // On the layer of messages; returns whether they still move.
+  paintMessages(layer, now) {
+    const share = Math.max(0, now - this.shownAt) / this.flight_ms, context = layer.begin();
+    if (!(share < 1)) return false;
+    paintMoving(this.view.drawing.tools(context, layer), this.slide.messages, share);
+    return true;
+  }
+
+  // --- what the reader does --------------------------------------------------------
+
+  // The message whose arrow is nearest to the pointer, if one is within reach.
+  sentAt({ target, currentTarget, offsetX, offsetY }) {
+    const { drawing, labels } = this.view;
+    const isDrawn = ({ source, target }) =>
+      drawing.trails.some(([names]) => names.some((name, i) => name === source && names[i + 1] === target));
+    let found = null, reach = REACH_PX;
+    for (const one of target === currentTarget && labels?.half ? this.slide.sent.filter(isDrawn) : []) {
+      const arrow = trailCurve(drawing.tools(null, labels), one.source, one.target);
+      for (let share = 0; arrow && share <= 1; share += 0.01) {
+        const [x, y] = arrow.along(share), far = Math.hypot(x - offsetX, y - offsetY);
+        if (far < reach) [found, reach] = [one, far];
+      }
+    }
+    return found;
+  }
+
+  open(sent) {
+    if (!sent) return;
+    this.setPlaying(false);
+    openPacket(this.view, `${sent.content.label}: ${sent.source} → ${sent.target}`, sent.content);
+  }
+
+  step(by, remark) {
+    const index = Math.max(0, Math.min(this.slides.length - 1, this.index + by));
+    if (index === this.index) return;
+    this.index = index;
+    this.show(remark);
   }
 
   advance() {
-    if (!this.isLast) return this.step(1);
+    if (!this.isLast || this.isReaders) return this.step(1);
     if (!this.isLive) return this.step(-this.index);
+    if (!this.action) return this.openAll();
+    this.isReaders = true;
+    const text = `Your turn: click a node to kill it, and then press ${this.action}.`;
+    this.begin([{ ...this.slide, text, messages: [], sent: [] }]);
+  }
+
+  begin(slides) {
+    this.slides = slides;
+    this.index = 0;
+    this.show();
+  }
+
+  pick(name) {
+    const { question } = this.slide;
+    if (!question) return this.tell(name);
+    if (name === question.answer) return this.step(1, `Right: ${this.slides[this.index + 1]?.text}`);
+    this.remark = `Not ${name}. ${question.hint || this.slide.text}`;
+    this.update();
+  }
+
+  // Runs the action, or kills or restarts a node.
+  async tell(node) {
+    if (this.isWaiting || !this.isLive) return;
+    this.isWaiting = true;
+    const { ok, value, error } = await this.view.call("narrate", { node });
+    this.isWaiting = false;
+    if (this.view.guide !== this) return;
+    if (ok) {
+      this.places = value.places;
+      return this.begin([...value.slides, ...costSlides(value)]);
+    }
+    this.remark = error;
+    this.setPlaying(false);
+  }
+
+  setPlaying(isOn) {
+    this.isPlaying = isOn;
+    if (isOn) this.playOn();
+    else this.schedule();
+    this.update();
+  }
+
+  schedule() {
+    clearTimeout(this.timer);
+    if (this.isPlaying) this.timer = setTimeout(() => this.playOn(), this.flight_ms + READ_MS);
+  }
+
+  // Questions are left out, and nothing runs while the view is out of sight.
+  playOn() {
+    if (!this.view.isVisible || document.hidden) return this.schedule();
+    const by = this.slides.slice(this.index + 1).findIndex((one) => !one.question) + 1;
+    return by ? this.step(by) : this.tell();
+  }
+
+  openAll() {
+    const { view } = this;
     this.handOver();
-    this.view.askAll();
-    this.view.command("run", { on: true });
+    view.askAll();
+    view.command("run", { on: true });
   }
 
   handOver() {
     const { view } = this;
+    this.close();
     view.guide = null;
     for (const message of Object.values(this.held)) view.receive(message);
+  }
+
+  close() {
+    clearTimeout(this.timer);
   }
 
   onKey(event) {
@@ -120,102 +290,5 @@ export class Guide {
     event.preventDefault();
     event.stopPropagation();
     this.step(STEPS[event.key]);
-  }
-
-  get radius() {
-    const { axis } = this.view.drawing;
-    return RADII[axis ? (axis.isRow ? "row" : "ring") : "free"];
-  }
-
-  // The size of type in the drawing, in pixels.
-  get px() {
-    return Math.max(11, Math.round(0.44 * this.radius * this.view.stage.network.getScale()));
-  }
-
-  // Fills the stage with the nodes, and with the tree and the arcs of a row.
-  fit() {
-    const { stage, drawing } = this.view, rim = this.radius + 10;
-    if (!stage?.hasSize) return;
-    const points = Object.values(this.places).map((place) => place.map((one) => one * SCALE));
-    points.push(...drawing.corners().map(({ x, y }) => [x, y]));
-    const spans = [0, 1].map((i) => points.map((one) => one[i])).map((all) => [
-      Math.min(...all) - rim,
-      Math.max(...all) + rim,
-    ]);
-    if (drawing.axis?.isRow) spans.splice(0, 2, [-SCALE, SCALE], [spans[1][0] + rim / 2, BELOW_ROW * SCALE]);
-    const sizes = [stage.holder.clientWidth, stage.holder.clientHeight];
-    const scale = Math.min(...spans.map(([low, high], i) => (sizes[i] - MARGIN_PX) / (high - low)));
-    const [x, y] = spans.map(([low, high]) => (low + high) / 2);
-    stage.network.moveTo({ position: { x, y }, scale });
-  }
-
-  // The control point of an arrow: the first that keeps clear of the other nodes, or else the clearest.
-  bend(layer, [x1, y1, x2, y2]) {
-    const { scene, stage } = this.view, radius = this.radius * stage.network.getScale();
-    const apart = ([x, y], [across, down]) => Math.hypot(x - across, y - down);
-    const others = [...scene.nodes.keys()].map((name) => layer.at(name))
-      .filter((at) => at && apart(at, [x1, y1]) > radius && apart(at, [x2, y2]) > radius);
-    const clearance = ([x, y]) =>
-      Math.min(...Array.from({ length: 31 }, (_, i) => {
-        const t = i / 30, mix = (from, by, to) => (1 - t) ** 2 * from + 2 * (1 - t) * t * by + t ** 2 * to;
-        const point = [mix(x1, x, x2), mix(y1, y, y2)], isInside = point[1] > 0 && point[1] < 2 * layer.half.y;
-        return isInside ? Math.min(CLEAR_RADII * radius, ...others.map((at) => apart(at, point))) : 0;
-      }));
-    const isAt = (name, point) => layer.at(name) && apart(layer.at(name), point) <= radius;
-    const hasOpposite = this.view.drawing.living.flatMap(([, look]) => look.trails ?? [])
-      .some(([[from, to]]) => isAt(from, [x2, y2]) && isAt(to, [x1, y1]));
-    const controls = BENDS.map((share) => (hasOpposite && share <= 0 ? share - RETURN_BEND : share))
-      .map((share) => [(x1 + x2) / 2 + share * (y2 - y1), (y1 + y2) / 2 - share * (x2 - x1)]);
-    const clearances = controls.map(clearance);
-    return controls[clearances.indexOf(Math.max(...clearances))];
-  }
-
-  paint(context, layer) {
-    const { drawing } = this.view, keys = keysOf(this.slides[this.index]);
-    if (drawing.axis && !drawing.axis.isRow && this.slides.some((one) => keysOf(one).length)) {
-      Object.assign(context, { strokeStyle: `${this.view.looks.inks.edge}30`, lineWidth: this.px });
-      circle(context, layer.toPage({ x: 0, y: 0 }), SCALE * layer.scale);
-      context.stroke();
-    }
-    drawing.paint(context, layer);
-    for (const key of drawing.axis ? keys : []) this.paintKey(context, layer, key);
-    uncoverNodes({ context, layer });
-    this.paintNames(context, layer);
-  }
-
-  // A diamond beside the ring or the row, out of the arrows' way, with a line to its label.
-  paintKey(context, layer, [at, label, name]) {
-    const { drawing, drawing: { axis }, looks: { inks } } = this.view, { px } = this;
-    const color = drawing.color(name) ?? inks.ink, size = 0.7 * px, unit = SCALE * layer.scale;
-    const beside = this.radius / SCALE + 1.2 * px / unit;
-    const spots = (axis.isRow ? [beside, BELOW_ROW - 0.6 * px / unit] : [-1.3 * px / unit, -beside - 0.6 * px / unit])
-      .map((inset) => axis.point(axis.stop(at), inset));
-    const [[x, y], end] = spots.map(([x, y]) => layer.toPage({ x: x * SCALE, y: y * SCALE }));
-    Object.assign(context, { fillStyle: color, strokeStyle: color, lineWidth: 1 });
-    polygon(context, [[x - size, y], [x, y - size], [x + size, y], [x, y + size]]);
-    context.fill();
-    if (!label) return;
-    polygon(context, [[x, y], end]);
-    context.stroke();
-    pill(context, label, end, color, inks, px, axis.isRow ? 0 : 0.7 * spots[0][0]);
-  }
-
-  // Names and badges are inside the nodes, where they can cover nothing.
-  paintNames(context, layer) {
-    const { scene, stage } = this.view, { looks } = this.slides[this.index].frame;
-    Object.assign(context, { textAlign: "center", textBaseline: "middle" });
-    for (const name of scene.nodes.keys()) {
-      const body = stage.network.body.nodes[name];
-      if (!body) continue;
-      const [x, y] = layer.at(name), radius = layer.radius(name);
-      const lines = [name, ...(looks[name].badge?.split("\n") ?? [])];
-      const px = radius * (lines.length > 2 ? 0.44 : 0.52);
-      context.fillStyle = inkOn(body.options.color.background);
-      lines.forEach((line, i) => {
-        const down = (i - (lines.length - 1) / 2) * 1.15 * px;
-        context.font = i ? font(0.92 * px, 500) : font(px, 700);
-        context.fillText(line, x, y + down, 1.85 * Math.sqrt(radius ** 2 - (Math.abs(down) + 0.3 * px) ** 2));
-      });
-    }
   }
 }

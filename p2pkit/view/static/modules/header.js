@@ -24,13 +24,12 @@ export class Header {
     const theme = port.isPage ? button("◐", "Switch between light and dark", () => view.theme.toggle(), icon) : null;
     const heading = make(port.isPage ? "h1" : "h2", { textContent: about.title });
     const controls = [this.protocol, this.backend, saving, ...view.presentation.controls(), theme];
-    const summary = [about.summary, about.settings].filter(Boolean).join(" ");
     this.element = make(
       "header",
       { className: "p2p-head" },
       make("div", { className: "p2p-title" }, heading, this.badge),
       make("div", { className: "p2p-row" }, ...controls),
-      summary ? make("p", { textContent: summary, className: "p2p-at-desk" }) : null,
+      about.settings ? make("p", { textContent: about.settings, className: "p2p-at-desk" }) : null,
     );
     if (port.isPage) document.title = `${about.title} · p2pkit`;
   }

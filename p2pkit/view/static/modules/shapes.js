@@ -10,12 +10,13 @@ export function curve([x1, y1, x2, y2], [x, y], first, last) {
     const share = Math.min(0.9, px / (Math.hypot(x - from_x, y - from_y) || 1));
     return [from_x + (x - from_x) * share, from_y + (y - from_y) * share];
   };
-  const path = new Path2D(), end = toward(x2, y2, last);
-  path.moveTo(...toward(x1, y1, first));
+  const path = new Path2D(), start = toward(x1, y1, first), end = toward(x2, y2, last);
+  path.moveTo(...start);
   path.quadraticCurveTo(x, y, ...end);
   const mix = (from, by, to, share) => (1 - share) ** 2 * from + 2 * (1 - share) * share * by + share ** 2 * to;
   const at = (share) => [mix(x1, x, x2, share), mix(y1, y, y2, share)];
-  return { path, end, angle: Math.atan2(y2 - y, x2 - x), at };
+  const along = (share) => [mix(start[0], x, end[0], share), mix(start[1], y, end[1], share)]; // on the path itself
+  return { path, end, angle: Math.atan2(y2 - y, x2 - x), at, along };
 }
 
 export function polygon(context, points) {
