@@ -94,6 +94,13 @@ $(VENV)/.nbgrader: $(VENV)/.dev
 	$(patsubst $(BIN)/%,$(VENV)/nbgrader/bin/%,$(PIP_INSTALL)) nbgrader
 	@touch $@
 
+# Two libraries of docs/real-bugs.md, in a folder that only their tests import from.
+# aioraft-ng asks for a gRPC that has no wheel for Python 3.11, and runs with a later one.
+$(VENV)/.raft: $(VENV)/.dev
+	$(PIP_INSTALL) --upgrade --target $(VENV)/raft consensual grpcio protobuf
+	$(PIP_INSTALL) --upgrade --target $(VENV)/raft --no-deps aioraft-ng
+	@touch $@
+
 # --- everyday targets -------------------------------------------------------------
 
 lab: $(VENV)/.student
@@ -113,7 +120,7 @@ course: env
 	$(BIN)/pytest -m "$(SLOW)" -n 2 --dist worksteal $(LECTURE_TESTS)
 	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(filter-out $(FIRST_LAB),$(LABS))
 
-thorough: nbgrader
+thorough: nbgrader $(VENV)/.raft
 	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
 	$(BIN)/pytest -m "thorough and not installs and $(COMPUTING)" -n 2 --dist worksteal
 	$(BIN)/pytest -m "thorough and not installs and (sockets or $(SERIAL))"

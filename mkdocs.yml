@@ -6,6 +6,7 @@ strict: true
 use_directory_urls: false     # so that the site also opens from a folder
 exclude_docs: |
   *.py
+  !/real_bugs/*.py
   __pycache__/
 hooks: [docs/book/hooks.py]
 extra_css: [assets/book.css]

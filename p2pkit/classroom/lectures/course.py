@@ -109,12 +109,16 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
         f"notebooks/{name}.ipynb": f"{LECTURES}/{path}"
         for name, path in numbered_paths(source / "notebooks").items()
     }
-    others = ("labs/lab*.ipynb", "labs/*.md", "docs/**/*.md") if with_labs else ()
+    manual = "docs/**/*.md", "docs/real_bugs/*.py"
+    others = ("labs/lab*.ipynb", "labs/*.md", *manual) if with_labs else ()
     paths = [path for pattern in others for path in source.glob(pattern)]
     kept = [path.relative_to(source).as_posix() for path in paths]
     files = {}
     for old, new in (moved | {one: one for one in kept}).items():
         text = (source / old).read_text("utf-8")
+        if old.endswith(".py"):
+            files[new] = text.encode()
+            continue
         if old.endswith(".md"):
             files[new] = rewrite_links(with_listings(text), old, new, moved).encode()
             continue
