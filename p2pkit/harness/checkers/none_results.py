@@ -146,7 +146,7 @@ def _asserts(value: Any, seen: set[CodeType]) -> bool:
 def _names(code: CodeType) -> list[tuple[int, Name]]:
     """Return the names that code and its inner functions use, with their lines."""
     steps = list(get_instructions(code))
-    found = []
+    found: list[tuple[int, Name]] = []
     for at, step in enumerate(steps):
         if "ASSERTION_ERROR" in step.opname or step.argrepr == "AssertionError":
             found.append((_line(step), ("AssertionError",)))
