@@ -239,6 +239,31 @@ class Requests:
             wait_s = max(0.0, due[0][0] - now) if due else 0.0
             self._timer = self.ctx.after(wait_s, self._on_due) if due else None
 
+    def _take_due(self) -> dict[float, list[bytes]]:
+        """Cancel the timer, and return the transaction ids that are due at each time.
+
+        The exhaustive search sets a timer for each time, which calls `_run_due`.
+        """
+        due: dict[float, list[bytes]] = {}
+        for at_s, _, tid in sorted(self._due):
+            if tid in self._pending:
+                due.setdefault(at_s, []).append(tid)
+        self._due.clear()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        return due
+
+    def _run_due(self, tids: tuple[bytes, ...], due_s: float) -> None:
+        """Handle requests as if it were `due_s`, whatever the clock reads."""
+        now = self._monotonic()
+        for tid in tids:
+            if (pending := self._pending.get(tid)) is not None:
+                pending.deadline_s += now - due_s
+                pending.first_resend_s += now - due_s
+                self._add_due(tid, now)
+        self._on_due()
+
     def _resend_or_fail(self, tid: bytes, pending: PendingRequest, now: float) -> None:
         if self._node is not None:
             self._node.cause = pending.cause

@@ -322,7 +322,7 @@ class NodeMachine:
     ) -> None:
         self._codec = protocol.codec
         self._indices = indices
-        spec = NodeSpec(protocol, config, me, indices, 0)
+        spec = NodeSpec(protocol, config, me, indices, 0, shares_timers=True)
         self._table = NodeTable(partial(_RingNode, spec))
         self._states = [self._table.first]
         self._numbers = dict[NodeState, int]()

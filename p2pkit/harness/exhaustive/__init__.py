@@ -2,7 +2,8 @@
 
 ``node.py`` runs one node without a driver, and ``table.py`` caches its transitions.
 ``system.py`` combines the nodes with a network and a workload, ``properties.py`` judges
-a state, and ``search.py`` visits all states. ``replay.py`` confirms what it finds.
+a state, and ``explorer.py`` visits all states within some bounds. ``search.py`` runs it
+with the bounds of ``ladder.py``, beside ``walks.py``. ``replay.py`` confirms a finding.
 
 Sources: E. Michael et al., "Teaching Rigorous Distributed Systems With Efficient Model
 Checking", EuroSys 2019 (DSLabs); M. Musuvathi et al., "CMC: A Pragmatic Approach to

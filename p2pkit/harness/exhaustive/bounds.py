@@ -20,7 +20,7 @@ DEFAULT_TICKS = 4
 
 
 class Bounds(NamedTuple):
-    """What may happen in one run; ``docs/testing_reference.md`` has each field."""
+    """What may happen in one run; `Trial.explore` describes the fields."""
 
     nodes: int = 3
     calls: int | Sequence[Sequence[Any]] = 2
@@ -91,6 +91,13 @@ class Bounds(NamedTuple):
 
     def __str__(self) -> str:
         return ", ".join(f"{name}={x!r}" for name, x in self.in_effect().items())
+
+    def rung(self) -> str:
+        """Return the bounds that a search varies by itself, as keywords."""
+        network = "duplicates" if self.late is None else "late"
+        varied = "calls", "timers", "restarts", network
+        items = self.in_effect().items()
+        return ", ".join(f"{name}={x!r}" for name, x in items if name in varied)
 
     def not_modeled(self) -> Iterator[str]:
         """Yield the kinds of runs that no search with these bounds has."""

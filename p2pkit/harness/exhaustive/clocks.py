@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 
 from p2pkit.harness.exhaustive.system import Transition
-from p2pkit.harness.exhaustive.table import TimerFacts
 
 TOLERANCE_S = 1e-9
 """Rounding error that is allowed in a sum of delays."""
@@ -41,25 +40,17 @@ def _minimum_gaps(steps: Sequence[Transition]) -> Iterator[tuple[int, int, float
 
     Steps count from 1, and step 0 is the start of the run.
     """
-    # For each pending timer, the step that set it, and how long after that it is due
-    due: dict[tuple[int, str, float], tuple[int, float]] = {}
+    # For each timer, the step that set it, and how long after that it is due
+    due: dict[tuple[int, int], tuple[int, float]] = {}
     for number, step in enumerate(steps, 1):
-        due = {
-            _key(node, timer): due.get(
-                _key(node, timer), (number - 1, timer.due_s - own.now_s)
-            )
-            for node, own in enumerate(step.before.nodes)
-            for timer in own.timers
-        }
         yield number - 1, number, 0.0
-        for since, wait_s in due.values():
-            yield number, since, -wait_s
+        for node, own in enumerate(step.before.nodes):
+            for timer in own.timers:
+                left = number - 1, timer.due_s - own.now_s
+                since, wait_s = due.setdefault((node, timer.serial), left)
+                yield number, since, -wait_s
         if step.move.kind == "timer":
             node = step.move.node
-            at = step.move.stimulus[1]
-            since, wait_s = due[_key(node, step.before.nodes[node].timers[at])]
-            yield since, number, wait_s
-
-
-def _key(node: int, timer: TimerFacts) -> tuple[int, str, float]:
-    return node, timer.name, timer.due_s
+            for at in step.move.stimulus[1:]:
+                since, wait_s = due[node, step.before.nodes[node].timers[at].serial]
+                yield since, number, wait_s

@@ -19,6 +19,7 @@ from functools import cache, lru_cache, partial
 from hashlib import blake2b
 from logging import Logger
 from operator import length_hint
+from random import Random  # noqa: TID251  # to recognize a global generator
 from re import Pattern
 from types import (
     BuiltinFunctionType,
@@ -44,6 +45,7 @@ from p2pkit.observe.values import ATOMIC_TYPES, copied, frozen
 IGNORED_ATTRIBUTES = {
     "p2pkit.harness.faults.disk": ("_syncs",),
     "p2pkit.core.rpc": ("_known_ids",),
+    "p2pkit.harness.exhaustive.timers": ("serial",),
 }
 """Attributes that no handler depends on, by the module of their class."""
 
@@ -57,6 +59,7 @@ CONSTANT_TYPES = (
 _HEAP_TYPE = 1 << 9
 _IMMUTABLE_TYPE = 1 << 8
 _CONSTANTS: dict[int, Any] = {}  # keeps them alive, so that no id is reused
+_CONTAINERS = dict, list, set, deque, Random
 
 Reader = Callable[[Any], Iterable[Any]]
 """Returns the parts of an object."""
@@ -83,7 +86,7 @@ class Fingerprinter:
     def digest(self, value: Any) -> bytes:
         """Return the fingerprint of a value, or raise `Opaque`."""
         try:
-            self._walk(value)
+            self._walk([value])
         except RecursionError:
             reason = "deeply nested value"
             raise Opaque(reason) from None
@@ -98,42 +101,34 @@ class Fingerprinter:
         kind: type = type(value)
         return _reader_of(kind)(value)
 
-    def _walk(self, value: Any) -> None:
-        kind = type(value)
-        tokens = self._tokens
-        if kind in ATOMIC_TYPES:
-            tokens.append(value)
-        elif kind is tuple:
-            self._walk_parts(kind, value)
-        elif (seen := self._seen.get(id(value))) is not None:
-            tokens.append(("again", seen[0]))
-        elif issubclass(kind, CONSTANT_TYPES):
-            _CONSTANTS[id(value)] = value
-            tokens.append(("constant", id(value)))
-        else:
-            self._walk_object(kind, value)
-
-    def _walk_object(self, kind: type, value: Any) -> None:
-        if not _is_immutable(kind):
-            self._seen[id(value)] = len(self._seen), value
-            if id(value) in self._named:
-                self._tokens.append(("global", id(value)))
-        parts = self.parts_of(value)
-        if isinstance(value, set | frozenset) and len(value) > 1:
-            parts = sorted(parts, key=self._sort_key)
-        self._walk_parts(kind, parts)
-
-    def _walk_parts(self, kind: type, parts: Iterable[Any]) -> None:
-        tokens = self._tokens
-        tokens.append((id(kind),))
-        for part in parts:
-            if type(part) in ATOMIC_TYPES:
-                tokens.append(part)
-            elif type(part) is Contact:  # routing tables hold hundreds
-                tokens.append(("contact", int(part.id), *part.address))
+    def _walk(self, parts: Iterable[Any]) -> None:
+        """Add the tokens of some values. A search spends half of its time here."""
+        add = self._tokens.append
+        seen = self._seen
+        for value in parts:
+            kind: type = type(value)
+            if kind in ATOMIC_TYPES:
+                add(value)
+                continue
+            traits = _traits_of(kind)
+            if kind is Contact:  # routing tables hold hundreds
+                add(("contact", int(value.id), *value.address))
+            elif traits.is_constant:
+                _CONSTANTS[id(value)] = value
+                add(("constant", id(value)))
+            elif id(value) in seen:
+                add(("again", seen[id(value)][0]))
             else:
-                self._walk(part)
-        tokens.append(())
+                if traits.is_mutable:
+                    seen[id(value)] = len(seen), value
+                    if id(value) in self._named:
+                        add(("global", id(value)))
+                inner = value if kind is tuple else self.parts_of(value)
+                if traits.is_set and len(value) > 1:
+                    inner = sorted(inner, key=self._sort_key)
+                add(traits.token)
+                self._walk(inner)
+                add(())
 
     def _sort_key(self, item: Any) -> bytes:
         branch = Fingerprinter((), self._named)
@@ -141,7 +136,22 @@ class Fingerprinter:
         return branch.digest(item)
 
 
+class _Traits(msgspec.Struct, frozen=True):
+    """How the instances of a class are hashed; `token` stands for the class."""
+
+    token: tuple[int]
+    is_constant: bool
+    is_mutable: bool
+    is_set: bool
+
+
 @cache
+def _traits_of(kind: type) -> _Traits:
+    is_constant = issubclass(kind, CONSTANT_TYPES)
+    is_set = issubclass(kind, set | frozenset)
+    return _Traits((id(kind),), is_constant, not _is_immutable(kind), is_set)
+
+
 def _is_immutable(kind: type) -> bool:
     """Return whether sharing an instance makes no difference."""
     if issubclass(kind, msgspec.Struct):
@@ -166,19 +176,23 @@ def _reader_of(kind: type) -> Reader:
         return read_contents
     ignored = IGNORED_ATTRIBUTES.get(kind.__module__, ())
 
-    def read(value: Any) -> Iterator[Any]:
+    @lru_cache(maxsize=64)
+    def layout(names: tuple[str, ...]) -> tuple[str, list[str]]:
+        """Return one token for the names of the attributes, and their order."""
+        kept = sorted(name for name in names if name not in ignored)
+        return repr(kept), kept
+
+    def read(value: Any) -> list[Any]:
         # First, as some classes create the dictionary only now, and then pickle it.
-        attributes = sorted(vars(value).items()) if kind.__dictoffset__ else ()
-        yield from read_contents(value)
+        attributes = vars(value) if kind.__dictoffset__ else {}
+        parts = [*read_contents(value)]
         for slot in slots:
             try:
-                yield slot.__get__(value)
+                parts.append(slot.__get__(value))
             except AttributeError:
-                yield ...
-        for name, attribute in attributes:
-            if name not in ignored:
-                yield name
-                yield attribute
+                parts.append(...)
+        token, names = layout(tuple(attributes))
+        return [*parts, token, *map(attributes.__getitem__, names)]
 
     return read
 
@@ -328,7 +342,7 @@ def hidden_state(functions: Iterable[Any]) -> list[bytes]:
         function = getattr(one, "__wrapped__", one)
         names = function.__code__.co_names if isinstance(function, FunctionType) else ()
         used = (function.__globals__.get(name) for name in names)
-        roots += [one, *(x for x in used if isinstance(x, dict | list | set | deque))]
+        roots += [one, *(x for x in used if isinstance(x, _CONTAINERS))]
     for root in roots:
         with suppress(Opaque):
             found.append(Fingerprinter().digest(root))

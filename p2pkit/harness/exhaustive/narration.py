@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from p2pkit.core import Finished, Joined, RemoteProtocolError
+from p2pkit.core import Finished, Joined, RemoteProtocolError, Reply, Request
 from p2pkit.harness.exhaustive.node import ALIVE, Message
 from p2pkit.harness.exhaustive.setup import Setup
 from p2pkit.harness.exhaustive.system import Transition
@@ -23,12 +23,34 @@ def describe(setup: Setup, steps: Sequence[Transition]) -> list[str]:
     """Return one line for each step: what happens, and what properties see of it."""
     lines = []
     calls = dict[tuple[int, int], str]()
+    requests = dict[tuple[int, bytes], str]()  # by sender and transaction id
     for step, is_copy in zip(steps, _copies(steps), strict=True):
         line = _action(setup, step) + " again" * is_copy
+        line += _request_behind(setup, step, requests)
         if step.reaction and step.reaction.choices:
             line += f" (random choices: {list(step.reaction.choices)})"
         lines.append("; ".join([line, *_effects(step, calls)]))
+        for sender, to, data in step.reaction.sent if step.reaction else ():
+            if isinstance(message := decoded(setup, data), Request):
+                request = f"{type(message).__name__} to {setup.names[to]}"
+                origin = f"{request} in step {len(lines)}"
+                requests.setdefault((sender, message.tid), origin)
     return lines
+
+
+def _request_behind(
+    setup: Setup, step: Transition, requests: dict[tuple[int, bytes], str]
+) -> str:
+    """Return the words that name the requests of a reply or of a timeout."""
+    _, node, (kind, *details), *_ = step.move
+    tids = []
+    if kind == "timer":
+        tids = [x for at in details for x in step.before.nodes[node].timers[at].tids]
+    elif kind == "receive" and isinstance(reply := decoded(setup, details[1]), Reply):
+        tids = [reply.tid]
+    known = [requests[node, tid] for tid in tids if (node, tid) in requests]
+    words = "for" if kind == "timer" else "the reply to"
+    return f", {words} its {' and '.join(known)}" if known else ""
 
 
 def _copies(steps: Sequence[Transition]) -> Iterator[bool]:
@@ -77,6 +99,8 @@ def _effects(step: Transition, calls: dict[tuple[int, int], str]) -> Iterator[st
     """Yield a step's events and results; `calls` keeps the pending calls' methods."""
     if not step.reaction:
         return
+    if step.reaction.state.crash is not None:
+        yield f"raises {step.reaction.state.crash.error}"
     for kind, *fields in step.reaction.outputs:
         value = fields[-1].value
         if kind == "begin":
@@ -90,7 +114,8 @@ def _effects(step: Transition, calls: dict[tuple[int, int], str]) -> Iterator[st
             yield f"emits {value!r}"
 
 
-def _decoded(setup: Setup, data: bytes) -> Any:
+def decoded(setup: Setup, data: bytes) -> Any:
+    """Return a message, or its bytes if they are malformed."""
     try:
         return setup.trial.protocol.codec.decode(data)
     except (RemoteProtocolError, ValueError, TypeError, LookupError):
@@ -99,7 +124,7 @@ def _decoded(setup: Setup, data: bytes) -> Any:
 
 def _content(setup: Setup, data: bytes) -> str:
     """Return a message with names for addresses, and without its transaction id."""
-    message = _decoded(setup, data)
+    message = decoded(setup, data)
     content = repr(message)
     if names := getattr(message, "__struct_fields__", ()):
         fields = (f"{x}={getattr(message, x)!r}" for x in names if x != "tid")
@@ -121,7 +146,7 @@ def draw(setup: Setup, steps: Sequence[Transition]) -> SpaceTime:
         if stimulus[0] == "receive":
             _, sender, data = stimulus
             times = sent_at.get((sender, node, data), [0])
-            label = type(_decoded(setup, data)).__name__
+            label = type(decoded(setup, data)).__name__
             lost = "down" if step.reaction is None else ""
             ends = times[0], number, names[sender], names[node]
             arrow = Arrow(*ends, label, lost, _content(setup, data))

@@ -17,10 +17,10 @@ from p2pkit.core import (
     Operation,
     P2PError,
     RemoteProtocolError,
-    Requests,
 )
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES, require_ran
 from p2pkit.core.events import detached
+from p2pkit.harness.exhaustive import deadlines
 from p2pkit.harness.exhaustive.fingerprint import Fingerprinter, Value, global_ids
 from p2pkit.harness.exhaustive.randomness import ModelRandom
 from p2pkit.harness.exhaustive.timers import ModelTimer, Timers
@@ -46,13 +46,17 @@ class Unsupported(BaseException):  # which neither a protocol nor a property cat
 
 
 class NodeSpec(NamedTuple):
-    """What it takes to build a node; `indices` maps each address to its node."""
+    """What it takes to build a node; `indices` maps each address to its node.
+
+    A node that `shares_timers` keeps one timer for all its requests, as in a driver.
+    """
 
     protocol: Any
     config: Any
     me: Contact
     indices: Mapping[Address, int]
     seed: int
+    shares_timers: bool = False
 
 
 class ModelContext:
@@ -113,7 +117,7 @@ class ModelNode:
         self.status = NEW
         self.is_joining = False
         self.crash: Crashed | None = None
-        self._calls: dict[int, str] = {}  # the methods of the pending calls, by slot
+        self.calls: dict[int, str] = {}  # the methods of the pending calls, by slot
 
     def apply(self, stimulus: Input, choices: Sequence[int] = ()) -> None:
         """Handle one input; `ctx` then holds what the node did."""
@@ -121,17 +125,17 @@ class ModelNode:
         kind = stimulus[0]
         ctx.sent = []
         ctx.outputs = []
+        ctx.reached = set()
         ctx.rng.begin_step(choices, is_delivery=kind == "receive")
         try:
             getattr(self, f"on_{kind}")(*stimulus[1:])
         except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
             self.crash = Crashed.of(error)
             self.on_crash()
-        for timer in ctx.timers.pending:
-            # This timer outlives the last reply, and firing it would waste a step.
-            owner = getattr(timer.call, "__self__", None)
-            if type(owner) is Requests and not len(owner):
-                owner.stop()
+        if self.spec.shares_timers:
+            deadlines.keep_shared_timers(ctx.timers)
+        else:
+            deadlines.separate_deadlines(ctx.timers)
         ctx.timers.end_step()
 
     def on_start(self) -> None:
@@ -167,13 +171,14 @@ class ModelNode:
 
     def on_crash(self) -> None:
         """Stop at once; the outcomes of pending calls are unknown."""
-        for slot in list(self._calls):
-            self._end_call(slot, "unknown", "the node was killed")
+        reason = "the node has crashed" if self.crash else "the node was killed"
+        for slot in list(self.calls):
+            self._end_call(slot, "unknown", reason)
         self.close()
         self.protocol = None
         self.status = DEAD
         self.is_joining = False
-        self.ctx.timers = Timers(self.ctx.timers.now_s)
+        self.ctx.timers = Timers(self.ctx.timers.now_s, self.ctx.timers.serial)
 
     def on_receive(self, sender: int, data: bytes) -> None:
         """Handle a message."""
@@ -181,10 +186,11 @@ class ModelNode:
             message = self.spec.protocol.codec.decode(data)
             self.protocol.receive(list(self.spec.indices)[sender], message)
 
-    def on_timer(self, index: int) -> None:
-        """Fire a timer."""
-        with suppress(RemoteProtocolError):
-            require_ran(self.ctx.timers.take(index)())
+    def on_timer(self, *indices: int) -> None:
+        """Fire a timer, or several deadlines at one moment."""
+        for call in [self.ctx.timers.take(index) for index in indices]:
+            with suppress(RemoteProtocolError):
+                require_ran(call())
 
     def on_clock(self, now_s: float) -> None:
         """Advance the clock."""
@@ -192,8 +198,8 @@ class ModelNode:
 
     def on_call(self, verb: str, args: Value) -> None:
         """Call a public method."""
-        slot = next(slot for slot in count() if slot not in self._calls)
-        self._calls[slot] = verb
+        slot = next(slot for slot in count() if slot not in self.calls)
+        self.calls[slot] = verb
         self.ctx.outputs.append(("begin", slot, verb, args.value))
         try:
             result = self.call(verb, args.value, {})
@@ -230,8 +236,8 @@ class ModelNode:
         self._end_call(slot, "failed" if is_refused else "unknown", str(error))
 
     def _end_call(self, slot: int, outcome: str, result: Any) -> None:
-        if slot in self._calls:  # a dying task may still finish its operation
-            self.ctx.reached.add((outcome, self._calls.pop(slot)))
+        if slot in self.calls:  # a dying task may still finish its operation
+            self.ctx.reached.add((outcome, self.calls.pop(slot)))
             self.ctx.outputs.append(("end", slot, outcome, copied(result)))
 
     def close(self) -> None:
@@ -243,7 +249,7 @@ class ModelNode:
         """Return a hash of all that the node's future depends on, or raise `Opaque`."""
         ctx = self.ctx
         named = global_ids(self.spec.protocol)
-        own = self.status, self.is_joining, self.crash, self._calls
+        own = self.status, self.is_joining, self.crash, self.calls
         state = self.protocol, ctx.timers, ctx.rng.ids, ctx.rng.rounds, own
         return Fingerprinter((self, ctx, ctx.rng, self.spec.config), named).digest(
             state

@@ -26,6 +26,8 @@ Question = tuple[Any, ...]
 """What a property reads: ``("log",)``, ``("clock",)``, ``("status", node)``, or
 ``("call", node, query)``."""
 
+EVALUATION_WORK = 30
+"""The work of evaluating a property, in the unit of `System.work`."""
 
 _REMEMBERS = "it remembers earlier states, which belong to other runs: read the trace"
 
@@ -290,6 +292,7 @@ class Property:
             return None
 
     def _evaluate(self, state: State) -> Verdict:
+        self._system.work += EVALUATION_WORK
         view: Any = ClusterView(self._system, state)
         before = hidden_state([self._claim]), set(vars(view))
         verdict = judging.judge_at_end(self._claim, view)

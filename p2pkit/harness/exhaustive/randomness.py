@@ -4,6 +4,7 @@ With an ordinary generator, each draw would make a new state, so a node that dra
 timeout for each message would never repeat one.
 """
 
+import pickle
 import random  # noqa: TID251  # for the base class; every draw is overridden
 import sys
 from collections.abc import Sequence
@@ -20,6 +21,14 @@ ID_RANGE = 1 << 16
 
 EXTREME = 1e-6
 """Distance from 0 or 1 within which the two outcomes of ``random()`` lie."""
+
+
+def global_generators() -> dict[str, object]:
+    """Return the state of the generator of each module that has one."""
+    states: dict[str, object] = {"random": random.getstate()}
+    if (module := sys.modules.get("numpy.random")) is not None:
+        states["numpy.random"] = pickle.dumps(module.get_state(legacy=False))
+    return states
 
 
 class ModelRandom(random.Random):

@@ -18,6 +18,9 @@ from p2pkit.view.lamport import SpaceTime, write_page
 
 BEGIN, END = '<script type="application/json" id="counterexample">', "</script>"
 
+VERSION = 2
+"""Of a stored run. In version 1, all the requests of a node share one timer."""
+
 MAX_SETTLING_SHOWN = 12
 """Maximum steps that are shown of those after the last fault or call."""
 
@@ -69,10 +72,15 @@ class Counterexample:
         return f"<pre>{escape(repr(self))}</pre>{self.diagram()._repr_html_()}"
 
 
-def replay_steps(trial: Any, bounds: Bounds, keys: list[str]) -> tuple[Verdict, str]:
+def replay_steps(
+    trial: Any, bounds: Bounds, keys: list[str], version: int = VERSION
+) -> tuple[Verdict, str]:
     """Return the verdict on a stored run, and the text that describes it."""
     require_searchable(trial)
     setup = setup_of(trial, bounds)
+    if version == 1:
+        specs = [spec._replace(shares_timers=True) for spec in setup.specs]
+        setup = setup._replace(specs=specs)
     run = replay(setup, keys)
     if run.verdict is not None:
         return run.verdict, repr(Counterexample(setup, run))
@@ -92,13 +100,17 @@ class Exploration:
     depth : int
         The number of steps to the farthest of them.
     counterexample : Counterexample or None
-        A run that violates a property. It is a shortest one, unless `is_cut_off`.
+        A run that violates a property: a shortest within `bounds`, unless `is_cut_off`.
     is_cut_off : bool
-        Whether a limit or Ctrl-C ended the breadth-first search.
+        Whether a limit, Ctrl-C or a random walk ended the breadth-first search.
     reason : str
         Why the search shows nothing if it found no violation; empty if it is complete.
     not_modeled, never_reached : tuple of str
         What no search with these `bounds` covers, and what happened in no run.
+    completed : tuple of Bounds
+        The widest bounds within which no run violates a property.
+    stuck_calls : tuple of str
+        Calls that seem never to end, each with its run. They violate nothing.
     """
 
     bounds: Bounds
@@ -110,6 +122,8 @@ class Exploration:
     not_modeled: tuple[str, ...]
     never_reached: tuple[str, ...]
     is_interrupted: bool = False
+    completed: tuple[Bounds, ...] = ()
+    stuck_calls: tuple[str, ...] = ()
 
     @property
     def outcome(self) -> str:
@@ -128,9 +142,14 @@ class Exploration:
         if self.counterexample is not None:
             lines.append(repr(self.counterexample))
         lines.append(f"Bounds: {self.bounds}.{timing}")
+        if others := [x.rung() for x in self.completed if x != self.bounds]:
+            heading = "Also complete" if self else "Complete"
+            lines.append(f"{heading} with: {'; '.join(others)}.")
         lines.append(f"Not modeled: {'; '.join(self.not_modeled)}.")
         if self.never_reached and self.counterexample is None:
             lines.append(f"Never reached: {', '.join(self.never_reached)}.")
+        if self.counterexample is None:
+            lines += (f"A call may never end. {one}" for one in self.stuck_calls)
         return "\n".join(lines)
 
     def _headline(self) -> str:
@@ -163,7 +182,7 @@ def save(result: Exploration, path: Path, command: str) -> None:
     texts = [arrow.text for arrow in diagram.diagram.arrows]
     title = f"Violated property: {found.verdict.claim}"
     stored = {
-        "version": 1,
+        "version": VERSION,
         "bounds": repr(result.bounds.in_effect()),
         "steps": [step.key for step in found._run.steps],
     }
@@ -175,8 +194,8 @@ def save(result: Exploration, path: Path, command: str) -> None:
     path.write_text(page, encoding="utf-8")
 
 
-def read(path: Path) -> tuple[Bounds, list[str]] | None:
-    """Return the bounds and the steps in a page, or None if it is another report."""
+def read(path: Path) -> tuple[Bounds, list[str], int] | None:
+    """Return a page's bounds, steps and version, or None if it is another report."""
     with os_errors_as(LabError, f"cannot read the report {path}"):
         text = path.read_text(encoding="utf-8", errors="replace")
     _, found, rest = text.partition(BEGIN)
@@ -185,9 +204,9 @@ def read(path: Path) -> tuple[Bounds, list[str]] | None:
     with_errors = KeyError, SyntaxError, TypeError, ValueError
     try:
         stored = json.loads(unescape(rest.partition(END)[0]))
-        if stored["version"] == 1:
+        if stored["version"] in (1, VERSION):
             bounds = Bounds().updated(literal_eval(stored["bounds"]))
-            return bounds, [str(key) for key in stored["steps"]]
+            return bounds, [str(key) for key in stored["steps"]], stored["version"]
     except with_errors as error:
         reason = f"the counterexample in {path} is damaged ({error!r}): search again"
         raise LabError(reason) from error

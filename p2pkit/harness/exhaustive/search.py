@@ -1,50 +1,54 @@
-"""The search: visit every state within the bounds, nearest first, and judge each."""
+"""The search: explorers with several bounds take turns, until one finds a violation.
+
+The *goal* has the user's bounds, and the default of each other one. The search is
+complete when the goal is. The rungs of ``ladder.py`` and random walks run beside it.
+"""
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
-from functools import partial
 from inspect import isfunction
-from itertools import pairwise
+from itertools import cycle
 from math import ceil
-from pathlib import Path
-from time import monotonic  # noqa: TID251  # limits the search, not a run
 from types import SimpleNamespace
 from typing import Any
 
 from p2pkit.cluster.options import progress
 from p2pkit.core import LabError
-from p2pkit.core.driver import infrequent_gc, seeded
+from p2pkit.core.driver import infrequent_gc
 from p2pkit.harness.checkers import coverage, false_passes
-from p2pkit.harness.exhaustive import clocks, narration
+from p2pkit.harness.exhaustive import clocks, ladder, narration
 from p2pkit.harness.exhaustive.bounds import Bounds
+from p2pkit.harness.exhaustive.explorer import Exhaustive, Explorer
 from p2pkit.harness.exhaustive.fingerprint import hidden_state
-from p2pkit.harness.exhaustive.graph import BreadthFirst
+from p2pkit.harness.exhaustive.limits import CutOff, Limits
 from p2pkit.harness.exhaustive.node import Unsupported
-from p2pkit.harness.exhaustive.properties import (
-    Untracked,
-    fails,
-    properties_of,
-)
-from p2pkit.harness.exhaustive.replay import Diverged, Replayed, fails_for_good, replay
+from p2pkit.harness.exhaustive.randomness import global_generators
+from p2pkit.harness.exhaustive.replay import Replayed
 from p2pkit.harness.exhaustive.results import Counterexample, Exploration
 from p2pkit.harness.exhaustive.setup import Setup, refusal, require_searchable, setup_of
-from p2pkit.harness.exhaustive.system import State, System, Tracking, tables_of
-from p2pkit.harness.exhaustive.table import NodeTable, not_deterministic
+from p2pkit.harness.exhaustive.stuck_calls import StuckCalls
+from p2pkit.harness.exhaustive.system import tables_of
+from p2pkit.harness.exhaustive.table import NodeTable, UnhashedTable
+from p2pkit.harness.exhaustive.walks import Walker
 from p2pkit.harness.support import validation, watchdog
 
 WALK_SHARE = 0.2
-"""Share of the time, and of the memory, that is left for random walks."""
+"""Share of the time, and of the memory, that is left for random walks alone."""
 
-# A random walk takes this many steps, or this multiple of the depth reached.
-MIN_WALK_STEPS = 30
-WALK_DEPTH_FACTOR = 3
+TURN = 4_000
+"""The work of one turn, which takes about a twentieth of a second."""
 
-CHECK_S = 0.1
-"""Time between two checks of the memory, and two updates of the progress bar."""
+HEAD_START = 12 * TURN
+"""The goal's first turn, so that a small search gives a shortest counterexample."""
 
-BLOCK_BYTES = 150
-"""Estimated size of an object, where the system does not report a process's memory."""
+RUNGS_AT_ONCE = 2
+"""Number of rungs that take turns, so that one large rung does not block the rest."""
+
+ENCORE_FACTOR = 10
+MIN_ENCORE = 4 * TURN
+MAX_ENCORE = 80 * TURN
+"""After the goal, longer runs get a multiple of its work, within these limits."""
 
 CLOCK_ADVICE = (
     "If the protocol relies on accurate clocks, as a lease does, pass a bound such "
@@ -53,7 +57,11 @@ CLOCK_ADVICE = (
 
 
 def explore(
-    trial: Any, given: Mapping[str, Any], within_s: float, memory_bytes: float
+    trial: Any,
+    given: Mapping[str, Any],
+    assumptions: Sequence[Any],
+    within_s: float,
+    memory_bytes: float,
 ) -> Exploration:
     """Search a trial; see `Trial.explore`."""
     validation.require_positive(within_s=within_s, memory_bytes=memory_bytes)
@@ -62,13 +70,14 @@ def explore(
     bounds = Bounds(nodes=trial.nodes, restarts=restarts).updated(given)
     tables: list[NodeTable] = []
     with guarded(trial, bounds.seed, tables), infrequent_gc():
-        setup = setup_of(trial, bounds)
-        tables += tables_of(setup)
+        setup = setup_of(trial, bounds)._replace(assumptions=assumptions)
+        hashed = tables_of(setup)
+        unhashed = tables_of(setup, UnhashedTable)
+        tables += hashed + unhashed
         mode = trial.settings.get("progress", "auto")
         with closing(progress(mode, "Exploring", ceil(within_s), "s")) as bar:
-            limits = _Limits(within_s, memory_bytes, bar)
-            knows_clocks = "timers" in given or bounds.until_s is not None
-            return _Search(setup, tables, limits, knows_clocks=knows_clocks).run()
+            limits = Limits(within_s, memory_bytes, bar)
+            return _Search(setup, given, hashed, unhashed, limits).run()
 
 
 @contextmanager
@@ -93,73 +102,40 @@ def guarded(trial: Any, seed: int, tables: list[NodeTable]) -> Iterator[None]:
                 table.close()
 
 
-class _CutOff(Exception):
-    """A limit was reached; the argument names it."""
-
-
-class _Limits:
-    """The time and the memory of a search, and its progress bar."""
-
-    def __init__(self, within_s: float, memory_bytes: float, bar: Any) -> None:
-        self._within_s = within_s
-        self._memory_bytes = memory_bytes
-        self._bar = bar
-        self._began_s = self._checked_s = monotonic()
-        self._first_bytes = _used_bytes()
-
-    def check(self, share: float, graph: BreadthFirst[State]) -> None:
-        """Raise `_CutOff` if this share of a limit is used up."""
-        now_s = monotonic()
-        if now_s - self._began_s > share * self._within_s:
-            reason = f"within_s={self._within_s:g}"
-            raise _CutOff(reason)
-        if now_s - self._checked_s < CHECK_S:
-            return
-        self._checked_s = now_s
-        if hasattr(self._bar, "set_postfix_str"):
-            seen = f"{len(graph.parents):,} states, depth {graph.depth}"
-            self._bar.set_postfix_str(seen, refresh=False)
-            self._bar.update(int(now_s - self._began_s) - self._bar.n)
-        if _used_bytes() - self._first_bytes > share * self._memory_bytes:
-            reason = f"memory_bytes={self._memory_bytes:,.0f}"
-            raise _CutOff(reason)
-
-
-def _used_bytes() -> int:
-    with suppress(OSError):  # only Linux has this file
-        for line in Path("/proc/self/status").read_text(errors="replace").splitlines():
-            if line.startswith("VmRSS:"):
-                return int(line.split()[1]) * 1024
-    return sys.getallocatedblocks() * BLOCK_BYTES
-
-
 class _Search:
-    """One search. It starts again whenever the states must keep more of their past.
+    """One search.
 
-    Unless it `knows_clocks`, because the user has chosen a model of them, it gives no
-    verdict that depends on that choice.
+    Unless the user has chosen a model of the clocks, it gives no verdict that depends
+    on that choice.
     """
 
     def __init__(
         self,
         setup: Setup,
+        given: Mapping[str, Any],
         tables: list[NodeTable],
-        limits: _Limits,
-        *,
-        knows_clocks: bool,
+        walk_tables: list[NodeTable],
+        limits: Limits,
     ) -> None:
         self._setup = setup
+        self._given = given
         self._tables = tables
+        self._walk_tables = walk_tables
         self._limits = limits
-        self._knows_clocks = knows_clocks
-        self._tracking = Tracking(history=setup.workload.reads_history)
-        self._tracking.arrivals = not setup.bounds.duplicates
+        self._knows_clocks = "timers" in given or setup.bounds.until_s is not None
         self._class_state = false_passes.class_state(setup.trial.protocol)
         self._globals = self._global_state()
+        self._generators = global_generators()
+        self._stuck = StuckCalls(setup)
+        self._goal = self._exhaustive(setup.bounds)
+        self._higher = ladder.rungs(setup.bounds, given)  # not begun yet
+        self._rungs = list[Exhaustive]()
+        self._completed = list[Bounds]()
+        self._walkers = list[Walker]()
+        self._found: tuple[Explorer, Replayed] | None = None
+        self._doubtful = ""  # a violation of the goal that needs inaccurate clocks
         self._cut_off = ""
-        self._walks = 0
         self._is_interrupted = False
-        self._begin()
 
     def _global_state(self) -> list[bytes]:
         bases = self._setup.trial.protocol.__mro__
@@ -168,145 +144,129 @@ class _Search:
             x for base in own for x in vars(base).values() if isfunction(x)
         )
 
-    def _begin(self) -> None:
-        self._system = System(self._setup, self._tables, self._tracking)
-        self._graph = BreadthFirst(self._system.first, self._successors)
-        self._properties = {one: set[State]() for one in properties_of(self._system)}
+    def _exhaustive(self, bounds: Bounds) -> Exhaustive:
+        setup = self._setup.within(bounds)
+        return Exhaustive(setup, self._tables, self._limits, self._stuck)
+
+    def _add_walker(self, bounds: Bounds) -> None:
+        setup = self._setup.within(bounds)
+        self._walkers.append(Walker(setup, self._walk_tables, self._limits))
 
     def run(self) -> Exploration:
         """Search until a violation, the last state or a limit."""
-        found = None
-        states = 0
-        depth = 0
         try:
+            self._limits.share = 1 - WALK_SHARE
             try:
-                found = self._restarting(self._breadth_first)
-            except _CutOff as limit:
-                self._cut_off = f"It reached the limit {limit}."
-            finally:
-                states = len(self._graph.parents)
-                depth = self._graph.depth
+                self._take(self._turns())
+            except CutOff as limit:
+                if not self._goal.is_done:
+                    self._cut_off = f"It reached the limit {limit}."
             if self._cut_off:
-                with suppress(_CutOff):
-                    found = self._restarting(partial(self._walk, depth))
+                self._limits.share = 1.0
+                self._add_walker(self._setup.bounds)
+                with suppress(CutOff):
+                    self._take((one, TURN) for one in cycle(self._walkers))
         except KeyboardInterrupt as error:
             if isinstance(error, watchdog.Stuck):
                 raise
             self._cut_off = "It was interrupted."
             self._is_interrupted = True
-        return self._result(found, states, depth)
+        return self._result()
 
-    def _restarting(self, search: Any) -> Replayed | None:
-        while True:
-            try:
-                found: Replayed | None = search()
-            except Untracked:
-                self._begin()
-            else:
-                return found
+    def _turns(self) -> Iterator[tuple[Explorer, int]]:
+        """Yield who goes on next, and for how much work."""
+        goal = self._goal
+        yield goal, HEAD_START
+        is_open = ladder.is_open(self._given)
+        if is_open:
+            self._add_walker(ladder.widest(self._setup.bounds, self._given))
+        while not goal.is_done:
+            yield from self._side_turns()
+            # Most bugs show early on a rung or a walk, so the goal's share grows.
+            yield goal, TURN + goal.work // 30
+        if is_open:
+            encore = min(max(ENCORE_FACTOR * goal.work, MIN_ENCORE), MAX_ENCORE)
+            encore = MAX_ENCORE if self._doubtful else encore
+            while encore > 0:
+                for explorer, work in self._side_turns():
+                    yield explorer, work
+                    encore -= work
 
-    def _successors(self, state: State) -> list[State]:
-        self._limits.check(1 - WALK_SHARE, self._graph)
-        outcomes = self._system.outcomes
-        moves = self._system.moves(state)
-        return [after for move in moves for _, after in outcomes(state, move)]
-
-    def _breadth_first(self) -> Replayed | None:
-        for state in self._graph:
-            if self._is_suspect(state):
-                return self._confirm(self._graph.path_to(state))
-        return None
-
-    def _walk(self, depth: int) -> Replayed | None:
-        """Try random runs within the bounds; they reach deeper, but not everywhere."""
-        system = self._system
-        rng = seeded(self._setup.bounds.seed, "walks")
-        while True:
-            self._walks += 1
-            path = [system.first]
-            while len(path) <= max(MIN_WALK_STEPS, WALK_DEPTH_FACTOR * depth):
-                self._limits.check(1.0, self._graph)
-                moves = list(system.moves(path[-1]))
-                rng.shuffle(moves)
-                outcomes = (rng.choice(system.outcomes(path[-1], x))[1] for x in moves)
-                state = next((one for one in outcomes if one != path[-1]), None)
-                if state is None:
-                    break
-                path.append(state)
-                if self._is_suspect(state):
-                    return self._confirm(self._shortened(path))
-
-    def _shortened(self, path: list[State]) -> list[State]:
-        """Leave out each step of a walk without which it still ends in a violation."""
-        with suppress(_CutOff):
-            for skipped in reversed(range(1, len(path) - 1)):
-                shorter = path[:skipped]
-                for key in self._keys(path[skipped:]):
-                    steps = self._system.transitions(shorter[-1])
-                    shorter += [step.after for step in steps if step.key == key]
-                if self._is_suspect(shorter[-1]):
-                    path = shorter
-        return path
-
-    def _keys(self, path: list[State]) -> list[str]:
-        return [
-            next(x.key for x in self._system.transitions(before) if x.after == after)
-            for before, after in pairwise(path)
+    def _side_turns(self) -> Iterator[tuple[Explorer, int]]:
+        self._rungs = [
+            one
+            for one in self._rungs
+            if not one.is_done and not self._is_covered(one.setup.bounds)
         ]
+        while self._higher and len(self._rungs) < RUNGS_AT_ONCE:
+            if not self._is_covered(bounds := self._higher.pop(0)):
+                self._rungs.append(self._exhaustive(bounds))
+        yield from ((one, TURN) for one in self._rungs)
+        yield from ((one, 4 * TURN) for one in self._walkers)
 
-    def _is_suspect(self, state: State) -> bool:
-        """Return whether a state violates a property, or may do so."""
-        if any(own.crash for own in state.nodes):
-            return True
-        for claim, repaired in self._properties.items():
-            if not fails(claim.verdict(state)):
-                continue
-            if claim.is_invariant or not self._tracking.arrivals:
-                return True
-            if fails_for_good(self._system, state, claim, repaired) is not None:
-                return True
-            self._limits.check(1.0, self._graph)
-        return False
+    def _is_covered(self, bounds: Bounds) -> bool:
+        return any(ladder.covers(one, bounds) for one in self._completed)
 
-    def _confirm(self, path: list[State]) -> Replayed:
-        """Repeat a suspect run on new nodes."""
-        with suppress(Diverged):
-            replayed = replay(self._setup, self._keys(path))
-            if replayed.verdict is not None:
-                return replayed
-            if not self._tracking.arrivals:  # the messages in flight repaired a claim
-                self._tracking.arrivals = True
-                raise Untracked
-        raise not_deterministic(self._setup.trial.protocol)
+    def _take(self, turns: Iterator[tuple[Explorer, int]]) -> None:
+        """Take turns until one finds a violation."""
+        for explorer, work in turns:
+            self._limits.status = f"{len(self._goal.graph.parents):,} states"
+            try:
+                run = explorer.advance(work)
+            finally:
+                self._require_own_generator()
+            if run is None:
+                if explorer.is_done and not any(_undecided(explorer)):
+                    self._completed.append(explorer.setup.bounds)
+            elif not self._needs_inaccurate_clocks(run):
+                self._found = explorer, run
+                return
+            elif isinstance(explorer, Exhaustive):
+                explorer.is_done = True
+                if explorer is self._goal:
+                    self._doubtful = self._describe_doubtful(run)
 
-    def _result(self, found: Replayed | None, states: int, depth: int) -> Exploration:
-        reached = frozenset().union(*(table.reached for table in self._tables))
-        reasons = [self._cut_off, *self._doubts(reached)]
-        if self._walks:
-            reasons.insert(1, f"Random walks after that: {self._walks:,}.")
-        if found and self._needs_inaccurate_clocks(found, reached):
-            reasons = [self._describe_doubtful(found)]
-            found = None
+    def _require_own_generator(self) -> None:
+        before = self._generators
+        self._generators = global_generators()
+        for module, state in before.items():
+            if self._generators[module] != state:
+                reason = (
+                    f"cannot search {self._setup.trial.protocol.__name__}, as it or "
+                    f"its trial draws from the module {module}, whose other outcomes "
+                    "a search cannot try: draw from self.ctx.rng"
+                )
+                raise LabError(reason)
+
+    def _result(self) -> Exploration:
+        explorer, run = self._found or (self._goal, None)
+        graph = (explorer if isinstance(explorer, Exhaustive) else self._goal).graph
+        doubts = list(self._doubts())
+        reasons = [self._cut_off, *_undecided(self._goal), *doubts]
+        if self._cut_off and (walks := sum(one.walks for one in self._walkers)):
+            reasons.insert(1, f"Random walks: {walks:,}.")
+        if self._doubtful:
+            reasons = [self._doubtful]
         return Exploration(
-            bounds=self._setup.bounds,
-            states=states,
-            depth=depth,
-            counterexample=found and Counterexample(self._setup, found),
-            is_cut_off=bool(self._cut_off),
-            reason=" ".join(filter(None, reasons)),
-            not_modeled=tuple(self._not_modeled(reached)),
-            never_reached=tuple(self._never_reached(reached)),
+            bounds=explorer.setup.bounds,
+            states=len(graph.parents),
+            depth=graph.depth,
+            counterexample=run and Counterexample(explorer.setup, run),
+            is_cut_off=bool(self._cut_off) or isinstance(explorer, Walker),
+            reason="" if run else " ".join(filter(None, reasons)),
+            not_modeled=tuple(_not_modeled(explorer)),
+            never_reached=tuple(_never_reached(self._goal)),
             is_interrupted=self._is_interrupted,
+            completed=() if any(doubts) else ladder.highest(self._completed),
+            stuck_calls=tuple(self._stuck.found.values()),
         )
 
-    def _needs_inaccurate_clocks(
-        self, run: Replayed, reached: frozenset[tuple[str, str]]
-    ) -> bool:
+    def _needs_inaccurate_clocks(self, run: Replayed) -> bool:
         """Return whether a violation may be none under the trial's own faults."""
         chaos = self._setup.trial.chaos
         if self._knows_clocks:
             return False
-        if ("clock", "read") in reached:
+        if ("clock", "read") in _reached(self._tables + self._walk_tables):
             return clocks.time_passes(run.steps)
         may_be_late = getattr(chaos, "pause", 0) or getattr(chaos, "clock", 0)
         return not may_be_late and not clocks.are_timers_punctual(run.steps)
@@ -322,10 +282,9 @@ class _Search:
             ]
         )
 
-    def _doubts(self, reached: frozenset[tuple[str, str]]) -> Iterator[str]:
-        """Yield the reasons why the absence of a violation shows nothing."""
+    def _doubts(self) -> Iterator[str]:
+        """Yield the reasons why no bounds can show the absence of a violation."""
         protocol = self._setup.trial.protocol
-        yield from (one.unsupported or one.undecided for one in self._properties)
         yield from (
             x.detail for x in false_passes.shared_state(protocol, self._class_state)
         )
@@ -333,41 +292,62 @@ class _Search:
             yield "Python skips every assert: unset PYTHONOPTIMIZE, and do not pass -O."
         if self._global_state() != self._globals:
             yield "The nodes share a global or a closure: keep their state on self."
-        if ("clock", "read") in reached and not self._knows_clocks:
+        if ("clock", "read") in _reached(self._tables) and not self._knows_clocks:
             yield f"The protocol reads its clock, so time matters. {CLOCK_ADVICE}"
-        groups = {group for group, _ in reached}
-        if self._setup.bounds.calls and "ok" not in groups:
-            yield "No call succeeded: raise the bounds."
-        if self._cut_off:
-            for name in sorted(name for group, name in reached if group == "opaque"):
-                yield f"Equal states were not merged, as a {name} cannot be compared."
 
-    def _not_modeled(self, reached: frozenset[tuple[str, str]]) -> Iterator[str]:
-        trial = self._setup.trial
-        bounds = self._setup.bounds
-        yield from bounds.not_modeled()
-        if ("clock", "read") in reached and bounds.until_s is None:
-            yield "clock readings between two timers (see until_s)"
-        if ("random", "drawn") in reached:
-            yield "other random numbers (see seed)"
-        if ("random", "extreme") in reached:
-            yield "values of rng.random() that are not near 0 or 1, with any seed"
-        if self._setup.workload.not_modeled:
-            yield self._setup.workload.not_modeled
-        if self._setup.adjacency is None and (bounds.joins or bounds.restarts):
-            yield "joins through other contacts"
-        if trial.plan or trial.aims:
-            yield "the trial's plan"
-        if any(self._properties.values()) and not self._setup.loses_messages:
-            yield "for claims that messages repair, a message that never arrives"
-        if ("property", "waits") in reached:
-            yield "final reads that take time"
-        yield "liveness of calls"
 
-    def _never_reached(self, reached: frozenset[tuple[str, str]]) -> Iterator[str]:
-        counts = coverage.count(self._setup.trial.protocol, (), [reached])
-        for names in counts.values():
-            yield from (name for name, runs in names.items() if not runs)
-        for verb in self._setup.workload.verbs:
-            if ("ok", verb) not in reached:
-                yield f"a successful {verb}()"
+def _reached(tables: list[NodeTable]) -> frozenset[tuple[str, str]]:
+    return frozenset().union(*(table.reached for table in tables))
+
+
+def _undecided(explorer: Explorer) -> Iterator[str]:
+    """Yield the reasons why an explorer's states show nothing."""
+    if explorer.system.first in explorer.excluded:
+        yield "An assumption is false in the first state, so no run is left."
+        return
+    yield from (one.unsupported or one.undecided for one in explorer.properties)
+    yield from (one.unsupported for one in explorer.assumptions)
+    groups = {group for group, _ in explorer.system.reached}
+    if explorer.setup.bounds.calls and "ok" not in groups:
+        yield "No call succeeded: raise the bounds."
+    if not explorer.is_done:
+        reached = _reached(explorer.system.tables)
+        for name in sorted(name for group, name in reached if group == "opaque"):
+            yield f"Equal states were not merged, as a {name} cannot be compared."
+
+
+def _not_modeled(explorer: Explorer) -> Iterator[str]:
+    reached = _reached(explorer.system.tables)
+    trial = explorer.setup.trial
+    bounds = explorer.setup.bounds
+    for assumption in explorer.setup.assumptions:
+        name = getattr(assumption, "__name__", type(assumption).__name__)
+        yield f"runs in which the assumption {name} is ever false"
+    yield from bounds.not_modeled()
+    if ("clock", "read") in reached and bounds.until_s is None:
+        yield "clock readings between two timers (see until_s)"
+    if ("random", "drawn") in reached:
+        yield "other random numbers (see seed)"
+    if ("random", "extreme") in reached:
+        yield "values of rng.random() that are not near 0 or 1, with any seed"
+    if explorer.setup.workload.not_modeled:
+        yield explorer.setup.workload.not_modeled
+    if explorer.setup.adjacency is None and (bounds.joins or bounds.restarts):
+        yield "joins through other contacts"
+    if trial.plan or trial.aims:
+        yield "the trial's plan"
+    if any(explorer.properties.values()) and not explorer.setup.loses_messages:
+        yield "for claims that messages repair, a message that never arrives"
+    if ("property", "waits") in reached:
+        yield "final reads that take time"
+    yield "liveness of calls"
+
+
+def _never_reached(explorer: Explorer) -> Iterator[str]:
+    reached = explorer.system.reached
+    counts = coverage.count(explorer.setup.trial.protocol, (), [reached])
+    for names in counts.values():
+        yield from (name for name, runs in names.items() if not runs)
+    for verb in explorer.setup.workload.verbs:
+        if ("ok", verb) not in reached:
+            yield f"a successful {verb}()"

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.fault_kinds import FAULTS
@@ -13,6 +13,7 @@ from p2pkit.harness.exhaustive.bounds import Bounds
 from p2pkit.harness.exhaustive.fingerprint import Value
 from p2pkit.harness.exhaustive.node import Input, NodeSpec
 from p2pkit.harness.exhaustive.workloads import (
+    Bind,
     ClientCalls,
     DrawnCalls,
     ListedCalls,
@@ -32,7 +33,14 @@ class Setup(NamedTuple):
     names: list[str]
     specs: list[NodeSpec]
     adjacency: Any
+    bind: Bind
     workload: Workload
+    assumptions: Sequence[Any] = ()
+
+    def within(self, bounds: Bounds) -> Self:
+        """Return the same nodes with other bounds on their runs."""
+        workload = _workload_of(self.trial, bounds, self.bind)
+        return self._replace(bounds=bounds, workload=workload)
 
     @property
     def loses_messages(self) -> bool:
@@ -83,8 +91,9 @@ def setup_of(trial: Any, bounds: Bounds) -> Setup:
         for x in run.records
     ]
     names = [one.name for one in run.records]
-    workload = _workload_of(trial, bounds, partial(_bind, run))
-    return Setup(trial, bounds, names, specs, run.adjacency, workload)
+    bind = partial(_bind, run)
+    workload = _workload_of(trial, bounds, bind)
+    return Setup(trial, bounds, names, specs, run.adjacency, bind, workload)
 
 
 def _bind(run: Any, verb: str, args: Sequence[Any]) -> Input:

@@ -14,7 +14,7 @@ from p2pkit.harness.exhaustive import networks
 from p2pkit.harness.exhaustive.log import Log
 from p2pkit.harness.exhaustive.node import ALIVE, NEW, Input, ModelNode, Output
 from p2pkit.harness.exhaustive.setup import Setup
-from p2pkit.harness.exhaustive.table import NodeState, NodeTable, Reaction
+from p2pkit.harness.exhaustive.table import Choices, NodeState, NodeTable, Reaction
 
 MAX_WARM_UP_STEPS = 20_000
 """Maximum steps before the search begins; each replay of a node repeats its share."""
@@ -73,15 +73,22 @@ class Transition(NamedTuple):
     after: State
 
     @property
+    def choices(self) -> Choices:
+        """The outcomes of its random choices."""
+        return self.reaction.choices if self.reaction else ()
+
+    @property
     def key(self) -> str:
         """A text that tells it from the state's other steps, in any process."""
-        choices = self.reaction.choices if self.reaction else ()
-        return repr((self.move.kind, self.move.node, self.move.stimulus[1:], choices))
+        kind, node, stimulus, *_ = self.move
+        return repr((kind, node, stimulus[1:], self.choices))
 
 
-def tables_of(setup: Setup, *, merges: bool = True) -> list[NodeTable]:
+def tables_of(
+    setup: Setup, kind: type[NodeTable] = NodeTable, *, merges: bool = True
+) -> list[NodeTable]:
     """Return an empty table for each node."""
-    return [NodeTable(partial(ModelNode, spec), merges=merges) for spec in setup.specs]
+    return [kind(partial(ModelNode, spec), merges=merges) for spec in setup.specs]
 
 
 class System:
@@ -100,8 +107,15 @@ class System:
         elif bounds.duplicates:
             self.network = networks.Duplicating(tracks_arrivals=tracking.arrivals)
         self._is_logged: dict[type, bool] = {}
+        self._coverages: set[frozenset[tuple[str, str]]] = set()
+        self.work = 0  # in the unit of `NodeTable.work`
         self.first = self._warm_up()
         self.began_s = self.first.nodes[0].now_s
+
+    @property
+    def reached(self) -> frozenset[tuple[str, str]]:
+        """The messages, events and outcomes of calls in the steps so far."""
+        return frozenset().union(*self._coverages)
 
     # The steps that the bounds allow.
 
@@ -111,6 +125,7 @@ class System:
         for kind, (sender, to, data), after in self.network.deliveries(network):
             yield Move(kind, to, ("receive", sender, data), after, budget)
         if self.network.is_urgent(network):
+            yield from self._immediate_timers(state)
             return
         for node, call, calls in self.setup.workload.next_calls(budget.calls, log):
             if nodes[node].status == ALIVE:
@@ -122,6 +137,15 @@ class System:
         if budget.restarts or budget.crashes or self.bounds.joins:
             yield from self._membership_changes(state)
 
+    def _immediate_timers(self, state: State) -> Iterator[Move]:
+        """Yield the timers without a delay, which even a prompt message may follow."""
+        for node, own in enumerate(state.nodes):
+            for at, timer in enumerate(own.timers):
+                if timer.can_be_next and not timer.delay_s:
+                    yield Move(
+                        "timer", node, ("timer", at), state.network, state.budget
+                    )
+
     def _early_timers(self, state: State) -> Iterator[Move]:
         """Yield each timer that can be its node's next; clocks are independent."""
         _, network, _, budget = state
@@ -131,6 +155,9 @@ class System:
                 if timer.can_be_next and (budget.timers or not timer.delay_s):
                     left = spent if timer.delay_s else budget
                     yield Move("timer", node, ("timer", at), network, left)
+                    if timer.companions:
+                        together = "timer", at, *timer.companions
+                        yield Move("timer", node, together, network, left)
 
     def _punctual_timers(self, state: State, end_s: float) -> Iterator[Move]:
         """Yield the timers that are due on the shared clock, or else its next step."""
@@ -138,10 +165,15 @@ class System:
         now_s = state.nodes[0].now_s
         tick_s = self.bounds.tick_s or inf
         timers = _next_timers(state)
-        due = [(node, at) for wait_s, node, at in timers if wait_s <= 0]
+        due = [
+            (node, at)
+            for node, own in enumerate(state.nodes)
+            for at, timer in enumerate(own.timers)
+            if timer.due_s <= own.now_s and timer.can_be_next
+        ]
         for node, at in due:
             yield Move("timer", node, ("timer", at), network, budget)
-        if not due and now_s < end_s:
+        if now_s < end_s and all(wait_s > 0 for wait_s, *_ in timers):
             ticks = floor((now_s - self.began_s) / tick_s + 1e-6) + 1
             times_s = [state.nodes[node].timers[at].due_s for _, node, at in timers]
             next_s = min(end_s, self.began_s + ticks * tick_s, *times_s)
@@ -177,6 +209,7 @@ class System:
         kind, node, stimulus, network, budget = move
         nodes = state.nodes
         log = state.log
+        self.work += 1
         if kind == "clock":
             nodes = self._with_clocks(nodes, node, stimulus[1])
             return [(None, State(nodes, network, log, budget))]
@@ -184,8 +217,9 @@ class System:
         if kind == "hold" or (stimulus[0] == "receive" and own.status != ALIVE):
             return [(None, State(nodes, network, log, budget))]
         found: list[tuple[Reaction | None, State]] = []
-        for reaction in self.tables[node].reactions(own, stimulus):
-            changed, sent, outputs, _ = reaction
+        for reaction in own.reactions.get(stimulus) or self._run(node, own, stimulus):
+            changed, sent, outputs, _, reached = reaction
+            self._coverages.add(reached)
             after = State(
                 nodes
                 if changed is own
@@ -196,6 +230,13 @@ class System:
             )
             found.append((reaction, after))
         return found
+
+    def _run(self, node: int, own: NodeState, stimulus: Input) -> list[Reaction]:
+        table = self.tables[node]
+        before = table.work
+        reactions = table.reactions(own, stimulus)
+        self.work += table.work - before
+        return reactions
 
     def _with_clocks(
         self, nodes: tuple[NodeState, ...], node: int, to_s: float

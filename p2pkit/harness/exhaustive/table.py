@@ -17,29 +17,46 @@ from p2pkit.harness.exhaustive.node import (
     ModelNode,
     Output,
 )
+from p2pkit.harness.exhaustive.timers import Deadline, Timers
 
 MAX_LIVE_NODES = 2_000
 """Maximum protocol objects that a table keeps, to spare their replay."""
+
+# The work of running a handler, and of hashing a node
+HANDLER_WORK = 20
+HASHING_WORK = 50
 
 Choices = tuple[int, ...]
 """The outcomes of the small random choices of one step."""
 
 
 class TimerFacts(NamedTuple):
-    """A pending timer."""
+    """A pending timer; `tids` are those of the requests whose deadline it is."""
 
     name: str
     due_s: float
     delay_s: float
     can_be_next: bool
+    companions: tuple[int, ...]
+    tids: tuple[bytes, ...]
+    serial: int
+
+
+def _facts_of(timers: Timers, at: int) -> TimerFacts:
+    timer = timers.pending[at]
+    tids = timer.call.unanswered() if isinstance(timer.call, Deadline) else ()
+    order = timers.can_be_next(at), timers.companions(at)
+    return TimerFacts(
+        timer.name, timer.due_s, timer.delay_s, *order, tids, timer.serial
+    )
 
 
 class NodeState:
     """One state of a node; `origin` is the state, input and choices that gave it."""
 
     __slots__ = (
-        "answers", "crash", "is_joining", "is_verified", "key", "now_s", "origin",
-        "reactions", "status", "timers",
+        "answers", "calls", "crash", "is_joining", "is_verified", "key", "now_s",
+        "origin", "reactions", "status", "timers",
     )  # fmt: skip
 
     def __init__(
@@ -56,10 +73,8 @@ class NodeState:
         self.crash: Crashed | None = node.crash
         timers = node.ctx.timers
         self.now_s = timers.now_s
-        self.timers = tuple(
-            TimerFacts(one.name, one.due_s, one.delay_s, timers.can_be_next(at))
-            for at, one in enumerate(timers.pending)
-        )
+        self.timers = tuple(_facts_of(timers, at) for at in range(len(timers.pending)))
+        self.calls = tuple(node.calls.items())
         self.reactions: dict[Input, list[Reaction]] = {}
         self.answers: dict[Hashable, Value] = {}
 
@@ -71,6 +86,7 @@ class Reaction(NamedTuple):
     sent: tuple[Message, ...]
     outputs: tuple[Output, ...]
     choices: Choices
+    reached: frozenset[tuple[str, str]]
 
 
 class NodeTable:
@@ -86,9 +102,15 @@ class NodeTable:
         self._live = OrderedDict[NodeState, ModelNode]()
         self._inspected: set[NodeState] = set()
         self.reached: set[tuple[str, str]] = set()
-        self.steps_run = 0
+        self._coverages: dict[Any, frozenset[tuple[str, str]]] = {}  # one copy of each
+        self.steps_run = self.hashes = 0
         node = build()
         self.first = NodeState(node, self._key_of(node), None)
+
+    @property
+    def work(self) -> int:
+        """A measure of its processor time; a cached step of a search takes 1."""
+        return HANDLER_WORK * self.steps_run + HASHING_WORK * self.hashes
 
     def reactions(self, state: NodeState, stimulus: Input) -> list[Reaction]:
         """Return the reaction to an input for each outcome of its random choices."""
@@ -115,6 +137,7 @@ class NodeTable:
                 self._live.pop(state).close()
         node = self._take(state)
         self.steps_run += 1
+        self.reached |= node.ctx.reached  # also while a property read it
         node.apply(stimulus, prefix)
         ctx = node.ctx
         options = node.ctx.rng.options
@@ -132,7 +155,9 @@ class NodeTable:
             if key and self._merges:
                 self._states[key] = after
         outputs = tuple((*one[:-1], Value(one[-1])) for one in ctx.outputs)
-        reaction = Reaction(after, tuple(ctx.sent), outputs, choices)
+        reached = frozenset(ctx.reached)
+        reached = self._coverages.setdefault(reached, reached)
+        reaction = Reaction(after, tuple(ctx.sent), outputs, choices, reached)
         if is_new or node.has_exact_fingerprint:
             self._keep(after, node)
         else:
@@ -149,6 +174,7 @@ class NodeTable:
         if found is None:
             verb, arguments = query
             node = self._take(state)
+            node.ctx.sent = []
             found = state.answers[query] = Value(_call(node, verb, *arguments.value))
             if verb in READ_ONLY_METHODS:
                 self._keep(state, node)
@@ -171,7 +197,15 @@ class NodeTable:
         while self._live:
             self._live.popitem()[1].close()
 
+    def forget(self) -> None:
+        """Drop all states but the first."""
+        self.close()
+        self._states.clear()
+        self._inspected.clear()
+        self.first.reactions.clear()
+
     def _key_of(self, node: ModelNode) -> bytes | None:
+        self.hashes += 1
         try:
             return node.fingerprint()
         except Opaque as error:
@@ -207,6 +241,20 @@ class NodeTable:
             raise not_deterministic(node.spec.protocol)
         state.is_verified = True
         return node
+
+
+class UnhashedTable(NodeTable):
+    """A table for runs that seldom meet a state again, so hashing would not pay.
+
+    Like a trial, it trusts that a call that returns at once has changed nothing.
+    """
+
+    def _key_of(self, node: ModelNode) -> None:
+        return None
+
+    def _is_in(self, state: NodeState, node: ModelNode) -> bool:
+        has_timers = len(node.ctx.timers.pending) > len(state.timers)
+        return not (has_timers or node.ctx.sent)
 
 
 def _call(node: ModelNode, verb: str, args: Any, kwargs: Any) -> tuple[str, Any]:

@@ -12,14 +12,34 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
 
+from p2pkit.core import Requests
 
-@dataclass(eq=False, slots=True)
+
+@dataclass(frozen=True, slots=True)
+class Deadline:
+    """The callback for the requests that one step has sent with the same timeout."""
+
+    requests: Requests
+    tids: tuple[bytes, ...]
+    due_s: float
+
+    def __call__(self) -> None:
+        """Retransmit the unanswered ones, or let them time out."""
+        self.requests._run_due(self.tids, self.due_s)
+
+    def unanswered(self) -> tuple[bytes, ...]:
+        """Return the transaction ids of the requests that still wait."""
+        return tuple(tid for tid in self.tids if tid in self.requests._pending)
+
+
+@dataclass(eq=False)
 class ModelTimer:
     """A scheduled callback that fires when the search chooses."""
 
     call: Callable[[], object] | None
     due_s: float
     delay_s: float
+    serial: int  # tells it from its node's other timers; in no fingerprint
 
     def cancel(self) -> None:
         """Cancel the callback; does nothing if it has run or was canceled."""
@@ -30,15 +50,34 @@ class ModelTimer:
         """The name of its callback."""
         call = getattr(self.call, "func", self.call)  # of a partial
         name = getattr(call, "__qualname__", type(call).__name__)
-        ours = {"Requests._on_due": "request timeout", "Operation.finish": "sleep"}
-        return ours.get(name, name.rpartition(".")[2])
+        return _OWN_CALLBACKS.get(name, name.rpartition(".")[2])
+
+    def keeps_order_with(self, newer: "ModelTimer") -> bool:
+        """Return whether it fires before a newer timer that is due at the same time.
+
+        Rounding decides between sums of different delays. And a driver's one timer for
+        all requests is set again and again, so it has no fixed place among the others.
+        """
+        is_alike = isinstance(self.call, Deadline) == isinstance(newer.call, Deadline)
+        return is_alike and self.delay_s == newer.delay_s
+
+
+_OWN_CALLBACKS = {
+    "Deadline": "request timeout",
+    "Requests._on_due": "request timeout",
+    "Operation.finish": "sleep",
+    "Timeout._expire": "timeout",
+    "Tasks._end_hold": "canceled tasks continue",
+    "Tasks._report_unread": "an error is still unread",
+}
 
 
 class Timers:
     """The clock of one node, and its pending timers in the order they were set."""
 
-    def __init__(self, now_s: float = 0.0) -> None:
+    def __init__(self, now_s: float = 0.0, serial: int = 0) -> None:
         self.now_s = now_s
+        self.serial = serial  # of the latest timer
         self.pending: list[ModelTimer] = []
         # `_zone[a][b]` is the most that time a exceeds time b, in nanoseconds. Time 0
         # is the present, and time i + 1 is when timer i is due.
@@ -47,7 +86,8 @@ class Timers:
     def add(self, delay_s: float, call: Callable[[], object]) -> ModelTimer:
         """Set a timer."""
         delay_s = max(0.0, float(delay_s))
-        timer = ModelTimer(call, self.now_s + delay_s, delay_s)
+        self.serial += 1
+        timer = ModelTimer(call, self.now_s + delay_s, delay_s, self.serial)
         if delay_s < inf:
             self.pending.append(timer)
             delay_ns = _nanoseconds(delay_s)
@@ -58,9 +98,28 @@ class Timers:
 
     def can_be_next(self, index: int) -> bool:
         """Return whether a timer can fire before all the others."""
-        slack = [row[index + 1] for row in self._zone[1:]]
-        # Of two timers that are due at the same time, the older one fires first.
-        return min(slack) >= 0 and 0 not in slack[:index]
+        slack = self._slack(index)
+        timer = self.pending[index]
+        tied = (self.pending[at] for at in range(index) if not slack[at])
+        return min(slack) >= 0 and not any(x.keeps_order_with(timer) for x in tied)
+
+    def companions(self, index: int) -> tuple[int, ...]:
+        """Return the newer deadlines that may expire at one moment with this timer."""
+        first = self.pending[index].call
+        if not isinstance(first, Deadline):
+            return ()
+        return tuple(
+            at
+            for at, timer in enumerate(self.pending)
+            if at > index
+            and isinstance(timer.call, Deadline)
+            and timer.call.due_s == first.due_s
+            and min(self._slack(at)) >= 0
+        )
+
+    def _slack(self, index: int) -> list[int]:
+        """Return the most by which each timer can be due later than this one."""
+        return [row[index + 1] for row in self._zone[1:]]
 
     def take(self, index: int) -> Callable[[], object]:
         """Advance the clock to a timer, and return its callback."""

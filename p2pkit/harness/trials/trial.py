@@ -572,25 +572,39 @@ class Trial:
         _say(repr(found))
 
     def explore(
-        self, *, within_s: float = 60.0, memory_bytes: float = 1e9, **bounds: Any
+        self,
+        *,
+        assume: Claim | Sequence[Claim] = (),
+        within_s: float = 60.0,
+        memory_bytes: float = 1e9,
+        **bounds: Any,
     ) -> "Exploration":
         """Try every order of messages, timers, calls and faults within some bounds.
 
         The result is true only if the search is complete and finds no violation, so a
         test is ``assert trial.explore()``. Otherwise it may have a `counterexample`.
 
+        The bounds that you state hold exactly. It also tries cheaper values of the
+        others, and random walks. Unless you state `calls` or `timers`, those include
+        longer runs, for up to a few seconds after the default bounds are complete.
+
         The first three random choices of a step among up to five options are all tried.
-        The last fifth of the time and memory goes to random walks, whose
-        counterexamples may not be the shortest. Without `until_s`, the times of calls
-        and events show only their order.
+        Without `until_s`, the times of calls and events show only their order.
 
         Parameters
         ----------
+        assume : callable, or sequence of callable
+            What the protocol relies on, written like an invariant. A run is followed
+            only while that holds.
         within_s, memory_bytes : float
             The time and the additional memory after which the search is cut off.
         **bounds
             The most `calls`, `timers`, `restarts`, `crashes` and `joins` of one run,
             and its network and clock: see "Exhaustive search" in the testing reference.
+            With `until_s`, the clock stops at each timer and every `tick_s`, by default
+            a quarter of it. `warm_up_s` passes without faults before the search, as to
+            form a ring. `nodes` replaces the trial's number, and `seed` decides ids,
+            arguments and random numbers.
 
         Raises
         ------
@@ -599,7 +613,8 @@ class Trial:
         """
         from p2pkit.harness.exhaustive.search import explore  # it loads NumPy
 
-        return explore(self, bounds, within_s, memory_bytes)
+        assumptions = arguments.properties("assume", assume)
+        return explore(self, bounds, assumptions, within_s, memory_bytes)
 
     def example(self, found: Seeds) -> Played:
         """Return the run to show for seeds that do not all hold.

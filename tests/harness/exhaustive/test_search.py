@@ -1,16 +1,18 @@
 """The exhaustive search finds planted bugs, and is complete only when it is."""
 
+import os
 import random
 from collections import Counter
 from functools import partial
 from itertools import count
 
+import numpy as np
 import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import Contact, LabError, RemoteProtocolError
 from p2pkit.harness import Chaos, Register, Trial, budget, last_write
-from p2pkit.harness.exhaustive import search
+from p2pkit.harness.exhaustive import limits, search
 from p2pkit.protocols import Swim
 from tests.harness import paxos, raft
 from tests.harness.exhaustive import original_chord as chord
@@ -59,6 +61,36 @@ def test_finds_zaves_flaws_in_the_original_chord(invariant, changes, steps):
 
 
 @pytest.mark.slow
+def test_an_assumption_leaves_out_the_runs_that_break_it():
+    bounds = {"calls": 0, "timers": 0, "late": 0, "warm_up_s": 32, "crashes": 2}
+    trial = chord.trial(chord.there_is_a_ring)
+
+    assumed = explore(trial, assume=chord.every_member_has_a_live_successor, **bounds)
+
+    assert len(violation(trial, **bounds).steps) == 2
+    assert assumed
+    assert "assumption every_member_has_a_live_successor" in repr(assumed)
+
+
+@pytest.mark.parametrize(
+    ("assumption", "reason"),
+    [
+        (lambda cluster: False, "false in the first state"),
+        (lambda cluster: cluster.advance(1), "cluster.advance"),
+    ],
+)
+def test_an_unusable_assumption_makes_it_inconclusive(assumption, reason):
+    result = explore(alone(Replica), assume=assumption, calls=1)
+
+    assert (result.outcome, result.completed) == ("inconclusive", ())
+    assert reason in result.reason
+
+
+def test_an_assumption_does_not_excuse_an_exception():
+    assert violation(alone(Racing), assume=lambda cluster: len(cluster.alive), calls=1)
+
+
+@pytest.mark.slow
 def test_completes_paxos():
     calls = [(0, "write", 1), (1, "read")]
 
@@ -102,7 +134,7 @@ def test_searches_async_methods():
 
 @pytest.mark.slow
 def test_a_shared_clock_tells_a_right_lease_from_a_wrong_one():
-    bounds = {"until_s": 1.5, "tick_s": 0.5}
+    bounds = {"calls": 2, "until_s": 1.5, "tick_s": 0.5}
 
     found = violation(planted.lease(planted.CountsFromArrival), **bounds)
 
@@ -111,7 +143,7 @@ def test_a_shared_clock_tells_a_right_lease_from_a_wrong_one():
 
 
 def test_says_that_time_is_not_modeled_without_a_shared_clock():
-    result = explore(planted.lease(planted.CountsFromArrival))
+    result = explore(planted.lease(planted.CountsFromArrival), calls=2)
 
     assert result.outcome == "inconclusive"
     assert "until_s" in result.reason
@@ -161,7 +193,7 @@ class ReadsAndTicks(planted.Lease):
 
 @pytest.mark.parametrize("protocol", [TimerLease, ReadsAndTicks])
 def test_accuses_a_lease_only_if_told_that_clocks_are_independent(protocol):
-    trial, bounds = planted.lease(protocol), {"duplicates": False}
+    trial, bounds = planted.lease(protocol), {"calls": 2, "duplicates": False}
 
     result = explore(trial, **bounds)
 
@@ -220,7 +252,7 @@ def test_a_message_does_not_mend_a_claim_if_the_trial_loses_messages():
 
     assert "The messages in flight are lost." in repr(found)
     assert found.replay(reliable)
-    assert explore(lossy, late=0)
+    assert explore(lossy, calls=2, late=0)
 
 
 def test_runs_generator_clients_and_duplicates_messages():
@@ -306,9 +338,9 @@ class Counting(Replica):
 @pytest.mark.parametrize("limit", [{"within_s": 0.3}, {"memory_bytes": 1e6}])
 @pytest.mark.slow
 def test_a_limit_cuts_the_search_off(limit, monkeypatch):
-    assert search._used_bytes() > 1e6
+    assert limits._used_bytes() > 1e6
     # A process that has run other tests reuses their memory.
-    monkeypatch.setattr(search, "_used_bytes", partial(next, count(0, 900_000)))
+    monkeypatch.setattr(limits, "_used_bytes", partial(next, count(0, 900_000)))
     trial = Trial(Counting, {"write": lambda rng: 1}, [])
 
     result = explore(trial, **limit)
@@ -381,13 +413,23 @@ def test_state_in_a_global_makes_it_inconclusive():
 def test_refuses_a_protocol_that_is_not_deterministic():
     class Unseeded(Replica):
         def write(self, value):
-            self.value = random.random()
+            self.value = os.urandom(8)
 
         def save(self):
             return b""
 
     with pytest.raises(LabError, match="did something else"):
         explore(alone(Unseeded), restarts=1)
+
+
+@pytest.mark.parametrize("module", [random, np.random])
+def test_refuses_a_protocol_that_draws_from_a_module(module):
+    class Tosses(Replica):
+        def write(self, value):
+            self.value = module.random() < 2
+
+    with pytest.raises(LabError, match=rf"module {module.__name__},.*self.ctx.rng"):
+        explore(alone(Tosses))
 
 
 @pytest.mark.slow

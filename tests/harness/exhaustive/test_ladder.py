@@ -1,0 +1,104 @@
+"""A search chooses the bounds that its user does not state."""
+
+import pytest
+
+from p2pkit.harness import Trial
+from p2pkit.harness.exhaustive import ladder
+from p2pkit.harness.exhaustive.bounds import Bounds
+from tests.harness.exhaustive import classics, planted
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"calls": 1},
+        {"calls": [(0, "read")], "restarts": 0},
+        {"timers": 3},
+        {"late": 1},
+        {"late": None},
+        {"duplicates": True},
+        {"duplicates": False, "crashes": 1},
+        {"until_s": 2, "restarts": 1},
+    ],
+)
+def test_every_rung_keeps_the_stated_bounds(given):
+    goal = Bounds(restarts=1).updated(given)
+
+    for rung in (*ladder.rungs(goal, given), ladder.widest(goal, given)):
+        assert {name: getattr(rung, name) for name in given} == given
+        assert Bounds().updated(rung.in_effect()) == rung
+        assert ladder.is_open(given) or ladder.covers(goal, rung)
+
+
+def test_adds_no_kind_of_fault():
+    rungs = *ladder.rungs(Bounds(), {}), ladder.widest(Bounds(), {})
+
+    assert not any(one.restarts or one.crashes for one in rungs)
+
+
+class FailsAtThirdWrite(planted.Replica):
+    def write(self, value):
+        self.value += 1
+        assert self.value < 3
+
+
+def test_goes_beyond_the_default_calls_unless_they_are_stated():
+    trial = Trial(FailsAtThirdWrite, {"write": lambda rng: 1}, [])
+
+    assert len(trial.explore(within_s=1000).counterexample.steps) == 3
+    assert trial.explore(calls=2, within_s=1000)
+
+
+class Counting(planted.Replica):
+    """Has infinitely many states if messages are duplicated."""
+
+    def receive(self, sender, message):
+        self.value += 1
+
+
+@pytest.mark.slow
+def test_names_the_bounds_that_it_completed_before_a_cut_off(monkeypatch):
+    def interrupts(cluster):
+        if cluster[0].read() > 50:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr("p2pkit.harness.exhaustive.search.HEAD_START", 1)
+    monkeypatch.setattr("p2pkit.harness.exhaustive.search.TURN", 500)
+    trial = Trial(Counting, {"write": lambda rng: 1}, [], always=[interrupts], nodes=2)
+
+    result = trial.explore(calls=1, within_s=1000)
+
+    assert (result.outcome, result.is_cut_off) == ("inconclusive", True)
+    assert "Complete with: calls=1, timers=" in repr(result)
+    for bounds in result.completed:
+        assert trial.explore(within_s=1000, **bounds.in_effect())
+
+
+def assert_is_found(protocol, bug):
+    found = classics.trial(protocol, bug).explore(within_s=1000).counterexample
+
+    assert found.verdict.claim != "no node crashes"
+    assert found.replay().outcome == "fails"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", classics.WORKLOADS)
+def test_finds_a_planted_bug_without_bounds(protocol):
+    assert_is_found(protocol, protocol.BUGS[0])
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(1000)
+@pytest.mark.parametrize(("protocol", "bug"), classics.PLANTED)
+def test_finds_every_planted_bug_without_bounds(protocol, bug):
+    assert_is_found(protocol, bug)
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(200)
+@pytest.mark.parametrize("protocol", classics.WORKLOADS)
+def test_does_not_accuse_the_correct_protocols(protocol):
+    result = classics.trial(protocol).explore()
+
+    assert (result.counterexample, result.stuck_calls) == (None, ())
+    assert result.completed
