@@ -1,7 +1,10 @@
 // The id space as a ring or a row: where any id lies between the nodes. As `IdAxis` in
 // layout.py. Positions are in the layout's units, from -1 to 1.
 
+import { MAX_LARGE_NODES } from "./large.js";
+
 const TREE_HEIGHT = 0.6;
+const LOW_TREE_HEIGHT = 0.46; // over large nodes, whose size it would limit
 const MAX_DEPTH = 50; // bits of an id that a fraction holds
 
 const turnOf = ([x, y]) => (Math.atan2(x, -y) / (2 * Math.PI) + 1) % 1;
@@ -27,6 +30,7 @@ class Axis {
     this.gap = Math.min(...gaps) * (isRow ? 1 : 2 * Math.PI);
     this.forks = []; // {x, depth, parent, bit}, leaves too
     this.deepest = 1;
+    this.height = ids.length - 2 <= MAX_LARGE_NODES ? LOW_TREE_HEIGHT : TREE_HEIGHT;
     if (isRow) this.split(1, ids.length - 2, null, "");
   }
 
@@ -47,7 +51,7 @@ class Axis {
   }
 
   forkY({ level }) {
-    return -TREE_HEIGHT * Math.max(0, 1 - level / (this.deepest + 0.6));
+    return -this.height * Math.max(0, 1 - level / (this.deepest + 0.6));
   }
 
   // The smallest subtree with all nodes of a range; undefined if it has none.
@@ -78,6 +82,6 @@ class Axis {
 
   // What must be in sight besides the nodes: the tree above a row, and the arcs below it.
   corners() {
-    return this.isRow ? [[-0.96, -TREE_HEIGHT], [0.96, 0.24]] : [[-1, -1], [1, 1]];
+    return this.isRow ? [[-0.96, -this.height], [0.96, 0.24]] : [[-1, -1], [1, 1]];
   }
 }

@@ -12,7 +12,8 @@ const MIN_COMPLETE_NODES = 6;
 const COMPLETE_SHARE = 0.8; // of all possible edges, from which they are only a gray disc
 const MAX_LEGEND_ROWS = 12;
 const MAX_LETTERS = 9; // of a line inside a large node
-const LEGIBLE_PX = [12, 17]; // the radius from which a node holds its name, and a badge too
+const LEGIBLE_PX = [12, 17, 22]; // the radius from which a node holds one line, two and three
+const MAX_SMALL_BADGE = 3; // letters that a node holds in place of its name
 const PALE = { light: "#dfe3ea", dark: "#39424f" }; // a large gray node differs from the others in lightness too
 
 // The parts of a look that no single operation decides.
@@ -152,15 +153,21 @@ export class Drawing {
     return this.looks.get(name)?.badge || (sees?.[viewer] && seen !== sees[viewer] && seen) || "";
   }
 
+  // Beside the nodes of a ring or a row, a badge for every node would hide the picture.
+  get hasRoomForBadges() {
+    return !(this.isLarge && this.axis && this.living.every(([, look]) => look.badge));
+  }
+
   // The name of a large node, and its badge if that fits too.
   linesInside(layer, name) {
     if (!this.isLarge) return [];
     const { scene, stage, guide } = this.view, radius = layer.radius(name), node = scene.nodes.get(name);
     const isRound = stage.network.body.nodes[name]?.options.shape === "dot";
     if (!node || !isRound || (!guide && (radius < LEGIBLE_PX[0] || name.length > MAX_LETTERS))) return [];
-    const badge = this.badgeOf(name).split("\n").filter(Boolean);
+    const lines = this.badgeOf(name).split("\n").filter(Boolean);
+    const badge = radius < LEGIBLE_PX[2] && lines.length > 1 && this.axis ? lines.slice(-1) : lines;
     const fits = guide || (radius >= LEGIBLE_PX[1] && badge.every((line) => line.length <= MAX_LETTERS));
-    if (!fits) return [name];
+    if (!fits) return badge.length && badge[0].length <= MAX_SMALL_BADGE ? [] : [name];
     return node.state === "dead" && !this.viewer?.sees ? [name, ...badge.slice(0, -1), "crashed"] : [name, ...badge];
   }
 
