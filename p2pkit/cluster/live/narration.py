@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from p2pkit.cluster.run import ClusterRun
 
 FATES = {
-    "lost": "It is lost.",
+    "lost": "The message is lost.",
     "failed": "The request times out.",
     "duplicate": "{target} has seen it before.",
     "unneeded": "The lookup ends before the reply.",

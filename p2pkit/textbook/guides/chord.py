@@ -185,9 +185,9 @@ class _Ring:
         is_by_rule = self.best_hop(guide, but=self.asked) == peer
         expect(is_by_rule or not self.is_strict, f"{guide} did not choose its best hop")
         if is_by_rule and self.nodes[peer].is_alive:
-            when = "next" if self.asked else "first"
+            who = f"{asker} ask next" if guide != asker else "it ask"
             yield self.slide(
-                f"Your turn: {guide} knows these nodes; which does {asker} ask {when}?",
+                f"Your turn: {guide} knows these nodes; which does {who}?",
                 *self.pointers(guide),
                 question=Question(peer, RULE),
             )
@@ -289,7 +289,7 @@ def _explain_halving(ring: _Ring) -> Iterator[Slide]:
     falling = " → ".join(str(ring.left(one)) for one in (ring.asker, *ring.asked))
     for text in (
         f"Each request at least halved the distance: {falling}.",
-        "Fingers double in length, so one always covers half of the way.",
+        "Fingers double in length, so one covers about half of the way.",
         "Halving n nodes takes log₂ n steps: only 20 for a million.",
     ):
         yield ring.slide(text, *ring.requests())

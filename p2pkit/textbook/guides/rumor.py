@@ -168,7 +168,7 @@ class _RumorStory:
             expect(self.wasted, f"{helper} stopped before it told any node")
             yield from self.run_round()
         yield self.slide(
-            f"No node must notice: {helper} goes on and tells {self.calls[0].target}.",
+            f"No node needs to notice: {helper} tells {self.calls[0].target}.",
             self.calls,
         )
         self.untold = []

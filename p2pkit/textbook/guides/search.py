@@ -376,7 +376,8 @@ class _Walk(_Search):
         found = f"reaches {self.holder} in {len(path)} steps"
         text = f"They move independently, and the fastest {found}."
         if lost := [one for one in steps if one.target == victim]:
-            text = f"The search loses {len(lost)} at {victim}, but one {found}."
+            walkers = counted(len(lost), "walker")
+            text = f"With {walkers} lost at {victim}, another {found}."
         trails = _arrows(lost, WALKER, "lost")
         return self.slide(text, trails, messages=[_chain(path, WALKER)], sent=path)
 

@@ -39,17 +39,17 @@ export function paintGroups(tools, looks) {
 }
 
 export function paintIdSpace(tools, axis) {
-  const { viewer, living, isLarge } = tools.drawing, keys = new Map();
+  const { viewer, living, isLarge, view } = tools.drawing, keys = new Map();
   for (const [, look] of living) {
     for (const key of look.keys ?? []) {
       if (!keys.has(String(key))) keys.set(String(key), { key, holders: [] });
       keys.get(String(key)).holders.push(look.at);
     }
   }
-  const { keyAt, hasArrows } = tools.drawing.view.player;
+  const { keyAt, hasArrows } = view.player;
   if (!keys.size && keyAt !== undefined && !hasArrows) keys.set("", { key: [keyAt, "key", "green"], holders: [] });
   if (axis.isRow) paintTree(tools, axis);
-  else if (isLarge && (keys.size || viewer?.ranges)) paintThinRing(tools);
+  else if (isLarge && (keys.size || viewer?.ranges || view.guide?.hasKeys)) paintThinRing(tools);
   else if (keys.size || living.some(([, look]) => look.ranges)) paintRing(tools, axis);
   for (const range of viewer?.ranges ?? []) (axis.isRow ? paintSubtree : paintArc)(tools, axis, range);
   if (axis.isRow) paintBits(tools, axis);

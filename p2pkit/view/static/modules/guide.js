@@ -18,7 +18,7 @@ const HELD_TYPES = ["hello", "ended", "silence"];
 const STEPS = { ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1 };
 const SETTINGS = { color_by: "state", size_by: null, kinds: null, paused: false, at_s: null, selected: null };
 const WITHOUT_PYTHON = "For the full controls, run this guide with p2pkit demo --guided, or in a notebook.";
-const KILL_HINT = "Click a node to kill or restart it, or an arrow to open its packet.";
+const KILL_HINT = "Click a node to kill or restart it, an arrow to open it.";
 
 // The last picture again, if there were messages.
 function costSlides({ slides, cost: { messages, wire_bytes, header_bytes } }) {
@@ -31,6 +31,7 @@ export class Guide {
   constructor(view, hello) {
     Object.assign(this, hello.guide, { view, index: 0, held: { hello } });
     this.isReaders = false; // whether the reader has taken the controls
+    this.hasKeys = this.slides.some(({ frame }) => Object.values(frame.looks).some((look) => look.keys));
     this.remark = ""; // on the reader's answer, or an error
     this.text = make("p", { className: "p2p-sentence", role: "status" });
     this.count = make("span", { className: "p2p-note" });

@@ -7,7 +7,7 @@ export const MAX_LARGE_NODES = 16;
 export const BELOW_ROW = 0.36; // room for the arcs, in units of the layout
 
 const RADIUS_SHARE = 0.045; // of the drawing's width
-const GAP_SHARES = { row: 0.44, free: 0.35 }; // of the distance between the two closest nodes
+const GAP_SHARES = { row: 0.44, free: 0.32 }; // of the distance between the two closest nodes
 const MIN_RADIUS = 16; // in units of vis-network
 const MIN_WIDTH = 600; // in those units, so that one or two nodes have a size too
 const BENDS = [0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0].flatMap((one) => [one, -one]); // in lengths of an arrow
