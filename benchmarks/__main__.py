@@ -37,6 +37,7 @@ NAMES = (
     "restarts",
     "hashing",
     "model_check",
+    "planted_bugs",
     "gossip",
     "gossip_scale",
     "broadcast",

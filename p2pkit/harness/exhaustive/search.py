@@ -183,7 +183,7 @@ class _Search:
         while not goal.is_done:
             yield from self._side_turns()
             # Most bugs show early on a rung or a walk, so the goal's share grows.
-            yield goal, TURN + goal.work // 30
+            yield goal, TURN + goal.work // 15
         if is_open:
             encore = min(max(ENCORE_FACTOR * goal.work, MIN_ENCORE), MAX_ENCORE)
             encore = MAX_ENCORE if self._doubtful else encore
@@ -247,6 +247,9 @@ class _Search:
             reasons.insert(1, f"Random walks: {walks:,}.")
         if self._doubtful:
             reasons = [self._doubtful]
+        reached = self._goal.system.reached
+        if self._cut_off:  # the other explorers have gone deeper
+            reached = _reached(self._tables + self._walk_tables)
         return Exploration(
             bounds=explorer.setup.bounds,
             states=len(graph.parents),
@@ -255,7 +258,7 @@ class _Search:
             is_cut_off=bool(self._cut_off) or isinstance(explorer, Walker),
             reason="" if run else " ".join(filter(None, reasons)),
             not_modeled=tuple(_not_modeled(explorer)),
-            never_reached=tuple(_never_reached(self._goal)),
+            never_reached=tuple(_never_reached(self._setup, reached)),
             is_interrupted=self._is_interrupted,
             completed=() if any(doubts) else ladder.highest(self._completed),
             stuck_calls=tuple(self._stuck.found.values()),
@@ -343,11 +346,10 @@ def _not_modeled(explorer: Explorer) -> Iterator[str]:
     yield "liveness of calls"
 
 
-def _never_reached(explorer: Explorer) -> Iterator[str]:
-    reached = explorer.system.reached
-    counts = coverage.count(explorer.setup.trial.protocol, (), [reached])
+def _never_reached(setup: Setup, reached: frozenset[tuple[str, str]]) -> Iterator[str]:
+    counts = coverage.count(setup.trial.protocol, (), [reached])
     for names in counts.values():
         yield from (name for name, runs in names.items() if not runs)
-    for verb in explorer.setup.workload.verbs:
+    for verb in setup.workload.verbs:
         if ("ok", verb) not in reached:
             yield f"a successful {verb}()"

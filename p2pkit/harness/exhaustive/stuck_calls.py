@@ -34,8 +34,11 @@ class StuckCalls:
     """Collects, for each method, one run after which a call of it never ends."""
 
     def __init__(self, setup: Setup) -> None:
-        further = setup.bounds._replace(calls=MAX_RESCUE_CALLS)
-        self._further_calls = setup.within(further).workload
+        self._further_calls = setup.workload
+        # A client cannot go on from calls that the user has listed in its place.
+        if not setup.trial.client or isinstance(setup.bounds.calls, int):
+            further = setup.bounds._replace(calls=MAX_RESCUE_CALLS)
+            self._further_calls = setup.within(further).workload
         self._examined: set[Hashable] = set()
         self._work = 0
         self.found: dict[str, str] = {}

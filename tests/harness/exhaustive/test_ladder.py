@@ -74,24 +74,20 @@ def test_names_the_bounds_that_it_completed_before_a_cut_off(monkeypatch):
         assert trial.explore(within_s=1000, **bounds.in_effect())
 
 
-def assert_is_found(protocol, bug):
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("protocol", "bug"),
+    [
+        (classics.Paxos, "ignores accepted values"),
+        (classics.Abd, "forgets its stamp"),
+        (classics.TwoPhaseCommit, "aborts in a restart"),
+    ],
+)
+def test_finds_a_planted_bug_without_bounds(protocol, bug):
     found = classics.trial(protocol, bug).explore(within_s=1000).counterexample
 
     assert found.verdict.claim != "no node crashes"
     assert found.replay().outcome == "fails"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("protocol", classics.WORKLOADS)
-def test_finds_a_planted_bug_without_bounds(protocol):
-    assert_is_found(protocol, protocol.BUGS[0])
-
-
-@pytest.mark.thorough
-@pytest.mark.timeout(1000)
-@pytest.mark.parametrize(("protocol", "bug"), classics.PLANTED)
-def test_finds_every_planted_bug_without_bounds(protocol, bug):
-    assert_is_found(protocol, bug)
 
 
 @pytest.mark.thorough

@@ -62,6 +62,15 @@ def test_does_not_name_a_call_that_ends_by_itself(protocol):
     assert (result.outcome, result.stuck_calls) == ("complete", ())
 
 
+def test_examines_listed_calls_of_a_trial_that_has_clients():
+    def client(rng):
+        yield "read"
+
+    trial = Trial(LeaksAfterTimeout, client, [lambda x: len(x.history) < 9], nodes=2)
+
+    assert trial.explore(calls=[(0, "update")] * 2, timers=1).stuck_calls
+
+
 def test_does_not_name_a_call_that_a_later_call_ends():
     result = planted.lock.explore(calls=4, duplicates=False, within_s=1000)
 
