@@ -169,7 +169,7 @@ def _look(node: Kademlia) -> Look:
     return Look(HOLDER if has_copy else HONEST, data=data)
 
 
-def _accepted(overview: Overview, closest_first: list[str]) -> list[str]:
+def _accepted(overview: Overview) -> list[str]:
     """Return where a lookup of the key ends, given the honest nodes' defenses.
 
     A lookup takes the k closest nodes that some honest routing table has admitted,
@@ -183,7 +183,7 @@ def _accepted(overview: Overview, closest_first: list[str]) -> list[str]:
     nets = {int(id_, 16): net for one in honest for id_, net in one["nets"].items()}
     taken = Counter[str]()
     accepted = []
-    for name in closest_first:
+    for name in sorted(overview.ids, key=lambda name: overview.ids[name] ^ KEY):
         if net := nets.get(overview.ids[name]):
             taken[net] += 1
             accepted += [name] * (taken[net] <= max_per_net)
@@ -194,7 +194,7 @@ def _combine(overview: Overview) -> dict[str, Look]:
     """Place the accepted nodes at the key, and the others around them by distance."""
     routes = draw_lookup(overview, lambda one, key: (one ^ key) / 2**160, keys=1)
     names = sorted(overview.ids, key=lambda name: overview.ids[name] ^ KEY)
-    accepted = _accepted(overview, names)
+    accepted = _accepted(overview)
     others = [name for name in names if name not in accepted]
     known = {**overview.looks, **overview.dead}
     k = len(accepted)

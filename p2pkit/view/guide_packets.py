@@ -10,6 +10,7 @@ from p2pkit.observe.capture.encapsulation import PAYLOAD
 from p2pkit.view.panels import packet_content
 
 VALUE = "value"
+REST = f"{PAYLOAD} without the value"
 
 
 def sent_content(run: ClusterRun, sent: Sent) -> dict[str, Any]:
@@ -52,8 +53,10 @@ def _summed(opened: Opened) -> dict[str, Any]:
     for one in opened.sent:
         layers.update(one.layers)
     payload_bytes = layers.pop(PAYLOAD, 0)
-    layers[PAYLOAD] = payload_bytes - len(opened.value)
     if opened.value:
+        layers[REST] = payload_bytes - len(opened.value)
         layers[VALUE] = len(opened.value)
+    else:
+        layers[PAYLOAD] = payload_bytes
     packet = {"packets": len(opened.sent), "layers": list(layers.items())}
     return {"size_bytes": payload_bytes, "packet": packet}

@@ -2,10 +2,12 @@
 
 import re
 from functools import cache
+from random import Random
 from statistics import median
 
 import pytest
 
+from p2pkit.cluster.director import director
 from p2pkit.core import P2PError
 from p2pkit.protocols.kademlia.amplification import ResponseLimiter
 from p2pkit.view.guides import GuidedRun
@@ -63,7 +65,8 @@ def test_the_packet_guide_marks_as_many_bytes_as_its_sentences_say(seeds):
         assert numbers_in(rest["text"]) == [content["size_bytes"] - sum(sizes.values())]
         assert numbers_in(later[-3]["text"]) == [wire_bytes, len(singles)]
         assert sum(total.values()) == wire_bytes
-        assert numbers_in(later[-2]["text"]) == [42 * len(singles), total["payload"]]
+        fields_bytes = total["payload without the value"]
+        assert numbers_in(later[-2]["text"]) == [42 * len(singles), fields_bytes]
 
 
 @pytest.mark.parametrize("seeds", SEEDS)
@@ -99,3 +102,42 @@ def test_the_reflection_guide_stops_if_its_defense_does_not_work(monkeypatch):
 
     with pytest.raises(P2PError, match="not sent one ping"):
         GuidedRun("reflection")
+
+
+def action_after(name, *changes):
+    """Return the sentences of a guide's action, after kills and restarts."""
+    with GuidedRun(name).cluster as cluster:
+        for verb, node in changes:
+            getattr(cluster, verb)(node)
+        return " ".join(one.text for one in director(cluster).run_guide("action"))
+
+
+def test_a_node_without_the_defense_reflects_again():
+    told = action_after("reflection", ("kill", "n01"), ("restart", "n01"))
+
+    assert numbers_in(told)[-1] > 3
+
+
+def test_an_action_says_so_if_the_reader_has_killed_all_holders():
+    assert "No node that it asked" in action_after(
+        "packet", ("kill", "n05"), ("kill", "n07")
+    )
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["packet", "eclipse", "reflection"])
+def test_an_action_runs_or_asks_for_a_restart_whichever_nodes_are_dead(name):
+    for seed in range(25):
+        rng = Random(seed)
+        with GuidedRun(name, seed).cluster as cluster:
+            refusals = []
+            for _ in range(10):
+                node = rng.choice(list(cluster))
+                (cluster.restart if node.state == "dead" else cluster.kill)(node.name)
+                assert len(director(cluster).run_guide("picture")) == 1
+                try:
+                    assert len(director(cluster).run_guide("action")) > 2
+                except P2PError as error:
+                    refusals.append(str(error))
+
+        assert [one for one in refusals if "restart" not in one] == [], seed

@@ -9,7 +9,9 @@ from p2pkit.attacks.scene import KEY, PAGE
 from p2pkit.core.description import (
     Actor,
     Description,
+    Drawing,
     Look,
+    Overview,
     Script,
     Stage,
     Trail,
@@ -42,6 +44,10 @@ def _holds(node: Kademlia) -> bool:
     return node.storage.item(KEY, node.ctx.now()) is not None
 
 
+def _distance_text(node_id: int) -> str:
+    return f"d = {(node_id ^ KEY) >> ID_BITS - SHOWN_BITS}"
+
+
 def _names(names: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]])) or "no node"
 
@@ -58,7 +64,7 @@ class _EclipseStory:
         self.reader = (live or self.honest)[-1]
         self.publisher = self.honest[-2]
         self.holders: list[str] = []
-        self.accepted: list[str] = []
+        self.accepted: list[str] = stage.memory.get("accepted", [])
 
     @property
     def sybils(self) -> list[Actor]:
@@ -67,13 +73,13 @@ class _EclipseStory:
 
     def look(self, node: Actor, color: str, position: tuple[float, float]) -> Look:
         name = node.name
-        badge = f"d = {(node.id ^ KEY) >> ID_BITS - SHOWN_BITS}"
+        badge = _distance_text(node.id)
         if color == SYBIL and self.accepted and name not in self.accepted:
             badge += "\nignored"
         if name == self.publisher.name:
             badge += "\npublisher"
         rings = [HOLDS] * (name in self.holders and node.is_alive)
-        rings += [ACCEPTED] * (name in self.accepted)
+        rings += [ACCEPTED] * (name in self.accepted and node.is_alive)
         return Look(color, badge, position=position, rings=rings)
 
     def slide(self, text: str, messages: Sequence[Sent] = (), label: str = "") -> Slide:
@@ -97,6 +103,7 @@ class _EclipseStory:
         """Let the reader look up the key, and note the nodes that it ends with."""
         contacts = yield self.reader.lookup(KEY)
         self.accepted = [self.stage.name_of(one.id) for one in contacts]
+        self.stage.memory["accepted"] = self.accepted
 
     def exchange(self, node: Actor, kind: type[m.Query], start: int) -> Lookup:
         """Return a node's requests of a kind since `start`, and the replies."""
@@ -258,9 +265,34 @@ GUIDE = Guide(
 )
 
 
+def _combine(overview: Overview) -> dict[str, Look]:
+    """Draw the running cluster as the slides do."""
+    accepted = scene._accepted(overview)
+    looks = {}
+    for name, look in overview.looks.items():
+        rings = [HOLDS] * (look.color == scene.HOLDER) + [ACCEPTED] * (name in accepted)
+        color = "gray" if look.color else SYBIL
+        looks[name] = Look(color, _distance_text(overview.ids[name]), rings=rings)
+    return looks
+
+
 class EclipseGuide(scene.EclipseScene):
     """An honest node of the guide."""
 
     description: ClassVar[Description] = replace(
-        scene.EclipseScene.description, guide=GUIDE
+        scene.EclipseScene.description,
+        summary="Sybils next to a key hide its value, unless a defense keeps them out.",
+        hints=(
+            "Select an honest node, and read the value.",
+            "Set no defense, wait 10 s, and read again.",
+            "Set one per subnet, stop the attack, and start one from 3 subnets.",
+        ),
+        drawing=Drawing(
+            scene._look,
+            colors={SYBIL: "red", ACCEPTED: "blue", HOLDS: "green"},
+            edges={"bucket": "selected"},
+            combine=_combine,
+            is_state=True,
+        ),
+        guide=GUIDE,
     )

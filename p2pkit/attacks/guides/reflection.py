@@ -10,6 +10,7 @@ from p2pkit.core.description import (
     Actor,
     Attack,
     Description,
+    Drawing,
     Look,
     Script,
     Stage,
@@ -222,7 +223,7 @@ def forge_requests(stage: Stage, sent: list[Sent]) -> Script:
     """Send each live DHT node one request in the victim's name."""
     story = _ReflectionStory(stage, sent)
     yield from story.find_defended()
-    yield story.slide("A DHT node that is restarted loses the defense.")
+    yield story.slide("Kill a DHT node and restart it, and it has lost the defense.")
     servers = [one for one in story.servers if one.is_alive]
     for one in (story.attacker, story.victim):
         expect(one.is_alive, f"{one} is dead: restart it")
@@ -246,7 +247,7 @@ GUIDE = Guide(
         REFLECTED: "purple",
     },
     nodes=SERVERS + 1,
-    options={"look_around_s": 900},
+    options={"config": m.KademliaConfig(look_around_s=900)},
     action=forge_requests,
 )
 
@@ -255,5 +256,13 @@ class ReflectionGuide(Kademlia):
     """A node of the guide."""
 
     description: ClassVar[Description] = replace(
-        DESCRIPTIONS[Kademlia], title="Reflection attack", guide=GUIDE
+        DESCRIPTIONS[Kademlia],
+        title="Reflection attack",
+        summary="The DHT nodes of the attack, its victim, and the attacker.",
+        drawing=Drawing(
+            lambda node: Look(VICTIM if node.has_left else SERVER),
+            colors={SERVER: "blue", VICTIM: "orange"},
+            edges={"bucket": "selected"},
+        ),
+        guide=GUIDE,
     )

@@ -4,10 +4,11 @@ Its nodes are the kit's Kademlia, because that has a real wire format.
 """
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import ClassVar
 
-from p2pkit.core import Id
+from p2pkit.core import Id, PeerUnreachable
 from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
@@ -36,6 +37,12 @@ HOLDS = "holds the value"
 REQUEST = "request"
 REPLY = "reply"
 
+PLACES = (
+    (-1.0, 0.0), (0.1, -0.19), (0.5, 0.19), (0.55, -0.19),
+    (1.0, 0.12), (1.0, -0.14), (-0.78, 0.2), (-0.78, -0.2),
+)  # fmt: skip
+"""Of the first asker, the nodes that it asks, and the others, clear of its arrows."""
+
 HEADERS = {
     "UDP": ("the ports of both programs", ("source port", "destination port")),
     "IPv4": ("the addresses of both hosts", ("source", "destination")),
@@ -61,6 +68,7 @@ class _PacketStory:
         self.value: bytes = stage.memory.get("value", b"")
         self.asker = ""
         self.holders: list[Actor] = []
+        self.told: set[bytes] = set()  # requests, to recognize a retransmission
 
     @property
     def key(self) -> Id:
@@ -69,11 +77,10 @@ class _PacketStory:
     def slide(self, text: str, opened: Opened | None = None) -> Slide:
         holders = [one.name for one in self.holders]
         looks = {}
-        for one in self.stage.seats:
-            color = ASKER if one.name == self.asker else "gray"
-            position = 0.26 * one.index - 0.91, 0.1 if one.index % 2 else -0.1
-            rings = [HOLDS] * (one.name in holders)
-            looks[one.name] = Look(color, position=position, rings=rings)
+        for name, position in zip(self.stage.memory["order"], PLACES, strict=True):
+            color = ASKER if name == self.asker else "gray"
+            rings = [HOLDS] * (name in holders)
+            looks[name] = Look(color, position=position, rings=rings)
         sent = opened.sent if opened else ()
         arrows = [_arrow(one) for one in sent]
         return Slide(text, looks, messages=arrows, sent=sent, opened=opened)
@@ -101,7 +108,8 @@ class _PacketStory:
         """Fetch the value, and return the requests and replies in the order sent."""
         self.asker = asker.name
         start = len(self.sent)
-        yield asker.get(self.key)
+        with suppress(PeerUnreachable):  # the slides tell that no reply has come
+            yield asker.get(self.key)
         asked = set()
         messages = []
         for one in self.sent[start:]:
@@ -152,7 +160,10 @@ class _PacketStory:
         opened = Opened([sent], "payload")
         size = f"{sent.wire_bytes} bytes"
         if isinstance(sent.message, m.Get):
-            return self.slide(f"{sent.source} asks {sent.target}, in {size}.", opened)
+            again = " again" * (sent.data in self.told)
+            self.told.add(sent.data)
+            text = f"{sent.source} asks {sent.target}{again}, in a packet of {size}."
+            return self.slide(text, opened)
         if sent.message.item is None:
             contacts = counted(len(sent.message.nodes or ()), "contact")
             text = f"{sent.source} lacks the value, and returns {contacts} in {size}."
@@ -165,7 +176,7 @@ class _PacketStory:
         wire_bytes = sum(one.wire_bytes for one in messages)
         header_bytes = sum(one.header_bytes for one in messages)
         is_found = any(getattr(one.message, "item", None) for one in messages)
-        total = Opened(messages, value=self.value * is_found)
+        total = Opened(messages, "value", value=self.value * is_found)
         packets = counted(len(messages), "packet")
         yield self.slide(
             f"The whole lookup put {wire_bytes:,} bytes on the wire, in {packets}.",
@@ -198,6 +209,8 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
     asker = yield from story.store_value()
     messages = yield from story.look_up(asker)
     expect(messages[-1].message.item, "the lookup did not find the value")
+    ends = [name for one in messages for name in (one.source, one.target)]
+    stage.memory["order"] = list(dict.fromkeys([*ends, *(x.name for x in stage.seats)]))
     holders = listed(story.holders)
     yield story.slide(
         f"{asker} wants the value “{story.value.decode()}”, which {holders} hold."
@@ -224,7 +237,7 @@ def look_up(stage: Stage, sent: list[Sent]) -> Script:
 GUIDE = Guide(
     _script,
     {ASKER: "orange", HOLDS: "green", REQUEST: "red", REPLY: "purple"},
-    nodes=8,
+    nodes=len(PLACES),
     options={"config": FIXED_TIMERS, "k": 2, "alpha": 1},
     action=look_up,
 )

@@ -176,7 +176,7 @@ function paintKey(tools, axis, { key: [at, label, name], holders }, lane, isLabe
 }
 
 // The curve of an arrow from the rim of one node to that of another; null if either has no place.
-export function trailCurve({ layer, px, drawing }, from, to) {
+export function trailCurve({ layer, px, drawing }, from, to, gap = 0) {
   const ends = from !== to && layer.ends(from, to);
   if (!ends) return null;
   // To one side, so that the way back does not cover the way there.
@@ -186,7 +186,7 @@ export function trailCurve({ layer, px, drawing }, from, to) {
     ends,
     isClear ? clearBend({ layer, drawing }, from, to) : drawing.bend(layer, ends) ?? aside,
     drawing.reach(layer, from),
-    drawing.reach(layer, to) + 0.5 * px,
+    drawing.reach(layer, to) + 0.5 * px + gap,
   );
 }
 
@@ -196,17 +196,19 @@ export function paintTrails(tools, marked = []) {
   for (const trail of drawing.trails) {
     const [names, label, name, isDashed, width = 1] = trail, isMarked = texts.includes(String(trail));
     const color = drawing.color(name) ?? inks.ink;
+    const tip = px * Math.max(1, 0.42 * width), gap = 0.75 * (tip - px); // a wide line ends at the base of its tip
     let last;
     Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 0.24 * px * width });
     context.setLineDash(isDashed ? [6, 5] : []);
     for (let i = 1; i < names.length; i++) {
-      const arrow = trailCurve(tools, names[i - 1], names[i]);
+      const arrow = trailCurve(tools, names[i - 1], names[i], gap);
       if (!arrow) continue;
       last = arrow;
       if (isMarked) paintBand(context, last.path, 0.75 * px);
       context.globalAlpha = marked.length && !isMarked ? FADED : 1;
       context.stroke(last.path);
-      arrowTip(context, last.end, last.angle, px * Math.max(1, 0.42 * width));
+      const { end: [x, y], angle } = last, ahead = 0.7 * gap;
+      arrowTip(context, [x + ahead * Math.cos(angle), y + ahead * Math.sin(angle)], angle, tip);
     }
     if (label && last) labels.push([label, LABEL_SHARES.map(last.at), color]);
   }

@@ -41,7 +41,6 @@ const HEADERS = {
 const PAYLOAD = "payload";
 const EMPTY = ["()", "(empty)"];
 const UNKNOWN = "··";
-const MIN_NAMED_SHARE = 0.05; // of the bar, for a layer to have its name inside
 
 const counted = (count) => count.toLocaleString("en");
 const range = (first, size) => Array.from({ length: size }, (_, i) => first + i);
@@ -111,7 +110,10 @@ class PacketBar {
     this.cells = [];
     this.marks = make("div", { className: "p2p-packet-marks" });
     const dump = make("div", { className: "p2p-packet-bytes" }, ...layers.flatMap((one) => this.dump(one, bytes)));
-    const rows = layers.filter((one) => listed?.includes(one.name) ?? true).map((one) => this.row(one));
+    const located = (layer) => ({ ...layer, fields: layer.fields.filter((one) => one.offsets.length) });
+    const rows = (listed ? layers.filter((one) => listed.includes(one.name)).map(located) : layers).map((one) =>
+      this.row(one)
+    );
     const notes = listed ? "" : notesOn(content).join(" ");
     this.element = make(
       "div",
@@ -128,18 +130,18 @@ class PacketBar {
   total() {
     const sizes = this.layers.filter((one) => !this.hidden.includes(one.name)).map((one) => [one.name, one.size]);
     if (sizes.length === 1 || this.hidden.length) return `${counted(sum(sizes))} bytes`;
-    const headers = sizes.slice(0, sizes.findIndex(([name]) => name === PAYLOAD));
+    const headers = sizes.slice(0, sizes.findIndex(([name]) => name.startsWith(PAYLOAD)));
     return (this.packets > 1 ? `${counted(this.packets)} packets: ` : "") + wireText(sum(sizes), sum(headers));
   }
 
   bar() {
     this.wire_bytes = sum(this.layers.map((one) => [one.name, one.size]));
     const parts = this.layers.map(({ name, size, offsets }) => {
-      const title = `${name}: ${counted(size)} bytes`, isNamed = size >= MIN_NAMED_SHARE * this.wire_bytes;
+      const title = `${name}: ${counted(size)} bytes`;
       const part = make(
         "span",
         { title, "data-layer": name, onpointerenter: () => this.mark([{ offsets }]) },
-        make("span", { textContent: isNamed ? name : "" }),
+        make("span", { textContent: name }),
         make("b", { textContent: counted(size) }),
       );
       part.style.flexGrow = size;
