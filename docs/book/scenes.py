@@ -27,7 +27,16 @@ ACTIONS = {
 }
 """For a scene that waits for its user: the actions to record, `SCENE_S` apart."""
 
-GUIDES = ("kademlia", "chord", "rumor", "flooding", "random-walk")
+GUIDES = (
+    "kademlia",
+    "chord",
+    "rumor",
+    "flooding",
+    "random-walk",
+    "packet",
+    "eclipse",
+    "reflection",
+)
 
 
 def scenes_by_topic() -> dict[str, Description]:
