@@ -1,0 +1,274 @@
+"""What a lecture says to click or press is there, and does what the lecture says."""
+
+import re
+
+import pytest
+
+from p2pkit.systems.bittorrent.protocol.exchange import Completed
+from p2pkit.systems.updates.protocol import Fetched
+from tests.notebooks.lectures import LECTURES, cells
+from tests.notebooks.reader import Reader, open_view
+
+INSTRUCTION = re.compile(r"\b(?:press|click) (\*[^*]+\*|\w+ \w+)", re.I)
+
+NOT_IN_A_VIEW = {"whatever you", "*Start over*"}
+"""No control; and a widget's button, which ``test_widgets_in_browser.py`` presses."""
+
+IN_CI = {"02", "03"}
+
+STEPS = {}
+"""By the start of a lecture's name: what its text names, and the steps that do it."""
+
+
+def follows(lectures, *named):
+    def register(function):
+        STEPS.update(dict.fromkeys(lectures.split(), (set(named), function)))
+        return function
+
+    return register
+
+
+def prefix(lecture):
+    return lecture.stem.partition("_")[0]
+
+
+def is_one_ring(cluster):
+    ring = sorted((x for x in cluster if x.state == "alive"), key=lambda one: one.id)
+    successors = [
+        next(edge.to.id for edge in one.neighbors() if edge.kind == "successor")
+        for one in ring
+    ]
+    return successors == [one.id for one in (*ring[1:], ring[0])]
+
+
+def outcomes(reader):
+    return reader.tab.inner_text(".p2p-history")
+
+
+@follows("05 07 09 12 13 19 case1 case7", "*Next*")
+def _(reader):
+    reader.finish_guide()
+
+
+@follows("00", "*Next*", "*Take the controls*")
+def _(reader):
+    reader.finish_guide()
+    reader.press("Take the controls")
+    reader.sees(".p2p-sentence", "Your turn")
+
+
+@follows("01", "*Replay*")
+def _(reader):
+    reader.visitor.until("(view) => view.player.count && !view.player.isBusy")
+    reader.press("Replay")
+    reader.visitor.until("(view) => view.player.isBusy")
+
+
+@follows("02", "*Step*", "a node")
+def _(reader):
+    reader.press("Step")
+    reader.sees(".p2p-status", "received")
+    reader.click_node("n03")
+    reader.sees(".p2p-body", "k-buckets")
+
+
+@follows("03", "*Next*")
+def _(reader):
+    reader.finish_guide()
+    while not (field := reader.tab.locator("text=source port")).count():
+        reader.press("Back")
+    field.hover()
+    marked = reader.tab.locator(".p2p-packet-bytes .p2p-marked").all_inner_texts()
+    assert int("".join(marked), 16) == reader.cluster[0].address[1]
+
+
+@follows("04", "*Heal*")
+def _(reader):
+    reader.press("Heal")
+    reader.play("16")
+    reader.until(lambda: is_one_ring(reader.cluster))
+
+
+@follows("10", "*Play*")
+def _(reader):
+    reader.play()
+    for state in ("suspect", "dead"):
+        believed = "(view, state) => view.drawing.viewer.sees.n05.startsWith(state)"
+        reader.visitor.until(believed, state)
+
+
+@follows("11", "*Broadcast*")
+def _(reader):
+    reader.press("Broadcast")
+    reader.play()
+    reader.sees(".p2p-cost", "Cost: ")
+    assert reader.visitor.evaluate("(view) => view.player.involved.size") == 16
+
+
+@follows("14", "*Play*")
+def _(reader):
+    def ultrapeers_of(leaf):
+        return {
+            x
+            for x in reader.cluster.graph()[leaf]
+            if reader.cluster[x].state == "alive"
+        }
+
+    before = ultrapeers_of("n22")
+    reader.click_node(min(before))
+    reader.press("Kill")
+    reader.play("16")
+    reader.until(lambda: ultrapeers_of("n22") - before)
+
+
+@follows("15", "*Play*")
+def _(reader):
+    reader.play("16")
+    reader.until(
+        lambda: len({x.node for x in reader.cluster.trace.of(Completed)} - {"n00"}) == 8
+    )
+
+
+@follows("16", "*Play*")
+def _(reader):
+    looks = reader.visitor.evaluate("(view) => [...view.scene.looks]")
+    holders = [name for name, look in looks if look.get("badge")]
+    assert len(holders) == 8
+    for name in holders[:4]:
+        reader.click_node(name)
+        reader.press("Kill")
+        reader.sees(".p2p-panel h2", "dead")
+    reader.act(holders[4], "Get")
+    reader.play("16")
+    reader.until(lambda: "rebuilt 'hello'" in outcomes(reader))
+
+
+@follows("17", "*Play*")
+def _(reader):
+    ring = [one.name for one in sorted(reader.cluster, key=lambda one: one.id)]
+    reader.play()
+    reader.press("Partition…")
+    reader.drag_over(ring[:4])
+    reader.press("Split")
+    for node, value in ((ring[0], "tea"), (ring[4], "rice")):
+        reader.act(node, "Put", value=value)
+        reader.until(lambda value=value: outcomes(reader).count(value) >= 2)
+    reader.press("Heal")
+    healed_s = reader.cluster.now()
+    reader.until(lambda: reader.cluster.now() > healed_s + 10)
+    reader.act(ring[2], "Get")
+    reader.until(lambda: re.search("tea.*rice|rice.*tea", outcomes(reader)))
+
+
+@follows("20", "*Step*", "a node")
+def _(reader):
+    reader.press("Step")
+    reader.sees(".p2p-status", "received Store")
+    reader.click_node("n01")
+    reader.sees(".p2p-body", "99")
+
+
+@follows("21", "*Kill*")
+def _(reader):
+    reader.click_node("n03")
+    reader.press("Kill")
+    reader.sees(".p2p-panel h2", "dead")
+    assert not is_one_ring(reader.cluster)
+    reader.play("16")
+    reader.until(lambda: is_one_ring(reader.cluster))
+
+
+@follows("case3", "*Play*")
+def _(reader):
+    reader.play()
+    reader.sees(".p2p-legend", "feeds")
+    reader.click_node("n00")
+    reader.press("Freeze")
+    reader.sees(".p2p-legend", "stalled")
+
+
+@follows("case4", "*Play*")
+def _(reader):
+    reader.press("Step")
+    reader.sees(".p2p-status", " s: ")
+    reader.play()
+    reader.until(lambda: len(reader.cluster.trace.of(Fetched)) == 7)
+
+
+@follows("case5", "*Play*")
+def _(reader):
+    reader.act("n02", "Add")
+    reader.play()
+    reader.sees(".p2p-history", "n02 added")
+    reader.act("n03", "Get")
+    reader.sees(".p2p-history", "n03 fetched")
+
+
+@follows("case6", "*Play*")
+def _(reader):
+    reader.act("n01", "Become")
+    reader.act("n00", "Submit")
+    reader.sees(".p2p-body summary", "Hosts")
+    reader.play()
+    reader.until(lambda: reader.tab.locator(".p2p-history li").count() == 4)
+    assert not reader.tab.locator(".p2p-history .p2p-error").count()
+
+
+@follows("case8", "*Send*")
+def _(reader):
+    reader.act("n02", "Send")
+    reader.play()
+    reader.sees(".p2p-cost", "Cost: ")
+    assert not reader.tab.locator(".p2p-history .p2p-error").count()
+
+
+@follows("case9", "*Heal*", "*Partition…*", "*Split*", "*Mine*")
+def _(reader):
+    def tips():
+        return {one.inspect()["tip"] for one in reader.cluster}
+
+    reader.press("Heal")
+    reader.play("16")
+    reader.until(lambda: len(tips()) == 1)
+    [common] = tips()
+    reader.press("Pause")
+    reader.press("Partition…")
+    reader.drag_over(["n00", "n01", "n02"])
+    reader.press("Split")
+    for node in ("n01", "n06"):
+        reader.act(node, "Mine")
+    reader.press("Heal")
+    reader.play("16")
+    reader.until(lambda: common not in tips())
+    assert len(tips()) == 2
+
+
+@pytest.mark.parametrize("lecture", LECTURES, ids=prefix)
+def test_each_instruction_to_click_or_press_has_steps_here(lecture):
+    prose = "\n".join(one.source for one in cells(lecture, "markdown"))
+    named, _ = STEPS.get(prefix(lecture), (set(), None))
+
+    assert set(INSTRUCTION.findall(prose)) - NOT_IN_A_VIEW == named
+
+
+@pytest.mark.browser
+@pytest.mark.parametrize(
+    "lecture",
+    [
+        pytest.param(
+            x, marks=pytest.mark.slow if prefix(x) in IN_CI else pytest.mark.thorough
+        )
+        for x in LECTURES
+        if prefix(x) in STEPS
+    ],
+    ids=prefix,
+)
+def test_a_reader_can_follow_the_instructions(lecture, visitor):
+    named, follow = STEPS[prefix(lecture)]
+    visitor.tab.set_viewport_size({"width": 1280, "height": 720})
+    with open_view(lecture) as view:
+        reader = Reader(visitor, view)
+        follow(reader)
+
+    assert {one.strip("*") for one in named if "*" in one} <= reader.pressed
+    assert visitor.errors == []
