@@ -254,7 +254,8 @@ export class Drawing {
   largeCorners() {
     const rim = 1.2 * this.largeRadius, around = (this.axis?.corners() ?? []).map(([x, y]) => [x * SCALE, y * SCALE]);
     if (this.axis?.isRow) return [[-SCALE, around[0][1]], [SCALE, BELOW_ROW * SCALE]];
-    return [...this.points, ...around].flatMap(([x, y]) => [[x - rim, y - rim], [x + rim, y + rim]]);
+    const below = this.living.some(([, look]) => look.cells) ? 1.8 * rim : rim;
+    return [...this.points, ...around].flatMap(([x, y]) => [[x - rim, y - rim], [x + rim, y + below]]);
   }
 
   // In pixels, with its margin.
