@@ -5,7 +5,7 @@ from contextlib import suppress
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from p2pkit.core import Contact, Id, RequestTimeout
+from p2pkit.core import Contact, Id, P2PError, RequestTimeout
 from p2pkit.core.description import Key, Look, Range, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Question, Sent, Slide
 from p2pkit.textbook.guides import sentences
@@ -252,9 +252,10 @@ def _choose_value(stage: Stage, sent: list[Sent]) -> _Lookups:
     for _ in range(MAX_VALUES):
         story = _Lookups(stage, sent, stage.rng.randbytes(8))
         if {0, 1, 2, 3} <= set(map(story.distance, story.nodes)):
-            break
-    stage.memory["value"] = story.value
-    return story
+            stage.memory["value"] = story.value
+            return story
+    reason = f"none of {MAX_VALUES} keys has four nodes close by: use the port {PORT}"
+    raise P2PError(reason)
 
 
 def _introduce(story: _Lookups) -> Script:
