@@ -47,10 +47,12 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
         way = {"sent": "to", "heard": "from", "lost": "lost:"}[one.way]
         if one.way == "lost" and one.reason in (*counters.rejected, BUFFER_FULL):
             way = f"discarded ({one.reason}), from"
-        ends = (peer, name) if way.endswith("from") else (name, peer)
-        decoded = message_content(desk, Carried(*ends, one.data, len(one.data)))
+        source, target = (peer, name) if way.endswith("from") else (name, peer)
+        decoded = message_content(
+            desk, Carried(source, target, one.data, len(one.data))
+        )
         kind = one.kind or decoded["label"]
-        message = {"source": ends[0], "target": ends[1], "at_s": one.at_s}
+        message = {"source": source, "target": target, "at_s": one.at_s}
         message |= {**decoded, "label": kind, "ok": way != "lost:"}
         cells = [f"{one.at_s:.3f} s", kind, f"{way} {peer}", f"{len(one.data):,}"]
         rows.append({"cells": cells, "nodes": [peer], "message": message})

@@ -96,6 +96,11 @@ class _Message:
     parent: _Message | None = None
     is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
 
+    def carried(self) -> Carried:
+        sent = self.sent
+        data, size_bytes = sent.what
+        return Carried(sent.node, self.target, data, size_bytes, sent.is_stream)
+
     def end_with(self, end: LogEntry) -> None:
         self.end = end
         self.heard = None
@@ -484,10 +489,7 @@ class _Operation:
         is_lower_bound = any(self._counts[note] for note in INCOMPLETE)
         notes = self._notes()
         changes = self._changes(log)
-        messages = [
-            Carried(one.sent.node, one.target, *one.sent.what, one.sent.is_stream)
-            for one in self._ours
-        ]
+        messages = [one.carried() for one in self._ours]
         cost = total_cost(self._run, messages)
         return Report(
             hops,
