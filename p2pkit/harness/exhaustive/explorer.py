@@ -7,7 +7,7 @@ from itertools import pairwise
 from p2pkit.harness.exhaustive.graph import BreadthFirst
 from p2pkit.harness.exhaustive.limits import Limits
 from p2pkit.harness.exhaustive.properties import (
-    Property,
+    Assumption,
     Untracked,
     fails,
     properties_of,
@@ -52,9 +52,7 @@ class Explorer:
         self._earlier_work = self.work
         self.system = system = System(self._searched, self._tables, self._tracking)
         self.properties = {one: set[State]() for one in properties_of(system)}
-        self.assumptions = [
-            Property(one, system, is_invariant=True) for one in self.setup.assumptions
-        ]
+        self.assumptions = [Assumption(one, system) for one in self.setup.assumptions]
         self.excluded = set[State]()
 
     def _visit(self) -> Iterator[Replayed | None]:
@@ -80,7 +78,7 @@ class Explorer:
 
     def _is_assumed(self, state: State) -> bool:
         """Return whether the assumptions hold; they never excuse an exception."""
-        if not any(fails(one.verdict(state)) for one in self.assumptions):
+        if all(one.holds(state) for one in self.assumptions):
             return True
         return any(own.crash for own in state.nodes)
 

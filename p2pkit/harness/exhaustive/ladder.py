@@ -12,6 +12,7 @@ from math import inf
 from typing import Any
 
 from p2pkit.harness.exhaustive.bounds import Bounds
+from p2pkit.harness.faults.chaos import Chaos
 
 ANY = None
 """In place of a number of late messages: any order, and duplicates."""
@@ -58,9 +59,15 @@ def rungs(goal: Bounds, given: Mapping[str, Any]) -> list[Bounds]:
     return found
 
 
-def widest(goal: Bounds, given: Mapping[str, Any]) -> Bounds:
-    """Return the bounds of the random walks."""
-    return _bounds_of(WALKS, goal, given)
+def widest(goal: Bounds, given: Mapping[str, Any], chaos: Any = None) -> Bounds:
+    """Return the bounds of the random walks.
+
+    A protocol need not survive more restarts than its trial's `Chaos` has kills.
+    """
+    calls, late, timers, restarts = WALKS
+    if isinstance(chaos, Chaos):
+        restarts = min(restarts, chaos.kill)
+    return _bounds_of((calls, late, timers, restarts), goal, given)
 
 
 def _bounds_of(

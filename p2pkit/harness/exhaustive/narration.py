@@ -29,7 +29,7 @@ def describe(setup: Setup, steps: Sequence[Transition]) -> list[str]:
         line += _request_behind(setup, step, requests)
         if step.reaction and step.reaction.choices:
             line += f" (random choices: {list(step.reaction.choices)})"
-        lines.append("; ".join([line, *_effects(step, calls)]))
+        lines.append(_with_names(setup, "; ".join([line, *_effects(step, calls)])))
         for sender, to, data in step.reaction.sent if step.reaction else ():
             if isinstance(message := decoded(setup, data), Request):
                 request = f"{type(message).__name__} to {setup.names[to]}"
@@ -129,8 +129,15 @@ def _content(setup: Setup, data: bytes) -> str:
     if names := getattr(message, "__struct_fields__", ()):
         fields = (f"{x}={getattr(message, x)!r}" for x in names if x != "tid")
         content = f"{type(message).__name__}({', '.join(fields)})"
+    return _with_names(setup, content)
+
+
+def _with_names(setup: Setup, content: str) -> str:
+    """Replace each address, as a tuple or as ``host:port``, by its node's name."""
     for name, spec in zip(setup.names, setup.specs, strict=True):
+        host, port = spec.me.address
         content = content.replace(repr(spec.me.address), name)
+        content = content.replace(f"{host}:{port}", name)
     return content
 
 

@@ -6,11 +6,21 @@ one answer.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
+from functools import wraps
 from math import inf
 from typing import Any, NamedTuple, NoReturn, Self
 
 from p2pkit.cluster.calls import require_method
-from p2pkit.core import ClusterError, Counters, Event, Id, Record, RequestTimeout
+from p2pkit.core import (
+    ClusterError,
+    Counters,
+    Event,
+    Id,
+    LabError,
+    P2PError,
+    Record,
+    RequestTimeout,
+)
 from p2pkit.core.trace import Trace, flatten_types
 from p2pkit.harness.checkers import false_passes, judging
 from p2pkit.harness.exhaustive.fingerprint import Value, hidden_state
@@ -315,6 +325,34 @@ class Property:
         elif self.undecided:
             self.undecided = f"No state shows whether {verdict.claim}. {verdict.detail}"
         return verdict
+
+
+class Assumption:
+    """A property that leaves out the runs in which it is false.
+
+    An error in it must not count as false, or the search would be complete too soon.
+    """
+
+    def __init__(self, claim: judging.Claim, system: System) -> None:
+        @wraps(claim, updated=())
+        def strict(cluster: ClusterView) -> Any:
+            try:
+                return claim(cluster)
+            except P2PError as error:
+                reason = f"it raised {type(error).__name__}: {error}"
+                raise Unsupported(reason) from error
+
+        self._property = Property(strict, system, is_invariant=True)
+
+    def holds(self, state: State) -> bool:
+        """Return whether it holds; raise `LabError` if it cannot be evaluated."""
+        verdict = self._property.verdict(state)
+        if verdict is None:
+            reason = (
+                f"an assumption must be true or false. {self._property.unsupported}"
+            )
+            raise LabError(reason)
+        return not fails(verdict)
 
 
 def properties_of(system: System) -> list[Property]:

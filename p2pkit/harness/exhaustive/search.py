@@ -179,7 +179,8 @@ class _Search:
         yield goal, HEAD_START
         is_open = ladder.is_open(self._given)
         if is_open:
-            self._add_walker(ladder.widest(self._setup.bounds, self._given))
+            chaos = self._setup.trial.chaos
+            self._add_walker(ladder.widest(self._setup.bounds, self._given, chaos))
         while not goal.is_done:
             yield from self._side_turns()
             # Most bugs show early on a rung or a walk, so the goal's share grows.
@@ -309,7 +310,6 @@ def _undecided(explorer: Explorer) -> Iterator[str]:
         yield "An assumption is false in the first state, so no run is left."
         return
     yield from (one.unsupported or one.undecided for one in explorer.properties)
-    yield from (one.unsupported for one in explorer.assumptions)
     groups = {group for group, _ in explorer.system.reached}
     if explorer.setup.bounds.calls and "ok" not in groups:
         yield "No call succeeded: raise the bounds."

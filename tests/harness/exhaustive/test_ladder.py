@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pkit.harness import Trial
+from p2pkit.harness import Chaos, Nemesis, Trial
 from p2pkit.harness.exhaustive import ladder
 from p2pkit.harness.exhaustive.bounds import Bounds
 from tests.harness.exhaustive import classics, planted
@@ -34,6 +34,28 @@ def test_adds_no_kind_of_fault():
     rungs = *ladder.rungs(Bounds(), {}), ladder.widest(Bounds(), {})
 
     assert not any(one.restarts or one.crashes for one in rungs)
+
+
+class CountsStarts(planted.Replica):
+    def save(self):
+        return bytes([self.stamp[0]])
+
+    def restore(self, saved):
+        self.stamp = saved[0] + 1, ""
+        assert self.stamp[0] < 2
+
+    def write(self, value):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("chaos", "outcome"),
+    [(Chaos(kill=1), "complete"), (Chaos(kill=2), "violated"), (Nemesis(), "violated")],
+)
+def test_restarts_no_more_nodes_than_the_trial_kills(chaos, outcome):
+    trial = Trial(CountsStarts, {"write": lambda rng: 1}, [], nodes=1, chaos=chaos)
+
+    assert trial.explore(within_s=1000).outcome == outcome
 
 
 class FailsAtThirdWrite(planted.Replica):

@@ -72,18 +72,46 @@ def test_an_assumption_leaves_out_the_runs_that_break_it():
     assert "assumption every_member_has_a_live_successor" in repr(assumed)
 
 
+def test_an_assumption_that_leaves_no_run_makes_it_inconclusive():
+    result = explore(alone(Replica), assume=lambda cluster: False, calls=1)
+
+    assert (result.outcome, result.completed) == ("inconclusive", ())
+    assert "false in the first state" in result.reason
+
+
 @pytest.mark.parametrize(
     ("assumption", "reason"),
     [
-        (lambda cluster: False, "false in the first state"),
         (lambda cluster: cluster.advance(1), "cluster.advance"),
+        (lambda cluster: not cluster[0].read() or cluster[0].raed(), "raed"),
+        (lambda cluster: cluster[0].read() >= 0, "n00 is dead"),
     ],
 )
-def test_an_unusable_assumption_makes_it_inconclusive(assumption, reason):
-    result = explore(alone(Replica), assume=assumption, calls=1)
+def test_an_error_in_an_assumption_leaves_out_no_runs(assumption, reason):
+    with pytest.raises(LabError, match=f"an assumption must be.*{reason}"):
+        explore(planted.correct, assume=assumption, calls=1, crashes=1)
 
-    assert (result.outcome, result.completed) == ("inconclusive", ())
-    assert reason in result.reason
+
+def test_an_assumption_may_only_assert():
+    def nobody_writes(cluster):
+        assert not any(node.read() for node in cluster)
+
+    trial = converging(planted.LastArrivalWins, {"write": lambda rng: 1, "read": None})
+
+    assert explore(trial, assume=nobody_writes, calls=2)
+
+
+def test_a_counterexample_names_the_peer_that_did_not_reply():
+    def no_call_fails(cluster):
+        return not any(isinstance(call.result, str) for call in cluster.history)
+
+    class Asks(planted.AsyncRegister):
+        async def read(self):
+            await self.ask(self.contacts[0], planted.Get())
+
+    trial = Trial(Asks, {"read": None}, [], always=[no_call_fails], nodes=2)
+
+    assert "n01 did not reply" in violation(trial, calls=[(0, "read")]).steps[-1]
 
 
 def test_an_assumption_does_not_excuse_an_exception():
