@@ -124,20 +124,32 @@ def test_an_action_says_so_if_the_reader_has_killed_all_holders():
     )
 
 
+@pytest.mark.parametrize(
+    ("name", "sentence"),
+    [
+        ("packet", "times, in packets of"),
+        ("eclipse", "No peer replies to n01"),
+        ("reflection", "The attack needs x00"),
+    ],
+)
+def test_the_last_live_node_tells_in_a_few_slides_why_it_fails(name, sentence):
+    with GuidedRun(name).cluster as cluster:
+        for node in [one.name for one in cluster.alive if one.name != "n01"]:
+            cluster.kill(node)
+        told = [one.text for one in director(cluster).run_guide("action")]
+
+    assert sentence in " ".join(told)
+    assert len(told) < 12
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["packet", "eclipse", "reflection"])
-def test_an_action_runs_or_asks_for_a_restart_whichever_nodes_are_dead(name):
+def test_an_action_is_told_whichever_nodes_are_dead(name):
     for seed in range(25):
         rng = Random(seed)
         with GuidedRun(name, seed).cluster as cluster:
-            refusals = []
             for _ in range(10):
                 node = rng.choice(list(cluster))
                 (cluster.restart if node.state == "dead" else cluster.kill)(node.name)
                 assert len(director(cluster).run_guide("picture")) == 1
-                try:
-                    assert len(director(cluster).run_guide("action")) > 2
-                except P2PError as error:
-                    refusals.append(str(error))
-
-        assert [one for one in refusals if "restart" not in one] == [], seed
+                assert 1 < len(director(cluster).run_guide("action")) < 25, seed

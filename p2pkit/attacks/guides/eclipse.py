@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from p2pkit.attacks import scene
 from p2pkit.attacks.scene import KEY, PAGE
+from p2pkit.core import PeerUnreachable
 from p2pkit.core.description import (
     Actor,
     Description,
@@ -246,14 +247,25 @@ def read_the_value(stage: Stage, sent: list[Sent]) -> Script:
     story = _EclipseStory(stage, sent)
     yield from story.find_holders()
     yield story.slide(f"The value is now at {_names(story.holders)}.")
-    expect(story.reader.is_alive, "no honest node is running: restart one")
+    if not story.reader.is_alive:
+        yield story.slide("No honest node is running: click one to restart it.")
+        return
+    was_stored = bool(story.holders)
     yield from scene.set_defenses(stage, one_per_subnet=True)  # at restarted nodes too
-    yield from story.find_accepted()
-    yield from story.find_holders()
-    yield story.slide(
-        f"{story.reader} accepts {_names(story.accepted)} as the closest."
-    )
-    yield from story.read()
+    try:
+        yield from story.find_accepted()
+        yield from story.find_holders()
+        yield story.slide(
+            f"{story.reader} accepts {_names(story.accepted)} as the closest."
+        )
+        is_found = yield from story.read()
+    except PeerUnreachable:
+        story.accepted = []
+        yield from story.find_holders()
+        yield story.slide(f"No peer replies to {story.reader}, so the read fails.")
+        return
+    if was_stored and not is_found and not story.holders:
+        yield story.slide("The last copy was not renewed, and has expired meanwhile.")
 
 
 GUIDE = Guide(

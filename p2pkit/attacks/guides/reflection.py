@@ -226,8 +226,12 @@ def forge_requests(stage: Stage, sent: list[Sent]) -> Script:
     yield story.slide("Kill a DHT node and restart it, and it has lost the defense.")
     servers = [one for one in story.servers if one.is_alive]
     for one in (story.attacker, story.victim):
-        expect(one.is_alive, f"{one} is dead: restart it")
-    expect(servers, "no DHT node is running: restart one")
+        if not one.is_alive:
+            yield story.slide(f"The attack needs {one}: click it to restart it.")
+            return
+    if not servers:
+        yield story.slide("No DHT node is running: click one to restart it.")
+        return
     requests, reflected = yield from story.forge(servers)
     victim = story.victim
     yield story.slide(

@@ -3,6 +3,7 @@
 Its nodes are the kit's Kademlia, because that has a real wire format.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -68,7 +69,6 @@ class _PacketStory:
         self.value: bytes = stage.memory.get("value", b"")
         self.asker = ""
         self.holders: list[Actor] = []
-        self.told: set[bytes] = set()  # requests, to recognize a retransmission
 
     @property
     def key(self) -> Id:
@@ -156,13 +156,21 @@ class _PacketStory:
             Opened([request]),
         )
 
-    def tell_message(self, sent: Sent) -> Slide:
+    def tell_messages(self, messages: Sequence[Sent]) -> Iterator[Slide]:
+        """Tell each message, but all requests to one node in one slide."""
+        requests = Counter(x.target for x in messages if isinstance(x.message, m.Get))
+        for one in messages:
+            if not isinstance(one.message, m.Get):
+                yield self.tell_message(one)
+            elif one.target in requests:
+                yield self.tell_message(one, requests.pop(one.target))
+
+    def tell_message(self, sent: Sent, times: int = 1) -> Slide:
         opened = Opened([sent], "payload")
         size = f"{sent.wire_bytes} bytes"
         if isinstance(sent.message, m.Get):
-            again = " again" * (sent.data in self.told)
-            self.told.add(sent.data)
-            text = f"{sent.source} asks {sent.target}{again}, in a packet of {size}."
+            how = ", in a packet" if times == 1 else f" {times} times, in packets"
+            text = f"{sent.source} asks {sent.target}{how} of {size}."
             return self.slide(text, opened)
         if sent.message.item is None:
             contacts = counted(len(sent.message.nodes or ()), "contact")
@@ -217,7 +225,7 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
     )
     yield from story.tell_payload(messages[0])
     yield from story.tell_headers(messages[0])
-    yield from map(story.tell_message, messages[1:])
+    yield from story.tell_messages(messages[1:])
     yield from story.tell_cost(messages)
 
 
@@ -228,9 +236,14 @@ def look_up(stage: Stage, sent: list[Sent]) -> Script:
     yield story.slide(f"The value is now at {listed(story.holders)}.")
     holders = {one.name for one in story.holders}
     others = [one for one in stage.alive if one.name not in holders]
+    if not others:
+        yield story.slide("Every live node holds the value: restart another one.")
+        return
     messages = yield from story.look_up(stage.pick(others))
-    expect(messages, f"{story.asker} knows no node to ask: restart one")
-    yield from map(story.tell_message, messages)
+    if not messages:
+        yield story.slide(f"{story.asker} sends no request.")
+        return
+    yield from story.tell_messages(messages)
     yield from story.tell_cost(messages)
 
 
