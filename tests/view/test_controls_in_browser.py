@@ -45,6 +45,22 @@ def view(cluster, visitor):
         assert visitor.errors == []
 
 
+HEIGHTS = """(view) => {
+    const heights = [view.holder.clientHeight];
+    view.picker.toggle();
+    heights.push(view.holder.clientHeight);
+    view.picker.toggle();
+    view.player.element.hidden = false;
+    return [...heights, view.holder.clientHeight];
+}"""
+
+
+def test_the_drawing_keeps_its_height_when_the_row_above_it_changes(visitor, view):
+    heights = visitor.evaluate(HEIGHTS)
+
+    assert max(heights) - min(heights) <= 1
+
+
 def test_inspect_kill_and_restart_a_node_without_losing_focus(visitor, cluster, view):
     visitor.tab.mouse.click(*node_at(visitor, "n02"))
     visitor.wait_for(".p2p-panel h2", "n02, alive")

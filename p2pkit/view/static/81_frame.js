@@ -165,7 +165,6 @@ Object.assign(View.prototype, {
     const hints = live ? this.about.hints ?? [] : RECORDING_HINTS;
     if (hasChanged(this.hintList, hints)) this.hintList.replaceChildren(...hints.map((textContent) => make("li", { textContent })));
     this.hints.hidden = !hints.length;
-    this.summary.hidden = this.ticker.hidden = !this.player.element.hidden || this.picker.isOn;
     setText(this.ticker, ticker && live && this.isLive ? `Workload: ${ticker.ok ? "" : "failed: "}${ticker.text}` : "");
     this.describe();
   },
