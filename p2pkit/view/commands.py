@@ -15,6 +15,7 @@ from p2pkit import faults
 from p2pkit.cluster.live.as_python import as_python
 from p2pkit.cluster.live.in_flight import in_flight, wait_for_send
 from p2pkit.cluster.live.journal import decimal_steps
+from p2pkit.cluster.live.slides import DrawnSlide
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.core.message import explain
 from p2pkit.view import guides, panels, recording
@@ -149,7 +150,7 @@ class Narrate(Command, frozen=True):
 
     def execute(self, session: Session) -> Reply:
         desk = session.controller
-        slides = []
+        slides: list[DrawnSlide] = []
 
         def tell() -> str:
             assert desk.director is not None
@@ -162,11 +163,7 @@ class Narrate(Command, frozen=True):
             return text
 
         desk.change(tell)
-        places = {name: x for name, x in session.frame_store.places.items() if x}
-        told = [guides.slide_message(desk.run, one) for one in slides]
-        return {
-            "value": {"slides": told, "places": places, "cost": guides.cost(slides)}
-        }
+        return _slides_reply(session, slides)
 
     def _kill_or_restart(self, desk: Controller, name: str) -> str:
         if desk.cluster[desk.index(name)].state == "dead":
@@ -177,6 +174,33 @@ class Narrate(Command, frozen=True):
             raise LocalProtocolError(reason)
         desk.cluster.kill(name)
         return f"{name} crashes, and no node is told."
+
+
+class CatchUp(Command, frozen=True, tag="catch_up"):
+    """Return a slide of the present, if the guide's last one is out of date.
+
+    That is so after a reload, in a second tab, and after a kill from Python.
+    """
+
+    @classmethod
+    def is_supported(cls, session: Session) -> bool:
+        return Narrate.is_supported(session)
+
+    def execute(self, session: Session) -> Reply:
+        desk = session.controller
+        assert desk.director is not None
+        assert session.guide is not None
+        if desk.cluster.journal.count == session.guide["calls"]:
+            return _slides_reply(session, [])
+        assert desk.clock is not None  # a guide runs in virtual time
+        with desk.clock.locked():
+            return _slides_reply(session, desk.director.run_guide("picture"))
+
+
+def _slides_reply(session: Session, slides: list[DrawnSlide]) -> Reply:
+    places = {name: x for name, x in session.frame_store.places.items() if x}
+    told = [guides.slide_message(session.controller.run, one) for one in slides]
+    return {"value": {"slides": told, "places": places, "cost": guides.cost(slides)}}
 
 
 class Work(Change, frozen=True):
@@ -483,6 +507,7 @@ COMMANDS: dict[str, type[Command]] = {
         Add,
         Act,
         Narrate,
+        CatchUp,
         Work,
         Partition,
         Heal,

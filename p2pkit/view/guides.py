@@ -16,6 +16,7 @@ from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
 from p2pkit.core.guide import Guide, Sent
 from p2pkit.faults import Constant
+from p2pkit.observe.frames import Scene
 from p2pkit.protocols.registry import PROTOCOLS, describe, require_protocol
 from p2pkit.view.guide_packets import opened_message, sent_content
 from p2pkit.view.layout import Position, overlay_of, places
@@ -129,7 +130,13 @@ class GuidedRun:
         return {name: look.position for name, look in looks if look.position}
 
     def _find_places(self) -> dict[str, Position]:
-        scene = self.slides[-1].scene
+        """Lay out as the live view will: by all edges, also those that are hidden."""
+        scene = self.slides[-1].scene.copy()
+        live = Scene()
+        with self.cluster.run.watching.open_feed(0) as feed:
+            for frame in feed.take():
+                live.apply(frame)
+        scene.edges = live.edges
         graph = overlay_of(scene)
         graph.graph["looks"] = scene.looks
         return places(graph, self._about.layout) | self.given_places
@@ -148,6 +155,7 @@ class GuidedRun:
             "settings": ", ".join([*changed, f"seed {self.cluster.seed}"]),
             "legend": [(self._mark(name), name) for name in self._guide.legend],
             "places": self.places,
+            "calls": self.cluster.journal.count,
             "slides": [slide_message(self.cluster.run, one) for one in self.slides],
         }
 

@@ -42,6 +42,20 @@ def test_a_full_protocol_gets_the_textbook_guide_on_a_cluster_of_its_own():
         assert (mine.now(), len(mine.alive)) == (before_s, 4)
 
 
+def test_a_guide_without_a_layout_has_the_places_of_the_live_view():
+    def script(stage, sent):
+        yield Slide("Nothing happens.")
+
+    class Own(Rumor):
+        description = replace(RUMOR, layout=None, guide=Guide(script, nodes=6))
+
+    with guided(Own, "browser") as view:
+        hello = view._session.hello()
+
+    for name, place in hello["guide"]["places"].items():
+        assert hello["places"][name] == pytest.approx(place, abs=1e-3)
+
+
 def test_the_cluster_can_be_rewound_after_its_guide():
     with guided("flooding") as view:
         cluster = view.cluster
@@ -236,6 +250,20 @@ def test_the_reader_answers_kills_and_acts_in_the_guides_picture(visitor):
         visitor.wait_for(".p2p-history", "n02 crashes")
         now = f"JSON.stringify(({PICTURE})(view))"
         visitor.until(f"(view, before) => {now} === JSON.stringify(before)", before)
+        assert visitor.errors == []
+
+
+@pytest.mark.browser
+@pytest.mark.slow
+def test_the_reader_takes_over_the_cluster_as_it_is_now(visitor):
+    with guided("flooding", "browser") as view:
+        view.cluster.kill("n02")  # as a reader did, before a reload of the page
+        visitor.open(view.url)
+        go_to_the_end(visitor)
+        visitor.click("Take the controls")
+
+        visitor.click("Restart n02")
+        visitor.wait_for(".p2p-sentence", "n02 starts again")
         assert visitor.errors == []
 
 

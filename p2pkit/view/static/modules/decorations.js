@@ -18,7 +18,7 @@ export function paintGroups(tools, looks) {
   for (const [name, { group }] of looks) {
     const at = group && layer.at(name);
     if (!at) continue;
-    const pad = drawing.reach(layer, name) + 2 * px, [x, y] = at;
+    const pad = drawing.reach(layer, name) + (drawing.isLarge ? 0.4 : 2) * px, [x, y] = at;
     const [left, top, right, bottom] = boxes.get(group) ?? [x, y, x, y];
     boxes.set(group, [
       Math.min(left, x - pad),

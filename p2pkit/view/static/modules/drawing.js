@@ -250,12 +250,14 @@ export class Drawing {
     return (this.axis?.corners() ?? boxes).map(([x, y]) => ({ x: x * SCALE, y: y * SCALE }));
   }
 
-  // The rims of the nodes, and the tree and the arcs of a row.
+  // The rims of the nodes, the labels of their groups, and the tree and the arcs of a row.
   largeCorners() {
     const rim = 1.2 * this.largeRadius, around = (this.axis?.corners() ?? []).map(([x, y]) => [x * SCALE, y * SCALE]);
     if (this.axis?.isRow) return [[-SCALE, around[0][1]], [SCALE, BELOW_ROW * SCALE]];
     const below = this.living.some(([, look]) => look.cells) ? 1.8 * rim : rim;
-    return [...this.points, ...around].flatMap(([x, y]) => [[x - rim, y - rim], [x + rim, y + below]]);
+    const hasGroups = this.view.guide?.hasGroups || this.living.some(([, look]) => look.group);
+    const above = hasGroups ? rim + BOX_MARGIN * SCALE : rim;
+    return [...this.points, ...around].flatMap(([x, y]) => [[x - rim, y - above], [x + rim, y + below]]);
   }
 
   // In pixels, with its margin.

@@ -31,7 +31,9 @@ export class Guide {
   constructor(view, hello) {
     Object.assign(this, hello.guide, { view, index: 0, held: { hello } });
     this.isReaders = false; // whether the reader has taken the controls
-    this.hasKeys = this.slides.some(({ frame }) => Object.values(frame.looks).some((look) => look.keys));
+    const looks = this.slides.flatMap(({ frame }) => Object.values(frame.looks));
+    this.hasKeys = looks.some((look) => look.keys);
+    this.hasGroups = looks.some((look) => look.group);
     this.remark = ""; // on the reader's answer, or an error
     this.text = make("p", { className: "p2p-sentence", role: "status" });
     this.count = make("span", { className: "p2p-note" });
@@ -215,9 +217,18 @@ export class Guide {
     if (!this.isLast || this.isReaders) return this.step(1);
     if (!this.isLive) return this.step(-this.index);
     if (!this.action) return this.openAll();
+    this.takeControls();
+  }
+
+  // The cluster may have changed since the last slide was drawn.
+  async takeControls() {
     this.isReaders = true;
     const text = `Your turn: click a node to kill it, and then press ${this.action}.`;
-    this.begin([{ ...this.slide, text, messages: [], sent: [] }]);
+    this.begin([{ ...this.slide, text, messages: [] }]);
+    const { slides } = this, { value } = await this.view.call("catch_up", {});
+    if (!value?.slides.length || this.view.guide !== this || this.slides !== slides) return;
+    this.places = value.places;
+    this.begin([{ ...value.slides[0], text }]);
   }
 
   begin(slides) {
