@@ -13,6 +13,7 @@ const MIN_WIDTH = 600; // in those units, so that one or two nodes have a size t
 const BENDS = [0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0].flatMap((one) => [one, -one]); // in lengths of an arrow
 const RETURN_BEND = 0.2; // more for an arrow that has to take the side of the opposite one
 const CLEAR_RADII = 1.5; // between an arrow and the middle of a node that it passes
+const EDGE_RADII = 0.5; // between an arrow and the upper or lower edge of the drawing
 const SAMPLES = 30; // points of an arrow at which that is checked
 
 const apart = ([x, y], [across, down]) => Math.hypot(x - across, y - down);
@@ -33,7 +34,8 @@ export function clearBend({ layer, drawing }, from, to) {
   const clearance = ([x, y]) =>
     Math.min(...Array.from({ length: SAMPLES + 1 }, (_, i) => {
       const t = i / SAMPLES, mix = (from, by, to) => (1 - t) ** 2 * from + 2 * (1 - t) * t * by + t ** 2 * to;
-      const point = [mix(x1, x, x2), mix(y1, y, y2)], isInside = point[1] > 0 && point[1] < 2 * layer.half.y;
+      const point = [mix(x1, x, x2), mix(y1, y, y2)];
+      const isInside = Math.abs(point[1] - layer.half.y) < layer.half.y - EDGE_RADII * layer.radius(from);
       return isInside ? Math.min(wanted, ...others.map((at) => apart(at, point))) : 0;
     }));
   const hasOpposite = drawing.trails.some(([names]) => names.some((name, i) => name === to && names[i + 1] === from));
