@@ -1,7 +1,8 @@
 """The search: explorers with several bounds take turns, until one finds a violation.
 
 The *goal* has the user's bounds, and the default of each other one. The search is
-complete when the goal is. The rungs of ``ladder.py`` and random walks run beside it.
+complete when the goal is. Between its turns come *rounds*, in which the rungs of
+``ladder.py`` and random walks have a turn each.
 """
 
 import sys
@@ -36,19 +37,30 @@ from p2pkit.harness.support import validation, watchdog
 WALK_SHARE = 0.2
 """Share of the time, and of the memory, that is left for random walks alone."""
 
+OPEN_WALK_SHARE = 0.05
+"""The same for a search that takes random walks in every round."""
+
 TURN = 4_000
 """The work of one turn, which takes about a twentieth of a second."""
 
-HEAD_START = 12 * TURN
+HEAD_START = 24 * TURN
 """The goal's first turn, so that a small search gives a shortest counterexample."""
 
 RUNGS_AT_ONCE = 2
 """Number of rungs that take turns, so that one large rung does not block the rest."""
 
-ENCORE_FACTOR = 10
-MIN_ENCORE = 4 * TURN
-MAX_ENCORE = 80 * TURN
-"""After the goal, longer runs get a multiple of its work, within these limits."""
+EARLY_ROUNDS = 22
+"""The rounds of about the first ten seconds, in which most bugs show."""
+
+EARLY_GAP = 2 * TURN
+LATE_GAP = 120 * TURN
+"""The goal's work between two rounds: after the early ones, it gets most time."""
+
+ENCORE_ROUNDS = 6
+"""A goal that ends sooner is followed by rounds up to this many, for longer runs."""
+
+ENCORE_WORK = TURN // 2
+"""The goal's work that earns one such round, so that a tiny search stays quick."""
 
 CLOCK_ADVICE = (
     "If the protocol relies on accurate clocks, as a lease does, pass a bound such "
@@ -122,6 +134,7 @@ class _Search:
         self._tables = tables
         self._walk_tables = walk_tables
         self._limits = limits
+        self._is_open = ladder.is_open(given)
         self._knows_clocks = "timers" in given or setup.bounds.until_s is not None
         self._class_state = false_passes.class_state(setup.trial.protocol)
         self._globals = self._global_state()
@@ -155,7 +168,7 @@ class _Search:
     def run(self) -> Exploration:
         """Search until a violation, the last state or a limit."""
         try:
-            self._limits.share = 1 - WALK_SHARE
+            self._limits.share = 1 - (OPEN_WALK_SHARE if self._is_open else WALK_SHARE)
             try:
                 self._take(self._turns())
             except CutOff as limit:
@@ -177,23 +190,22 @@ class _Search:
         """Yield who goes on next, and for how much work."""
         goal = self._goal
         yield goal, HEAD_START
-        is_open = ladder.is_open(self._given)
-        if is_open:
+        if self._is_open:
             chaos = self._setup.trial.chaos
             self._add_walker(ladder.widest(self._setup.bounds, self._given, chaos))
+        rounds = 0
         while not goal.is_done:
-            yield from self._side_turns()
-            # Most bugs show early on a rung or a walk, so the goal's share grows.
-            yield goal, TURN + goal.work // 15
-        if is_open:
-            encore = min(max(ENCORE_FACTOR * goal.work, MIN_ENCORE), MAX_ENCORE)
-            encore = MAX_ENCORE if self._doubtful else encore
-            while encore > 0:
-                for explorer, work in self._side_turns():
-                    yield explorer, work
-                    encore -= work
+            yield from self._round()
+            rounds += 1
+            until = goal.work + (EARLY_GAP if rounds < EARLY_ROUNDS else LATE_GAP)
+            while goal.work < until and not goal.is_done:
+                yield goal, TURN
+        if self._is_open:
+            earned = ENCORE_ROUNDS if self._doubtful else ceil(goal.work / ENCORE_WORK)
+            for _ in range(rounds, min(earned, ENCORE_ROUNDS)):
+                yield from self._round()
 
-    def _side_turns(self) -> Iterator[tuple[Explorer, int]]:
+    def _round(self) -> Iterator[tuple[Explorer, int]]:
         self._rungs = [
             one
             for one in self._rungs

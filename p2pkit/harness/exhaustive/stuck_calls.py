@@ -57,7 +57,9 @@ class StuckCalls:
         if self._work > MAX_WORK + MAX_WORK_SHARE * before:
             return
         self._examined.add(state.nodes)
-        last = self._stuck_state(system, state._replace(network=system.network.empty))
+        silent = state._replace(network=system.network.empty)
+        with system.beyond_bounds():
+            last = self._stuck_state(system, silent)
         self._work += system.work - before
         for node, own in enumerate(last.nodes if last else ()):
             for _, verb in own.calls:

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from math import floor, inf
@@ -116,6 +117,16 @@ class System:
     def reached(self) -> frozenset[tuple[str, str]]:
         """The messages, events and outcomes of calls in the steps so far."""
         return frozenset().union(*self._coverages)
+
+    @contextmanager
+    def beyond_bounds(self) -> Iterator[None]:
+        """Take steps that belong to no searched run, and so do not count as reached."""
+        coverages = self._coverages
+        self._coverages = set()
+        try:
+            yield
+        finally:
+            self._coverages = coverages
 
     # The steps that the bounds allow.
 

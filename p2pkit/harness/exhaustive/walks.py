@@ -190,6 +190,8 @@ class Walker(Explorer):
         """Yield the steps of a walk, which ends at once if it breaks an invariant."""
         system = self.system
         state = system.first
+        if not self._is_assumed(state):
+            return
         odds = _Odds(rng, state)
         copies = rng.choice(DUPLICATE_PROBABILITIES) * self.setup.bounds.duplicates
         invariants = [one for one in self.properties if one.is_invariant]

@@ -586,7 +586,7 @@ class Trial:
 
         The bounds that you state hold exactly. It also tries cheaper values of the
         others, and random walks. Unless you state `calls` or `timers`, those include
-        longer runs, for up to a few seconds after the default bounds are complete.
+        longer runs. After about ten seconds, the default bounds get most of the time.
 
         The first three random choices of a step among up to five options are all tried.
         Without `until_s`, the times of calls and events show only their order.

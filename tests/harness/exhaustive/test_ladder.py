@@ -1,10 +1,13 @@
 """A search chooses the bounds that its user does not state."""
 
+from collections import Counter
+
 import pytest
 
 from p2pkit.harness import Chaos, Nemesis, Trial
-from p2pkit.harness.exhaustive import ladder
+from p2pkit.harness.exhaustive import ladder, search
 from p2pkit.harness.exhaustive.bounds import Bounds
+from p2pkit.harness.exhaustive.explorer import Explorer
 from tests.harness.exhaustive import classics, planted
 
 
@@ -69,6 +72,33 @@ def test_goes_beyond_the_default_calls_unless_they_are_stated():
 
     assert len(trial.explore(within_s=1000).counterexample.steps) == 3
     assert trial.explore(calls=2, within_s=1000)
+
+
+def turns_of_work(monkeypatch, needed):
+    """Return the turns of the default bounds, if they need so many, and of the rest."""
+    turns = Counter()
+
+    def advance(explorer, work):
+        is_default = explorer.setup.bounds == Bounds(nodes=planted.correct.nodes)
+        explorer.work += work
+        turns[is_default] += work / search.TURN
+        explorer.is_done = turns[True] >= needed and is_default
+
+    monkeypatch.setattr(Explorer, "advance", advance)
+    planted.correct.explore(within_s=1000)
+    return turns[True], turns[False]
+
+
+def test_the_default_bounds_get_most_of_a_long_search(monkeypatch):
+    default, others = turns_of_work(monkeypatch, 1000)  # about a minute
+
+    assert default > 5 * others
+
+
+def test_longer_runs_add_little_to_a_short_search(monkeypatch):
+    _, others = turns_of_work(monkeypatch, 30)
+
+    assert 0 < others <= 40  # about two seconds
 
 
 class Counting(planted.Replica):

@@ -79,6 +79,15 @@ def test_an_assumption_that_leaves_no_run_makes_it_inconclusive():
     assert "false in the first state" in result.reason
 
 
+def test_no_walk_begins_in_a_state_that_breaks_an_assumption():
+    def is_written(cluster):
+        return cluster[0].read() != 0
+
+    trial = alone(Replica, [lambda cluster: not is_written(cluster)])
+
+    assert "false in the first state" in explore(trial, assume=is_written).reason
+
+
 @pytest.mark.parametrize(
     ("assumption", "reason"),
     [

@@ -39,9 +39,9 @@ class WaitsForAnHour(Locking):
         await self.sleep(3600)
 
 
-def explore(protocol):
+def explore(protocol, timers=1):
     trial = Trial(protocol, {"update": None}, [], nodes=2)
-    return trial.explore(calls=[(0, "update")] * 2, timers=1, within_s=1000)
+    return trial.explore(calls=[(0, "update")] * 2, timers=timers, within_s=1000)
 
 
 @pytest.mark.parametrize("protocol", [LeaksAfterTimeout, LeaksAndTicks])
@@ -68,7 +68,15 @@ def test_examines_listed_calls_of_a_trial_that_has_clients():
 
     trial = Trial(LeaksAfterTimeout, client, [lambda x: len(x.history) < 9], nodes=2)
 
-    assert trial.explore(calls=[(0, "update")] * 2, timers=1).stuck_calls
+    assert trial.explore(calls=[(0, "update")] * 2, timers=1, within_s=1000).stuck_calls
+
+
+def test_a_call_that_ends_only_beyond_the_bounds_has_not_succeeded():
+    result = explore(WaitsForAnHour, timers=0)
+
+    assert result.outcome == "inconclusive"
+    assert "No call succeeded" in result.reason
+    assert "a successful update()" in result.never_reached
 
 
 def test_does_not_name_a_call_that_a_later_call_ends():
