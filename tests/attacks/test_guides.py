@@ -56,7 +56,7 @@ def test_the_packet_guide_marks_as_many_bytes_as_its_sentences_say(seeds):
         _, whole, key, ids, rest, *later = run_of("packet", seed).message["slides"]
         content = whole["opened"]["content"]
         sizes = {name: size for name, (_, size) in content["spans"].items()}
-        singles = [x["opened"]["content"]["packet"] for x in later[3:-3]]
+        singles = [x["opened"]["content"]["packet"] for x in later[4:-3]]
         total = dict(later[-1]["opened"]["content"]["packet"]["layers"])
         wire_bytes = sum(size for one in singles for _, size in one["layers"])
 
@@ -81,6 +81,18 @@ def test_a_read_fails_just_when_no_accepted_node_holds_the_value(seeds):
                 reads.append((outcome[1], sybils, holders))
 
         assert reads == [("succeeds", 0, 3), ("fails", 3, 0), ("succeeds", 1, 2)], seed
+
+
+@pytest.mark.parametrize("seeds", SEEDS)
+def test_the_eclipse_guide_draws_a_reply_to_each_request_of_a_read(seeds):
+    for seed in seeds:
+        slides = run_of("eclipse", seed).slides
+        [reader] = [k for k, x in slides[0].slide.looks.items() if x.color == "reader"]
+        sent = [one for drawn in slides for one in drawn.slide.sent]
+
+        asked = [one.target for one in sent if one.source == reader]
+        assert asked == [one.source for one in sent if one.target == reader], seed
+        assert sum("in its routing table" in one.text for one in slides) == 3, seed
 
 
 @pytest.mark.parametrize("seeds", SEEDS)

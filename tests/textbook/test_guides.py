@@ -196,6 +196,16 @@ def test_the_action_is_told_whichever_nodes_the_reader_kills(name, seeds):
             check_against_the_messages(director(cluster).run_guide("action"))
 
 
+def test_a_rumor_among_dead_nodes_says_which_rounds_it_skips():
+    with GuidedRun("rumor").cluster as cluster:
+        cluster.kill([one.name for one in cluster.alive[2:]])
+        told = " ".join(one.text for one in director(cluster).run_guide("action"))
+
+    assert re.findall(r"Round (\d+)", told) == list("123456")
+    assert "waits for a dead peer" in told
+    assert "We skip to round" in told
+
+
 @pytest.mark.parametrize("protocol", [Kademlia, Chord, Rumor, Flooding, RandomWalk])
 def test_the_action_is_told_in_a_cluster_that_is_not_the_guides(protocol):
     with Cluster(protocol, 7, carrier="virtual", seed=5) as cluster:

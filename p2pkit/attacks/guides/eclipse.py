@@ -45,8 +45,13 @@ def _holds(node: Kademlia) -> bool:
     return node.storage.item(KEY, node.ctx.now()) is not None
 
 
+def _closest_contact(node: Kademlia) -> int | None:
+    return next((int(one.id) for one in node.peers.table.closest(KEY, 1)), None)
+
+
 def _distance_text(node_id: int) -> str:
-    return f"d = {(node_id ^ KEY) >> ID_BITS - SHOWN_BITS}"
+    shown = (node_id ^ KEY) >> ID_BITS - SHOWN_BITS
+    return f"d = {shown}" if shown else "d < 1"
 
 
 def _names(names: Sequence[str]) -> str:
@@ -131,6 +136,7 @@ class _EclipseStory:
 
     def read(self) -> Script:
         """Tell a read, and return whether it has found the value."""
+        closest = yield self.reader.apply(_closest_contact)
         start = len(self.sent)
         is_found = (yield self.reader.get(KEY)) == PAGE
         yield from self.find_holders()
@@ -140,17 +146,35 @@ class _EclipseStory:
             state = "holds the value itself" if is_found else "knows no node to ask"
             yield self.slide(f"{reader} {state}.")
             return is_found
-        asked = _names([one.target for one in requests])
-        yield self.slide(f"To read the value, {reader} asks {asked}.", requests)
+        first, *later = requests
+        is_closest = self.stage.name_of(closest) == first.target
+        reason = ", the closest in its routing table" * is_closest
+        yield self.slide(
+            f"To read, {reader} first asks {first.target}{reason}.", [first]
+        )
+        if later:
+            reply = replies[0] if replies else None
+            if reply and reply.source == first.target and not reply.message.item:
+                yield self.tell_referral(replies.pop(0))
+            asked = _names(list(dict.fromkeys(one.target for one in later)))
+            yield self.slide(f"Then {reader} asks {asked}.", later)
         if is_found:
             last = next(one for one in replies if one.message.item)
-            text = f"{last.source} returns the value, so the read succeeds."
+            text = (
+                f"{last.source} returns the value, so the read succeeds, and ends here."
+            )
             yield self.slide(text, [last], "the value")
         else:
-            last_replies = [one for one in replies if one.source in self.accepted]
             text = "None of the closest returns the value, so the read fails."
-            yield self.slide(text, last_replies, "no value")
+            yield self.slide(text, replies, "no value")
         return is_found
+
+    def tell_referral(self, reply: Sent) -> Slide:
+        named = _names(
+            [self.stage.name_of(one.id) for one in reply.message.nodes or ()]
+        )
+        text = f"{reply.source} returns no value, and names {named}."
+        return self.slide(text, [reply], "no value")
 
     def introduce(self) -> Script:
         yield self.slide(
@@ -177,7 +201,9 @@ class _EclipseStory:
         self.accepted = []
         yield from scene.start_attack(self.stage, K)
         yield self.slide(f"An attacker starts {K} nodes on one machine: the Sybils.")
-        yield self.slide("It chooses ids closer to the key than any honest node's.")
+        yield self.slide(
+            f"It picks {K} different ids, closer to the key than any honest one."
+        )
         yield from self.stage.until(self.is_captured, "the Sybils to become known")
         yield from self.find_accepted()
         yield self.slide(
@@ -283,8 +309,10 @@ def _combine(overview: Overview) -> dict[str, Look]:
     looks = {}
     for name, look in overview.looks.items():
         rings = [HOLDS] * (look.color == scene.HOLDER) + [ACCEPTED] * (name in accepted)
-        color = "gray" if look.color else SYBIL
-        looks[name] = Look(color, _distance_text(overview.ids[name]), rings=rings)
+        if look.color:
+            looks[name] = Look("gray", _distance_text(overview.ids[name]), rings=rings)
+        else:  # a Sybil is drawn as a star, which has no room for a badge
+            looks[name] = Look(rings=rings)
     return looks
 
 
@@ -301,7 +329,7 @@ class EclipseGuide(scene.EclipseScene):
         ),
         drawing=Drawing(
             scene._look,
-            colors={SYBIL: "red", ACCEPTED: "blue", HOLDS: "green"},
+            colors={ACCEPTED: "blue", HOLDS: "green"},
             edges={"bucket": "selected"},
             combine=_combine,
             is_state=True,

@@ -172,6 +172,9 @@ class _Ring:
         peers = (one for one in self.known_to(name) if one not in but)
         return [Trail((name, peer), "", KNOWS) for peer in peers]
 
+    def finger_arrows(self) -> list[Trail]:
+        return [Trail((self.asker, x), "", KNOWS) for x in self.fingers(self.asker)]
+
     def requests(self) -> list[Trail]:
         numbered = enumerate(self.asked, 1)
         return [Trail((self.asker, peer), str(i), REQUEST) for i, peer in numbered]
@@ -279,19 +282,23 @@ def _introduce(ring: _Ring) -> Script:
         f"{asker} wants that owner, but the key is d = {ring.left(asker)} places ahead."
     )
     yield ring.slide(text, *ring.ring())
-    yield ring.slide(
-        "Its fingers point to the owners 1, 2, 4, 8, 16 and 32 places ahead.",
-        *(Trail((asker, peer), "", KNOWS) for peer in ring.fingers(asker)),
-    )
+    fingers = ring.finger_arrows()
+    text = "Its fingers point to the owners 1, 2, 4, 8, 16 and 32 places ahead."
+    yield ring.slide(text, *fingers)
+    if len(fingers) < ring.bits:
+        text = (
+            f"Some of those places share an owner, so there are {len(fingers)} arrows."
+        )
+        yield ring.slide(text, *fingers)
 
 
 def _explain_halving(ring: _Ring) -> Iterator[Slide]:
     falling = " → ".join(str(ring.left(one)) for one in (ring.asker, *ring.asked))
-    for text in (
-        f"Each request at least halved the distance: {falling}.",
-        "Fingers double in length, so one covers about half of the way.",
-        "Halving n nodes takes log₂ n steps: only 20 for a million.",
-    ):
+    text = f"Each request at least halved the distance: {falling}."
+    yield ring.slide(text, *ring.requests())
+    text = "Fingers double in length, so one covers about half of the way."
+    yield ring.slide(text, *ring.finger_arrows())
+    for text in sentences.WHY_LOG_N:
         yield ring.slide(text, *ring.requests())
 
 

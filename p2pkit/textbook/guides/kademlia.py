@@ -294,7 +294,7 @@ def _explain_halving(story: _Lookups) -> Iterator[Slide]:
     falling = " → ".join(map(str, distances))
     yield story.slide(f"Each request at least halved the distance: {falling}.")
     yield story.slide("Each node had a bucket for the half in which the key lies.")
-    yield story.slide("Halving n nodes takes log₂ n steps: only 20 for a million.")
+    yield from map(story.slide, sentences.WHY_LOG_N)
 
 
 def _script(stage: Stage, sent: list[Sent]) -> Script:
@@ -306,9 +306,14 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
     expect(victim in story.holders, "the lookup did not find the value")
     yield from _explain_halving(story)
 
+    met = story.known
+    yield from story.prepare(story.asker)
+    expect(set(story.known) < set(met), f"{story.asker} has kept every node")
+    yield story.slide(
+        f"{story.asker} forgets the nodes that it has learned: their bucket is full."
+    )
     yield story.nodes[victim].kill()
     yield from story.read_holders()
-    yield from story.prepare(story.asker)
     yield story.slide(f"Now {victim} crashes, and no node is told.")
     exchanges = yield from story.run_lookup()
     known = [one.request.target for one in exchanges].index(victim)

@@ -151,6 +151,10 @@ class _PacketStory:
                 Opened([request], layer, fields, hidden),
             )
         yield self.slide(
+            "Those are zeros here, because the packet never leaves this machine.",
+            Opened([request], "Ethernet", HEADERS["Ethernet"][1]),
+        )
+        yield self.slide(
             f"So the packet has {request.wire_bytes} bytes, and "
             f"{request.header_bytes} of them are headers.",
             Opened([request]),

@@ -127,6 +127,9 @@ class _RumorStory:
         return None
 
     def tell_round(self) -> Slide:
+        if not self.calls:
+            text = f"Round {self.round}: each spreader still waits for a dead peer."
+            return self.slide(text)
         new = sorted({one.target for one in self.calls if one.was_news})
         who = f"{len(self.calls)} spreaders call"
         if len(self.calls) == 1:
@@ -138,14 +141,17 @@ class _RumorStory:
         """Tell the first `told` rounds, each rule when it first shows, and the end."""
         while self.wasted and self.round < MAX_ROUNDS:
             yield from self.run_round()
-            if self.calls and self.round <= told:
+            if self.round <= told:
                 yield self.tell_round()
             for tell in list(self.untold):
                 if slide := tell():
                     self.untold.remove(tell)
                     yield slide
         state = "the calls still go on" if self.wasted else "all spreaders have stopped"
-        yield self.slide(f"After {counted(self.round, 'round')}, {state}.")
+        if self.round > told + 1:
+            yield self.slide(f"We skip to round {self.round}: {state}.")
+        else:
+            yield self.slide(f"After {counted(self.round, 'round')}, {state}.")
         alive = [one.name for one in self.stage.alive]
         if missed := [one for one in alive if one not in self.informed]:
             yield self.slide(f"By chance, the rumor never reached {listed(missed)}.")

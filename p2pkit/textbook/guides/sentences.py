@@ -12,6 +12,12 @@ from p2pkit.textbook.guides.wording import listed
 
 NameOf = Callable[[Address], str]
 
+WHY_LOG_N = (
+    "Ids are spread evenly, so half the distance holds half the nodes.",
+    "Halving n nodes takes log₂ n steps: only 20 for a million.",
+)
+"""From a distance that halves to the length of a lookup, in both DHTs."""
+
 
 def kademlia(source: str, target: str, message: Any, name_of: NameOf) -> str:
     """Return the sentence for a message of Kademlia, or an empty one."""
