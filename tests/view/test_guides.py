@@ -244,6 +244,9 @@ def test_the_reader_answers_kills_and_acts_in_the_guides_picture(visitor):
         visitor.click("Play")
         visitor.wait_for(".p2p-sentence", "bytes on the wire")
         visitor.click("Pause")
+        # On a slow machine, Play has begun the next search by now.
+        visitor.until("(view) => !view.guide.isWaiting")
+        go_to_the_end(visitor)
 
         before = visitor.evaluate(PICTURE)
         visitor.click("All controls")

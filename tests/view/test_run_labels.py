@@ -67,3 +67,16 @@ def test_end_of_the_slider_shows_the_last_label(visitor, tmp_path):
     assert visitor.evaluate("view => view.moment") == END_S
     visitor.until(IS_GREEN)
     assert visitor.errors == []
+
+
+@pytest.mark.slow
+@pytest.mark.browser
+def test_a_replay_has_no_empty_band_and_no_empty_large_nodes(visitor):
+    names = ["your node", "neighbor 2"]
+    members = [NodeFrame(x, i, ("127.0.0.1", i), "alive") for i, x in enumerate(names)]
+    playback = Playback(members, [Mark("message", *names, "Ping", 1.0)], [names])
+    with watch(playback, where="browser", show=False) as view:
+        visitor.open(view.url)
+        assert visitor.tab.locator(".p2p-story").bounding_box()["height"] < 30
+        assert not visitor.evaluate("view => view.drawing.isLarge")
+    assert visitor.errors == []

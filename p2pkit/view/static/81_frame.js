@@ -7,6 +7,8 @@ import { distinctRows } from "./modules/legend.js";
 import { leaveWheelToPage } from "./modules/wheel.js";
 
 const LASTING_CLASSES = ["p2pkit", "p2p-presenting", "p2p-with-side"]; // the others belong to one scene
+// A running cluster's view keeps room for the sentences of an action, so that the drawing holds still.
+const LIVE_SUMMARY = "Click a node to see its state, or to kill it.";
 const RECORDING_HINTS = ["Press Play, or drag the time slider.", "Press Step to read one message after the other.", "Click a node to see its tables."];
 
 Object.assign(View.prototype, {
@@ -44,7 +46,7 @@ Object.assign(View.prototype, {
     this.legend = make("div", { className: "p2p-legend" });
     this.caption = make("span", { className: "p2p-caption" });
     this.status = make("p", { className: "p2p-status", role: "status" });
-    this.summary = make("p", { className: "p2p-summary", textContent: this.about.summary ?? "" });
+    this.summary = make("p", { className: "p2p-summary", textContent: this.about.summary || (this.about.can.includes("kill") ? LIVE_SUMMARY : "") });
     this.ticker = make("p", { className: "p2p-ticker" });
     this.faults = make("div", { className: "p2p-faults" });
     this.place.append(this.faults, this.notice);

@@ -128,9 +128,11 @@ export class Drawing {
   }
 
   // Panels of pieces or blocks leave no room for large nodes, and a protocol's own positions may be close or move.
+  // Long names do not fit inside.
   findForm() {
     const { scene, stage, guide, isFree, settings } = this.view;
     const isSmall = scene.nodes.size <= MAX_LARGE_NODES && !settings.size_by &&
+      [...scene.nodes.values()].every(({ name, state }) => name.length <= MAX_LETTERS || state === "foreign") &&
       !(scene.tips.size || scene.holdings.size || scene.bars.size) &&
       !(isFree && this.living.some(([, look]) => look.position));
     const names = guide ? Object.keys(guide.places) : isSmall ? [...scene.nodes.keys()] : [];

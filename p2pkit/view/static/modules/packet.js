@@ -41,6 +41,8 @@ const HEADERS = {
 const PAYLOAD = "payload";
 const EMPTY = ["()", "(empty)"];
 const UNKNOWN = "··";
+const TCP_NOTE = "TCP's header is shown as Linux sends it: a tap's capture lacks the 12 bytes of timestamps. " +
+  "Acknowledgments are extra.";
 
 const counted = (count) => count.toLocaleString("en");
 const range = (first, size) => Array.from({ length: size }, (_, i) => first + i);
@@ -91,9 +93,9 @@ function notesOn({ packet, hex, size_bytes }) {
   const missing = size_bytes - hex.length / 2;
   return [
     !packet && "Its headers were not recorded.",
-    packet && `${UNKNOWN} is set by the kernel.`,
+    packet && `${UNKNOWN} is set by the kernel. Ethernet addresses are zeros on loopback.`,
     packet?.packets > 1 && "Only the first packet's headers are listed.",
-    packet?.layers.some(([name]) => name === "TCP") && "TCP's acknowledgments are extra.",
+    packet?.layers.some(([name]) => name === "TCP") && TCP_NOTE,
     missing > 0 && `${counted(missing)} more bytes are not shown.`,
   ].filter(Boolean);
 }
