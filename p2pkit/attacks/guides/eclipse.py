@@ -159,6 +159,9 @@ class _EclipseStory:
             asked = _names(list(dict.fromkeys(one.target for one in later)))
             yield self.slide(f"Then {reader} asks {asked}.", later)
         if is_found:
+            if empty := [one for one in replies if not one.message.item]:
+                text = f"No value comes from {_names([x.source for x in empty])}."
+                yield self.slide(text, empty, "no value")
             last = next(one for one in replies if one.message.item)
             text = (
                 f"{last.source} returns the value, so the read succeeds, and ends here."
