@@ -71,6 +71,7 @@ def test_code_that_depends_on_internals_of_python_or_a_library_works(programs):
         "tests/harness/trials/test_hidden_errors.py",
         "tests/harness/scenarios/test_student_code.py",
         "tests/harness/checkers/test_judging.py",
+        "tests/harness/checkers/test_none_results.py",
         "tests/harness/exhaustive/test_fingerprint.py",
         "tests/harness/sweeps/test_sweeps.py::test_comments_and_unused_code_leave_the_fingerprint",
         "tests/harness/trials/test_unchecked_parts.py::test_converges_needs_a_function_that_returns",

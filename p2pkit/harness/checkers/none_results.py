@@ -23,10 +23,14 @@ Name = tuple[str, ...]
 COMPUTED = object()
 """The value of a ``return`` that is not a constant."""
 
+CONSTANT_LOADS = "LOAD_CONST", "LOAD_COMMON_CONSTANT", "LOAD_SMALL_INT"
 VARIABLE_LOADS = "LOAD_GLOBAL", "LOAD_DEREF", "LOAD_FAST", "LOAD_FAST_BORROW"
 ATTRIBUTE_LOADS = "LOAD_ATTR", "LOAD_METHOD"
 CALL_STATEMENTS = ["CALL", "POP_TOP"], ["CALL_KW", "POP_TOP"]
-SUPPRESSED_BY_WITH = ["POP_EXCEPT", "POP_TOP", "POP_TOP"]
+SUPPRESSED_BY_WITH = (  # the last three instructions, before and since Python 3.14
+    ["POP_EXCEPT", "POP_TOP", "POP_TOP"],
+    ["POP_TOP", "POP_TOP", "POP_TOP"],
+)
 
 
 class _Return(NamedTuple):
@@ -170,13 +174,13 @@ def _returns(code: CodeType) -> list[_Return]:
             earlier = steps[: at + 1]
         elif step.opname != "RETURN_VALUE":
             continue
-        elif before.opname == "LOAD_CONST" and not step.is_jump_target:
+        elif before.opname in CONSTANT_LOADS and not step.is_jump_target:
             value = before.argval
             earlier = steps[:at]
         else:  # a jump to it comes from ``and`` or ``or``
             value = COMPUTED
             earlier = []
-        if [x.opname for x in earlier[-3:]] == SUPPRESSED_BY_WITH:
+        if [x.opname for x in earlier[-3:]] in SUPPRESSED_BY_WITH:
             continue  # every ``with`` has this exit, and hardly any takes it
         callee = () if step.is_jump_target else _callee(steps, before)
         follows_a_call = [x.opname for x in earlier[-2:]] in CALL_STATEMENTS
