@@ -1,7 +1,7 @@
 """Random walks: they reach deeper than a breadth-first search, but not everywhere.
 
-With equal odds for all steps, every walk would make its calls first and then deliver
-the messages about in order. So each walk draws its own odds (swarm testing), and makes
+With equal weights for all steps, every walk would make its calls first and then deliver
+the messages about in order. So each walk draws its weights (swarm testing), and makes
 some messages much slower than the rest. With each call or timeout other links may
 become the slow ones, so that operations meet different majorities.
 
@@ -29,7 +29,7 @@ from p2pkit.harness.exhaustive.table import NodeTable
 LENGTHS = 40, 70, 100
 """The numbers of steps after which a walk may end."""
 
-ODDS = {
+WEIGHTS = {
     "call": (0.02, 0.05, 0.3),
     "timer": (0.001, 0.01, 0.1),
     "restart": (0.0, 0.02, 0.1),
@@ -66,13 +66,13 @@ PUNCTUAL_PROBABILITY = 0.75
 """How many walks fire the timers of all nodes in the order of one clock."""
 
 
-class _Odds:
+class _Weights:
     """The weights of the steps of one walk."""
 
     def __init__(self, rng: Rng, first: State) -> None:
         self._rng = rng
         self._started = list(first.nodes)  # to restart these would change little
-        self._kinds = {kind: rng.choice(weights) for kind, weights in ODDS.items()}
+        self._kinds = {kind: rng.choice(weights) for kind, weights in WEIGHTS.items()}
         self._slow_links = self._draw_links()
         self._catch_up = rng.choice(CATCH_UP_PROBABILITIES)
         self._stalls = rng.choice(STALL_PROBABILITIES)
@@ -103,7 +103,9 @@ class _Odds:
         kinds = [_kind_of(state, move) for move in moves]
         counts = Counter(kinds)
         weights = [
-            self._kinds[kind] / counts[kind] if kind in ODDS else self._speed_of(move)
+            self._kinds[kind] / counts[kind]
+            if kind in WEIGHTS
+            else self._speed_of(move)
             for kind, move in zip(kinds, moves, strict=True)
         ]
         if not any(weights):
@@ -111,7 +113,7 @@ class _Odds:
         return self._rng.choices(moves, weights)[0]
 
     def note(self, step: Transition) -> None:
-        """Adapt the odds to a step that was taken."""
+        """Adapt the weights to a step that was taken."""
         rng = self._rng
         before, move, reaction, after = step
         self._now_s = self._time_of(before, move)
@@ -126,8 +128,8 @@ class _Odds:
             }
         if reaction is not None and reaction.sent:
             # Lone messages, mostly replies, are many: few operations would get through.
-            odds = self._stalls if len(reaction.sent) > 1 else self._stalls / 4
-            stalls = rng.random() < odds
+            probability = self._stalls if len(reaction.sent) > 1 else self._stalls / 4
+            stalls = rng.random() < probability
             for message in reaction.sent:
                 self._is_slow[message] = stalls or message[:2] in self._slow_links
 
@@ -192,18 +194,18 @@ class Walker(Explorer):
         state = system.first
         if not self._is_assumed(state):
             return
-        odds = _Odds(rng, state)
+        weights = _Weights(rng, state)
         copies = rng.choice(DUPLICATE_PROBABILITIES) * self.setup.bounds.duplicates
         invariants = [one for one in self.properties if one.is_invariant]
         for _ in range(rng.choice(LENGTHS)):
-            if (move := odds.choose(state, list(system.moves(state)))) is None:
+            if (move := weights.choose(state, list(system.moves(state)))) is None:
                 return
             if move.kind == "receive" and rng.random() < copies:
                 move = move._replace(network=state.network)
             step = Transition(state, move, *rng.choice(system.outcomes(state, move)))
             if not self._is_assumed(step.after):
                 continue
-            odds.note(step)
+            weights.note(step)
             state = step.after
             yield step
             has_crashed = any(own.crash for own in state.nodes)
