@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from p2pkit.classroom.lectures.hidden_cells import with_hidden_answers
+
 PARTS = {
     "Introduction": ("00_start_here", "01_what_is_p2p", "02_reading_the_overlay"),
     "Packets and faults": ("03_inside_a_packet", "04_partitions_and_recovery"),
@@ -124,7 +126,8 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
             continue
         try:
             notebook = json.loads(text)
-            notebook = without_checks(notebook) if old in moved else notebook
+            if old in moved:
+                notebook = with_hidden_answers(without_checks(notebook))
         except (ValueError, KeyError, TypeError) as error:
             reason = f"{source / old} is not a notebook ({error!r}); fix or remove it"
             raise ValueError(reason) from error
