@@ -96,7 +96,7 @@ class Classroom:
         from p2pkit.classroom.grading.overrides import overrides_in
 
         if path := self.settings.overrides:
-            return overrides_in(path, self.slugs, self.known_ids, self.course.written)
+            return overrides_in(path, self.course, self.known_ids)
         return {}
 
     def collection(self) -> Collection:

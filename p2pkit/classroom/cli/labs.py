@@ -1,7 +1,8 @@
 """`p2pkit labs`: write, verify and release labs, and compare submissions."""
 
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -23,6 +24,9 @@ from p2pkit.classroom.cli.course import (
 )
 from p2pkit.cli.guard import fail, guarded, say, warn
 
+if TYPE_CHECKING:
+    from p2pkit.classroom.lab_files import Course
+
 labs = typer.Typer(
     name="labs",
     help="Write, verify and release labs, and compare submissions.",
@@ -39,11 +43,10 @@ Labs = Annotated[
 def list_labs(course: CourseFolder = None, settings_file: SettingsFile = None) -> None:
     """List the labs of a course, with their points and number of checks."""
     from p2pkit.classroom.lab_files import Course
-    from p2pkit.classroom.labs import find
 
     source = Course(settings_of(settings_file, course=course).course)
     for slug in source.require_labs():
-        lab = find(slug)
+        lab = source.lab(slug)
         written = sum(source.written(slug).values())
         parts = f"{lab.points + written:4g} points, {len(lab.checks):2} checks"
         parts += f" and {written:g} points for written answers" if written else ""
@@ -121,6 +124,7 @@ def release(
         found = Course(settings.course)
         chosen = slugs or found.require_labs()
         require_unsolved(found, chosen)
+        _report_cuts(found, chosen)
         paths = write_released(found, target, student or "", secret, chosen)
         say(f"{pluralize(len(paths), 'lab')} in {target}")
         return
@@ -131,6 +135,7 @@ def release(
     students = group.roster.ids
     chosen = slugs or group.slugs
     require_unsolved(group.course, chosen)
+    _report_cuts(group.course, chosen)
     with progress("releasing", len(students)) as advance:
         for one in release_to_all(group.course, target, students, secret, chosen):
             advance(one)
@@ -139,6 +144,18 @@ def release(
         sheet = group.sheets.get(chosen[0], group.roster)
         archive.write_bytes(handout_zip(target, chosen, sheet))
         say(f"wrote {archive}")
+
+
+def _report_cuts(course: "Course", slugs: Sequence[str], effect: str = "") -> None:
+    """Say how each source differs from its package, in case that is an accident."""
+    from p2pkit.classroom.lab_files.cutting import changes, stale_texts
+
+    for slug in slugs:
+        if found := changes(course, slug):
+            total = course.lab(slug).points + sum(course.written(slug).values())
+            say(f"{slug} is cut to {total:g} points: {'; '.join(found)}{effect}")
+        for line in stale_texts(course, slug):
+            warn(f"{slug}: {line}")
 
 
 @labs.command()
@@ -209,9 +226,9 @@ def verify(
     change, must lose points or be listed in the lab's equivalent.toml.
     """
     from p2pkit.classroom.lab_files import Course
+    from p2pkit.classroom.lab_files.cutting import require_complete
     from p2pkit.classroom.lab_files.verify import trials_of, valid_cases
     from p2pkit.classroom.lab_files.verify import verify as proofs_of
-    from p2pkit.classroom.labs import find
     from p2pkit.classroom.labs.lab import as_lab_error
 
     found = Course(settings_of(settings_file, course=course).course)
@@ -219,7 +236,9 @@ def verify(
     for slug in chosen:
         # Once, not in each trial
         with as_lab_error(f"cannot read the source of {slug}"):
-            valid_cases(found.source(slug), find(slug))
+            valid_cases(found.source(slug), found.lab(slug))
+            require_complete(found, slug)
+    _report_cuts(found, chosen, "; so its wrong answers and mutants are not tried")
     trials = trials_of(found, chosen, students, mutants=mutants)
     wrong = 0
     for proof in proofs_of(trials, jobs):

@@ -95,8 +95,9 @@ class OverridesTable:
             comment = before.comment
         else:
             cells["comment"] = _as_text(comment)
-        written = self._course.written(subject.lab)
-        typed = override_of({"check": check, "points": points}, subject.lab, written)
+        typed = override_of(
+            {"check": check, "points": points}, subject.lab, self._course
+        )
         after = before._replace(
             points=typed.points,
             comment=comment,
@@ -132,14 +133,13 @@ class OverridesTable:
 
     def _read(self, path: Path) -> list[Row]:
         slugs = self._course.slugs
-        written = self._course.written
-        overrides_in(path, slugs, written=written)  # its errors name the row
+        overrides_in(path, self._course)  # its errors name the row
         labs = {slug.casefold(): slug for slug in slugs}
         rows = []
         for sheet in sheets_in(path, slugs):
             for number, cells in rows_of(sheet, slugs):
                 slug = labs[cells["lab"].casefold()]
-                override = override_of(cells, slug, written(slug))
+                override = override_of(cells, slug, self._course)
                 rows.append(Row(number, cells["student"].casefold(), slug, override))
         return rows
 

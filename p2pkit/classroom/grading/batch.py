@@ -27,7 +27,6 @@ from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.results import Record, Store
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
-from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
 from p2pkit.cluster.processes.supervisor import raise_file_limit
 from p2pkit.core import LabError
@@ -91,7 +90,7 @@ def grade(task: Task, processor: int | None = None) -> Record:
     except (SandboxUnavailable, OSError, MemoryError) as error:
         why = f"the machine could not grade it ({str(error) or 'out of memory'}); free "
         why += "memory, raise ulimit -n and -u or lower --jobs, and grade it again"
-        return _store(task, _refusal(submission, data, why))  # no key: never reused
+        return _store(task, _refusal(task, data, why))  # no key: never reused
     visible = None
     if task.visible and not result.refused:
         notebook = grader.restore(grader.ticket_holder(submission, data), data).notebook
@@ -211,7 +210,7 @@ class Batch:
         try:
             data = notebooks.content(submission.path)
         except Unreadable as error:
-            return Outcome(submission, _refusal(submission, b"", str(error)))
+            return Outcome(submission, _refusal(task, b"", str(error)))
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
         is_this_file = record and record.result.content == notebooks.digest(data)
@@ -259,16 +258,16 @@ class Batch:
             data = notebooks.content(submission.path)
             key = task.key(data)
         except LabError as error:
-            return Outcome(submission, _refusal(submission, b"", str(error)))
+            return Outcome(submission, _refusal(task, b"", str(error)))
         store = Store(task.store)
         record = store.get(submission, key) if code == 0 else None
         if record is not None and submission.team:
             self._team_records[key] = record
         if code == 0:
             record = record or store.get(submission, "")  # why the machine could not
-        return Outcome(submission, record or _refusal(submission, data, why), took_s)
+        return Outcome(submission, record or _refusal(task, data, why), took_s)
 
 
-def _refusal(submission: Submission, data: bytes, why: str) -> Record:
-    points = find(submission.slug).points
-    return Record("", refused_result(submission, data, why, points))
+def _refusal(task: Task, data: bytes, why: str) -> Record:
+    points = Course(task.course).lab(task.submission.slug).points
+    return Record("", refused_result(task.submission, data, why, points))

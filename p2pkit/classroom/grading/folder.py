@@ -21,7 +21,6 @@ from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import Pairs, Settings
 from p2pkit.classroom.grading.times import UNKNOWN
 from p2pkit.classroom.lab_files.release import Course
-from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 
 NOT_RUN = "not graded yet: run p2pkit grade without --lab; it needs no download"
@@ -231,7 +230,7 @@ class GradesFolder:
     def _points(self, slug: str) -> float:
         """Return a lab's maximum; raise `LabError` if the course no longer has it."""
         try:
-            return find(slug).points
+            return self.course.lab(slug).points
         except LabError as error:
             reason = (
                 f"the ledger {self.ledger.folder} has attempts at {slug}, but {error}: "

@@ -28,7 +28,6 @@ from p2pkit.classroom.labs.lab import (
     GENERIC_TICKET,
     LABS_PACKAGE,
     Lab,
-    find,
     hidden_ticket_of,
     skip_verdict,
     slugs,
@@ -81,7 +80,7 @@ class Grader:
     ) -> None:
         self.policy = policy
         self.only = tuple(only)
-        self.lab: Lab = find(slug)
+        self.lab: Lab = course.lab(slug)
         self.source = course.source(slug)
         self.hidden: dict[str, list[HiddenCase]] = valid_cases(self.source, self.lab)
 

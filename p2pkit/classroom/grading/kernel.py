@@ -18,7 +18,7 @@ class KernelLoader:
     """
 
     def __init__(self, lab: Lab, history: Any) -> None:
-        self._lab = lab
+        self.lab = lab
         self._history = history
         self.note = ""
         # By check, the cells of its last visible case, and the share that they earned
@@ -29,7 +29,7 @@ class KernelLoader:
 
         As in the grader, the visible case of each prerequisite must earn points.
         """
-        code, syntax_errors = code_of_history(self._history.input_hist_raw, self._lab)
+        code, syntax_errors = code_of_history(self._history.input_hist_raw, self.lab)
         if first := self._unmet_prerequisite(check, code, ticket):
             reply = Reply(skip_verdict(first, case.seed))
         else:
@@ -43,23 +43,23 @@ class KernelLoader:
         self, check: Check, code: Code, ticket: str
     ) -> Check | None:
         """Return a prerequisite that earns nothing; unchanged code runs once."""
-        for first in (self._lab[one] for one in check.needs):
+        for first in (self.lab[one] for one in check.needs):
             if self._unmet_prerequisite(first, code, ticket):
                 return first
             cells, share = self._last.get(first.id, (None, 0.0))
             if cells != _cells_for(first, code):
-                case = self._lab.case(first.id, ticket)
+                case = self.lab.case(first.id, ticket)
                 share = self._run(first, case, code).verdict.share
             if share == 0:
                 return first
         return None
 
     def _run(self, check: Check, case: Case, code: Code) -> Reply:
-        package = f"{LABS_PACKAGE}.{self._lab.slug}"
+        package = f"{LABS_PACKAGE}.{self.lab.slug}"
         cells = _cells_for(check, code)
         preload = [*imported(one.source for one in code.cells), package]
         request = Request(package, check.id, case, cells)
-        reply = run_check(request, preload, self._lab.all_closed)
+        reply = run_check(request, preload, self.lab.all_closed)
         if not case.hidden:
             self._last[check.id] = cells, reply.verdict.share
         return reply

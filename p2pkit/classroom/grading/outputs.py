@@ -17,7 +17,6 @@ from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.report import Report
 from p2pkit.classroom.grading.results import encode_result, replace_file
 from p2pkit.classroom.grading.review import review_html, review_json
-from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import in_order
 from p2pkit.core import LabError
 
@@ -140,7 +139,8 @@ class Outputs:
         student, slug = key = grade.entry.key
         if key not in self._pages:
             record = grade.entry.record
-            page = feedback_html(find(slug), grade.result, record.visible, grade)
+            lab = self.folder.course.lab(slug)
+            page = feedback_html(lab, grade.result, record.visible, grade)
             self._pages[key] = page
             self._write(f"feedback/{student}/{slug}.html", page.encode())
             if grade.entry.attempt:

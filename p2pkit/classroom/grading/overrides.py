@@ -6,11 +6,12 @@ import io
 import math
 import re
 import zipfile
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, zip_longest
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import (
     WORKBOOK,
@@ -19,7 +20,6 @@ from p2pkit.classroom.lab_files.tables import (
     plain_words,
     tables_in,
 )
-from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 
@@ -115,23 +115,21 @@ class Sheet(NamedTuple):
 
 
 def overrides_in(
-    path: Path,
-    slugs: Sequence[str],
-    students: Sequence[str] | None = None,
-    written: Callable[[str], Mapping[str, float]] = lambda _: {},
+    path: Path, course: Course, students: Sequence[str] | None = None
 ) -> Overrides:
     """Read a table with the headings in `COLUMNS`; student and lab are required.
 
-    All sheets of a workbook are read. `written` gives a lab's manually graded cells.
-    Raises `LabError`, naming the row, for anything that it cannot apply for certain.
+    All sheets of a workbook are read. Raises `LabError`, naming the row, for anything
+    that it cannot apply for certain.
     """
+    slugs = course.slugs
     found: dict[tuple[str, str], list[Override]] = {}
     for sheet in sheets_in(path, slugs):
         for number, cells in rows_of(sheet, slugs):
             try:
                 student = _match_known(cells.get("student", ""), students, "student")
                 slug = _match_known(cells.get("lab", ""), slugs, "lab")
-                row = override_of(cells, slug, written(slug))
+                row = override_of(cells, slug, course)
                 earlier = found.setdefault((student, slug), [])
                 _reject_clash(row, earlier)
                 earlier.append(row)
@@ -265,11 +263,10 @@ def _row_problem(row: Sequence[str], columns: Sequence[str], labs: set[str]) -> 
     return ""
 
 
-def override_of(
-    cells: Mapping[str, str], slug: str, written: Mapping[str, float]
-) -> Override:
+def override_of(cells: Mapping[str, str], slug: str, course: Course) -> Override:
     """Parse the cells of a row; raises `LabError` for an invalid value."""
-    lab = find(slug)
+    lab = course.lab(slug)
+    written = course.written(slug)
     check = cells.get("check", "").replace(",", ".")
     total = lab.points + sum(written.values())
     attempt = cells.get("attempt", "").lower()

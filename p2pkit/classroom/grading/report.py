@@ -12,6 +12,7 @@ from p2pkit.classroom.grading.folder import INTERRUPTED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.grader import WRONG_TICKET
 from p2pkit.classroom.grading.overrides import Override
+from p2pkit.classroom.grading.restoring import OTHER_POINTS
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.spreadsheets import UNREAD
 from p2pkit.classroom.grading.times import Interval
@@ -306,6 +307,8 @@ def _signs_of_a_changed_lab(results: Sequence[Result]) -> _Lists:
     return {
         "nobody earned points for the checks {}; run p2pkit labs verify, and compare "
         "the lab with the handout": sorted(unearned) if has_several else [],
+        "graded with today's checks and points, although their notebooks show others: "
+        "{}": _with_note(results, OTHER_POINTS),
         "an exercise cell is missing for {}; they may have an earlier release": [
             one.student
             for one in results

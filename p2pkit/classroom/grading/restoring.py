@@ -15,6 +15,7 @@ import msgspec
 from p2pkit.classroom.grading.loading import Code, without_experiments
 from p2pkit.classroom.grading.notebooks import Unreadable
 from p2pkit.classroom.lab_files.release import (
+    POINTS_CALL,
     SETUP_TAG,
     STUB,
     Mark,
@@ -39,6 +40,9 @@ FORBIDDEN_NAMES = re.compile(
     r"|(?:from|import)\s+p2pkit\.classroom\.labs\.\w+\.\w+)\b"
 )
 """Names that no lab needs, and that suggest a search for the reference solution."""
+
+OTHER_POINTS = "this notebook shows other checks or points than the lab has now"
+"""The start of the note for one that was released before its lab was cut, or edited."""
 
 SUSPICIOUS_TAGS = {"raises-exception", "nbval-skip", "nbval-ignore-output"}
 
@@ -93,6 +97,10 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     _restore_types(places, originals, notes)
     _require_lab(places, originals, slug)
     _note_suspicious(places, notes)
+    if _stated_points(submitted) == _stated_points(released):
+        _note_unknown(places, notes)
+    else:
+        notes.append(f"{OTHER_POINTS}; the lab's count")
     order = [list(originals).index(one.name) for one in places if one.name]
     if order != sorted(order):
         notes.append("the lab's cells were reordered; they ran in the new order")
@@ -183,7 +191,8 @@ def _restore_locked(
     for place in places:
         if place.mark is not None and place.mark.is_fixed:
             original = originals[place.name][0]
-            if place.cell.source.strip() != original.source.strip():
+            theirs = POINTS_CALL.sub("", place.cell.source)
+            if theirs.strip() != POINTS_CALL.sub("", original.source).strip():
                 notes.append(f"{place.title} had been edited; it was restored")
             place.cell = deepcopy(original)
     for name, count in Counter(one.name for one in places if one.mark).items():
@@ -218,6 +227,14 @@ def _note_suspicious(places: list[_Cell], notes: list[str]) -> None:
             if forbidden and place.cell.cell_type == "code":
                 text = ", ".join(forbidden)
                 notes.append(f"{place.title} uses {text}, which no lab needs")
+
+
+def _stated_points(notebook: Any) -> set[str]:
+    return {it for cell in notebook.cells for it in POINTS_CALL.findall(cell.source)}
+
+
+def _note_unknown(places: list[_Cell], notes: list[str]) -> None:
+    for place in places:
         mark = mark_of(place.cell)
         # Earlier releases of the labs had more cells for predictions.
         is_known = mark is None or re.fullmatch(r"prediction-\d", mark.grade_id)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import json
 import linecache
+import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -24,7 +25,9 @@ from p2pkit.classroom.grading.syntax import python_of
 from p2pkit.classroom.lab_files.rosters import ID_RULE, STUDENT
 from p2pkit.classroom.labs.lab import (
     GENERIC_TICKET,
+    Lab,
     add_lab_folder,
+    find,
     in_order,
     ticket_of,
 )
@@ -33,6 +36,9 @@ from p2pkit.core.libraries import load
 
 OPEN_CALL = re.compile(r"\.open\(globals\(\)[^)]*\)")
 """The call that opens a lab; the student's id and ticket are inserted there."""
+
+POINTS_CALL = re.compile(r"\.with_points\([^)]*\)")
+"""What follows that call in a lab whose checks or points are not its package's."""
 
 
 def released(source: Any, student: str = "", secret: str = "") -> Any:
@@ -191,7 +197,10 @@ def _release(cell: Any, student: str, ticket: str) -> None:
     text = _text(cell.source, "outside", SCHEME)
     source = without_hidden(without_solutions(text)).strip("\n")
     is_code = cell.cell_type == "code"
-    if mark.solution and f"{BEGIN} {SOLUTION}" not in text:  # all of it is the answer
+    if GIVEN_TAG in cell.metadata.get("tags", ()) and not mark.grade:
+        lines = _classify_lines(without_hidden(text), SOLUTION)
+        source = "\n".join(line for line, at in lines if at in ("inside", "outside"))
+    elif mark.solution and f"{BEGIN} {SOLUTION}" not in text:  # all of it is the answer
         if not (is_code and _PLACEHOLDER.fullmatch(source)):
             stub = STUB_COMMENT if is_code else "YOUR ANSWER HERE"
             source = "" if mark.is_written else stub
@@ -380,6 +389,9 @@ SCHEMA_VERSION = 3
 SETUP_TAG = "setup"
 """Tag of a locked cell that the student's code needs, such as the imports."""
 
+GIVEN_TAG = "given"
+"""Tag of an exercise that is released with its solution, since later ones need it."""
+
 
 class Mark(msgspec.Struct, frozen=True):
     """The nbgrader metadata that defines a cell's role in a lab."""
@@ -431,6 +443,44 @@ def marked(notebook: Any) -> Iterator[tuple[Any, Mark]]:
     for cell in notebook.cells:
         if (mark := mark_of(cell)) is not None:
             yield cell, mark
+
+
+def check_points(source: Any) -> dict[str, float]:
+    """Return the points that a source's cells give each check, in their order.
+
+    Raises `LabError` for invalid points, or unless cells and checks are one to one.
+    """
+    points: dict[str, float] = {}
+    for cell, mark in marked(source):
+        if not mark.grade or mark.is_written:
+            continue
+        ids = check_ids(cell.source)
+        if len(ids) != 1:
+            reason = (
+                f"cell {mark.grade_id} must be valid Python with one call of "
+                f"lab.check, and has {len(ids)}"
+            )
+            raise LabError(reason)
+        if ids[0] in points:
+            reason = f"check {ids[0]} has two cells: delete one of them"
+            raise LabError(reason)
+        if not 0 <= mark.points < math.inf:
+            reason = f"cell {mark.grade_id} has {mark.points:g} points: give 0 or more"
+            raise LabError(reason)
+        points[ids[0]] = mark.points
+    return points
+
+
+def _state_points(source: Any, whole: Lab, points: Mapping[str, float]) -> None:
+    """Write a cut lab's points into its opening call, and the total into its text."""
+    call = f".with_points({json.dumps(points)})"
+    for cell, _ in marked(source):
+        text = POINTS_CALL.sub("", cell.source)
+        cell.source = OPEN_CALL.sub(lambda found: found[0] + call, text)
+    total = sum(mark.points for _, mark in marked(source) if mark.grade)
+    opening = source.cells[0]
+    stated = rf"\b{whole.points:g}(?= points\b)"
+    opening.source = re.sub(stated, f"{total:g}", opening.source)
 
 
 def checksum_of(cell: Mapping[str, Any], mark: Mark) -> str:
@@ -566,6 +616,7 @@ class Course:
     def __init__(self, root: str | Path) -> None:
         self.root = Path(root)
         self._written: dict[str, dict[str, float]] = {}
+        self._labs: dict[str, Lab] = {}
         for slug in self.slugs:
             if package := self.package(slug):
                 add_lab_folder(package.parent)
@@ -593,10 +644,30 @@ class Course:
         return self.slugs
 
     def source(self, slug: str) -> Any:
-        """Return the source notebook of a lab.
+        """Return the source notebook of a lab; that of a cut lab states its points.
 
         Raises `LabError` if there is none.
         """
+        source = self._read(slug)
+        points = check_points(source)
+        if points and points != {check.id: check.points for check in find(slug)}:
+            _state_points(source, find(slug), points)
+        return source
+
+    def lab(self, slug: str) -> Lab:
+        """Return a lab with the checks and the points that its source has.
+
+        Raises `LabError` if there is no such lab, or its package lacks a check.
+        """
+        if slug not in self._labs:
+            whole = find(slug)
+            points = check_points(self._read(slug)) if slug in self.slugs else {}
+            for check_id in points:
+                whole[check_id]  # raises if there is no such check
+            self._labs[slug] = whole._with_points(points) if points else whole
+        return self._labs[slug]
+
+    def _read(self, slug: str) -> Any:
         path = self.source_path(slug)
         if not path.is_file():
             known = ", ".join(self.slugs) or "none at all"
@@ -607,7 +678,7 @@ class Course:
     def written(self, slug: str) -> dict[str, float]:
         """Return the points of a lab's manually graded cells, by name."""
         if slug not in self._written:
-            cells = marked(self.source(slug)) if slug in self.slugs else ()
+            cells = marked(self._read(slug)) if slug in self.slugs else ()
             self._written[slug] = {
                 mark.grade_id: mark.points for _, mark in cells if mark.is_written
             }

@@ -21,6 +21,7 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.lab_files.cutting import changes, require_complete
 from p2pkit.classroom.lab_files.mutants import (
     EQUIVALENT_FILE,
     mutants_of,
@@ -28,10 +29,12 @@ from p2pkit.classroom.lab_files.mutants import (
     survivors,
 )
 from p2pkit.classroom.lab_files.release import (
+    GIVEN_TAG,
     SETUP_TAG,
     Course,
     HiddenCase,
     check_ids,
+    check_points,
     code_cell_of,
     export,
     hidden_cases,
@@ -49,7 +52,6 @@ from p2pkit.classroom.labs.lab import (
     Lab,
     LabSession,
     as_lab_error,
-    find,
     hidden_ticket_of,
     ticket_of,
 )
@@ -104,12 +106,15 @@ def trials_of(
 
     `course`: the course. `chosen`: the labs. `more_students`: how many besides
     `STUDENTS` the solution must pass for. `mutants`: whether to test mutants too.
+    A cut lab has no trials of wrong answers and mutants, which are the whole lab's.
     """
     students = [*STUDENTS, *(f"student{n}" for n in range(1, more_students + 1))]
     trials = []
     for slug in chosen:
         trials += [Trial(course.root, slug, SOLUTION, one) for one in students]
         trials += [Trial(course.root, slug, one) for one in (STUB, NO_WORK)]
+        if changes(course, slug):
+            continue
         wrong = course.wrong_paths(slug)
         trials += [Trial(course.root, slug, path.stem) for path in wrong]
         trials += [Trial(course.root, slug, MUTANTS)] if mutants else []
@@ -151,11 +156,14 @@ def require_unsolved(course: Course, chosen: Iterable[str]) -> None:
     for slug in chosen:
         result = run_trial(Trial(course.root, slug, STUB))
         if result.problems:
-            advice = ". Its stub earns points: move the answer into ### BEGIN SOLUTION"
+            advice = (
+                ". Its stub earns points: move the answer into ### BEGIN SOLUTION, or "
+                f'delete the checks of an exercise with the tag "{GIVEN_TAG}"'
+            )
             reason = f"cannot release {slug}: {'; '.join(result.problems)}"
             raise LabError(reason + (advice if result.points else ""))
         with as_lab_error(f"cannot release {slug}"), watched():
-            _require_no_solved_cell(course.source(slug), find(slug))
+            _require_no_solved_cell(course.source(slug), course.lab(slug))
 
 
 def _require_no_solved_cell(source: Any, lab: Lab) -> None:
@@ -183,9 +191,10 @@ def _require_no_solved_cell(source: Any, lab: Lab) -> None:
 
 def _run_unguarded(trial: Trial) -> TrialResult:
     course = Course(trial.root)
-    lab = find(trial.slug)
     source = personalized(course.source(trial.slug), trial.student)
+    lab = course.lab(trial.slug)
     hidden = valid_cases(source, lab)
+    require_complete(course, trial.slug)
     if trial.what == NO_WORK:
         return TrialResult(trial, {}, tuple(_unearned_points(source, lab, hidden)))
     if trial.what == MUTANTS:
@@ -237,8 +246,8 @@ def _run(notebook: Any) -> tuple[dict[str, Any], list[str]]:
 def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
     """Validate a source notebook against its lab; return its hidden cases by check.
 
-    Raises `LabError` if a check has no cell, if a cell's points differ from its
-    check's, or if submissions could not import their parameters.
+    Raises `LabError` unless the cells have the lab's checks in order, or if
+    submissions could not import their parameters.
     """
     home = type(lab.parameters(GENERIC_TICKET)).__module__
     if home in {check.judge.__module__ for check in lab}:
@@ -247,31 +256,18 @@ def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
             "gets to see: give them a module of their own, such as wire.py"
         )
         raise LabError(reason)
-    found: dict[str, list[HiddenCase]] = {}
-    for cell, mark in marked(source):
-        if not mark.grade or mark.is_written:
-            continue
-        ids = check_ids(cell.source)
-        if len(ids) != 1:
-            reason = (
-                f"cell {mark.grade_id} must be valid Python with one call of "
-                f"lab.check, and has {len(ids)}"
-            )
-            raise LabError(reason)
-        if lab[ids[0]].points != mark.points:
-            reason = (
-                f"cell {mark.grade_id} is worth {mark.points:g} points, but check "
-                f"{ids[0]} is worth {lab[ids[0]].points:g}: make them equal"
-            )
-            raise LabError(reason)
-        found[ids[0]] = hidden_cases(cell.source)
-    if list(found) != [check.id for check in lab]:
+    ids = list(check_points(source))
+    if ids != [check.id for check in lab]:
         reason = (
-            f"the source has cells for the checks {list(found)}, the lab has "
+            f"the source has cells for the checks {ids}, the lab has "
             f"{[check.id for check in lab]}"
         )
         raise LabError(reason)
-    return found
+    return {
+        check_ids(cell.source)[0]: hidden_cases(cell.source)
+        for cell, mark in marked(source)
+        if mark.grade and not mark.is_written
+    }
 
 
 def points_of(

@@ -7,7 +7,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from importlib import import_module
 from importlib.util import find_spec
@@ -105,6 +105,23 @@ class Lab:
     def points(self) -> float:
         """The total points of all checks."""
         return sum(check.points for check in self.checks)
+
+    def _with_points(self, points: Mapping[str, float]) -> "Lab":
+        """Return the lab with only some checks, and these points for them.
+
+        The prerequisites of a dropped check pass to the checks that needed it.
+        """
+
+        def needs(check: Check) -> Iterator[str]:
+            for first in check.needs:
+                yield from [first] if first in points else needs(self[first])
+
+        checks = [
+            replace(one, points=points[one.id], needs=tuple(dict.fromkeys(needs(one))))
+            for one in self.checks
+            if one.id in points
+        ]
+        return replace(self, checks=tuple(checks))
 
     def parameters(self, ticket: str) -> Settings:
         """Return a student's lab parameters, derived from `ticket`, a personal seed."""
@@ -252,6 +269,16 @@ class LabSession:
         # A cell that a check loads may call `lab.check` itself, which must not recur.
         self._is_loaded = namespace.get("__name__") == LOADED_MODULE
         self._loader = _loader_for(lab, namespace)
+
+    def with_points(self, points: Mapping[str, float]) -> "LabSession":
+        """Show only these checks, with these points; a cut lab is released so.
+
+        The grader takes both from the teacher's source, and never from here.
+        """
+        self._lab = self._lab._with_points(points)
+        if self._loader is not None:
+            self._loader.lab = self._lab
+        return self
 
     @property
     def _subject(self) -> Subject:

@@ -13,6 +13,7 @@ from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import Settings, settings_in
 from p2pkit.classroom.grading.times import Interval, unix_time
 from p2pkit.core import LabError
+from tests.classroom.labs.solutions import COURSE
 
 SLUG = "lab0_wire"
 SETTINGS = f"""\
@@ -106,4 +107,4 @@ def test_rejects_invalid_or_ambiguous_overrides(tmp_path: Path, rows, message) -
     (tmp_path / "o.csv").write_text(f"Student,Lab,Check,Points\n{rows}\n")
 
     with pytest.raises(LabError, match=message):
-        overrides_in(tmp_path / "o.csv", [SLUG], ["ada"])
+        overrides_in(tmp_path / "o.csv", COURSE, ["ada"])

@@ -225,14 +225,14 @@ def test_a_lab_that_left_the_course_names_the_ledger(term: Term, monkeypatch) ->
     term.grade(download(term, "ada", 100, 4))
     shutil.rmtree(term.folder / "labs/source" / SLUG)
     term.write("course.toml", SETTINGS.partition("[")[0])
-    monkeypatch.setattr("p2pkit.classroom.grading.folder.find", no_lab)
+    monkeypatch.setattr("p2pkit.classroom.lab_files.release.Course.lab", no_lab)
 
     said = " ".join(term.grade(status=1).split())
     assert f"ledger has attempts at {SLUG}" in said
     assert "put the lab back" in said
 
 
-def no_lab(slug: str) -> None:
+def no_lab(_course: object, slug: str) -> None:
     reason = f"there is no lab {slug!r}"
     raise LabError(reason)
 

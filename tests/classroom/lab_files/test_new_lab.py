@@ -48,7 +48,7 @@ def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
         large(f"{SLUG}/__init__.py", "LAB = ", "lab = ", "must define LAB"),
         large(NOTEBOOK, '"cells"', "cells", "is not a valid notebook"),
         large(NOTEBOOK, "size=1000", "size=big", "with literal values"),
-        large(CHECKS, "points=50", "points=40", "check 1.1 is worth 40"),
+        large(CHECKS, '"1.1"', '"1.9"', "has no check '1.1'"),
         large(CHECKS, 'size = case["size"]', '__import__("os")._exit(3)', "abruptly"),
     ],
 )

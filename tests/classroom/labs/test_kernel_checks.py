@@ -41,6 +41,13 @@ def test_failed_check_names_the_statement_that_did_not_load(checked):
     assert "In [2] raised ImportError: timeit.Timer is not there" in report.note
 
 
+def test_a_cut_lab_has_its_own_points_and_no_dropped_prerequisite(checked):
+    cut = OPENING + '.with_points({"1.2": 30, "2.2": 5})'
+
+    assert checked(cut, "STEP = 1", TICK).points == 30
+    assert "comes first" not in checked(check_id="2.2").verdict.stopped
+
+
 def test_check_shows_what_the_code_prints_but_not_what_its_cells_print(checked, capsys):
     noisy = TICK.replace("    return", "    print('called')\n    return")
 
