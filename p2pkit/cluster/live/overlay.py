@@ -256,6 +256,10 @@ class Names:
         """Return the name of the cluster's node with this id, or None."""
         return self._by_id.get(node_id)
 
+    def find(self, peer: Address | int) -> str | None:
+        """Return the name of the node with exactly this address or id, or None."""
+        return self.of_id(peer) if isinstance(peer, int) else self._by_address.get(peer)
+
     def of_address(self, address: Address) -> str:
         """Return the name of the node that sends from an address.
 
