@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pkit.classroom.lab_files import Course
 from p2pkit.core import LabError
 from tests.classroom.grading.platforms import moodle_prefix
 from tests.classroom.grading.terms import LABS, Term, ids, mark, notebook
@@ -225,7 +226,7 @@ def test_a_lab_that_left_the_course_names_the_ledger(term: Term, monkeypatch) ->
     term.grade(download(term, "ada", 100, 4))
     shutil.rmtree(term.folder / "labs/source" / SLUG)
     term.write("course.toml", SETTINGS.partition("[")[0])
-    monkeypatch.setattr("p2pkit.classroom.lab_files.release.Course.lab", no_lab)
+    monkeypatch.setattr(Course, "lab", no_lab)
 
     said = " ".join(term.grade(status=1).split())
     assert f"ledger has attempts at {SLUG}" in said
