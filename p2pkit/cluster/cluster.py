@@ -77,7 +77,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core.async_methods import wrap_async_methods
-from p2pkit.core.context import is_public_method, observer_of
+from p2pkit.core.context import is_public_method
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.core.error_reports import folds_traceback
 from p2pkit.core.errors import close_on_error
@@ -360,9 +360,7 @@ class Cluster:
         run = self.run
         with closing(progress(self._options.progress, "converging", len(self))) as bar:
             limit_s = self._timeout_s(timeout_s)
-            observer = observer_of(self.protocol_class)
-            id_bits = getattr(observer or self.config, "id_bits", 0)
-            settle(run, getattr(self.config, "k", 8), limit_s, bar, id_bits)
+            settle(run, getattr(self.config, "k", 8), limit_s, bar)
         self._check_topology()
         self._is_topology_checked = True  # later changes may be the caller's own
         run.report()

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any
 
 from p2pkit.core import ClusterError, Crashed, Node, validate
-from p2pkit.core.context import observer_of
+from p2pkit.core.state import state_of
 
 MIN_NODES_FOR_ADVICE = 500
 """Number of nodes from which joining a DHT takes several seconds."""
@@ -24,7 +24,7 @@ _CONFLICTS = {
 def hook_of(protocol_class: type[Any]) -> Callable[[Sequence[Any]], None] | None:
     """Return a class's `start_converged`; a listing's is in its description."""
     own = getattr(protocol_class, "start_converged", None)
-    return own or getattr(observer_of(protocol_class), "start_converged", None)
+    return own or getattr(state_of(protocol_class), "start_converged", None)
 
 
 def is_requested(given: dict[str, Any], nodes: int, config: Any) -> bool:

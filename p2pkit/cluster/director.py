@@ -10,7 +10,7 @@ import inspect
 from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -18,8 +18,10 @@ from msgspec import NODEFAULT, Struct
 from msgspec.structs import fields
 
 from p2pkit.cluster.actions import actions_of
+from p2pkit.cluster.example_scripts import example_of, wait_within_limits
 from p2pkit.cluster.live.following import Follower
 from p2pkit.cluster.live.journal import record_calls
+from p2pkit.cluster.live.plain_story import PlainStory
 from p2pkit.cluster.live.slides import DrawnSlide, Part, run_slides
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.cluster.tables import with_names
@@ -31,12 +33,13 @@ from p2pkit.core import (
     Record,
     brief,
 )
-from p2pkit.core.description import Script, Stage
+from p2pkit.core.description import Look, Script, Stage
 from p2pkit.core.driver import seeded
-from p2pkit.core.guide import Guide
+from p2pkit.core.guide import Guide, _Example
 from p2pkit.faults import Partition
 from p2pkit.observe.epidemic import receipt_of
-from p2pkit.protocols.registry import describe
+from p2pkit.observe.verdict import Verdict
+from p2pkit.protocols.registry import describe, listing_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
@@ -76,6 +79,8 @@ class Director:
         Each is called with every `Outcome`, from a timer; it must not block.
     follower : Follower or None
         Has the messages of the latest action that began while the cluster was watched.
+    is_guide_confirmed : bool
+        False for a copy of a listing, until a rehearsal shows that it behaves alike.
     """
 
     def __init__(self, run: ClusterRun, options: Options) -> None:
@@ -90,6 +95,8 @@ class Director:
         self.listeners: list[Callable[[Outcome], object]] = []
         self.follower: Follower | None = None
         self._guide_options: Mapping[str, Any] = {}  # of the guide that has run
+        listing = listing_of(kind)
+        self.is_guide_confirmed = listing is None or kind is listing.protocol_class
         self._memory: dict[str, Any] = {}
         self._started = {"action": 0, "setup": 0, "workload": 0}
         self._completed = self._failed = self._in_progress = 0
@@ -209,7 +216,67 @@ class Director:
             self._wait(begun, f"the guide of {self.description.title}")
 
         self._guide_options = guide.options
+        if not self.is_guide_confirmed:
+            return self._tell_example(guide, part)
         return run_slides(self._run, guide, part, stage, execute)
+
+    @record_calls
+    def confirm_guide(self) -> None:
+        """Note that the class, a copy of a listing, behaves as the guide says."""
+        self.is_guide_confirmed = True
+
+    def _tell_example(self, guide: Guide, part: Part) -> list[DrawnSlide]:
+        """Run a listing's example; return slides that say only what happened."""
+        story = PlainStory(self._run, guide)
+        story.begin(self.prepare_example().text, self._example_looks())
+        if part != "picture":
+            with story.log:
+                outcome = self._run_example_part("setup", self._example.operation)
+            story.tell_messages()
+            story.end(outcome.text, self._example_looks())
+        return story.slides
+
+    def _example_looks(self) -> dict[str, Look]:
+        looks: dict[str, Look] = {}
+
+        def read(stage: Stage) -> Script:
+            looks.update((yield from self._example.looks(stage)))
+
+        self._run_example_part("setup", read)
+        return looks
+
+    @cached_property
+    def _example(self) -> _Example:
+        return example_of(self._run.task.protocol_class, self._actions)
+
+    @record_calls
+    def prepare_example(self) -> Outcome:
+        """Assign the roles for `run_example`; a failure is returned."""
+        return self._run_example_part("setup", self._example.prepare)
+
+    @record_calls
+    def run_example(self) -> Outcome:
+        """Run one typical operation as an action; a failure is returned."""
+        return self._run_example_part("action", self._example.operation)
+
+    @property
+    def example_claims(self) -> list[Verdict]:
+        """What the latest example has checked of its own result."""
+        return [Verdict(*one) for one in self._memory.get("claims", ())]
+
+    def _run_example_part(
+        self, purpose: str, function: Callable[[Stage], Script]
+    ) -> Outcome:
+        with self._run.carrier.lock:
+            stage = self._stage(purpose)
+            script = _run_round(function, stage)
+            begun = self._run_script(purpose, "example", stage, script)
+        note = wait_within_limits(self._run, begun)
+        if not begun.done():
+            return Outcome("example", False, note, stage.now(), stage.now())
+        outcome = begun.result()
+        text = outcome.text if outcome.ok else f"The operation failed: {outcome.text}"
+        return outcome._replace(text=f"{note} {text}".strip())
 
     @record_calls
     def pause(self) -> None:

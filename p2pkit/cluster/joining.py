@@ -13,17 +13,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from p2pkit.cluster.members import NodeRecord, group_by_host
 from p2pkit.cluster.options import NullProgressBar, progress
 from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.virtual import STEP_S, VirtualCarrier
 from p2pkit.core import Address, ClusterError, Protocol, RequestTimeout, topologies
 from p2pkit.core.complete_graph import as_others
-from p2pkit.core.context import observer_of
+from p2pkit.core.state import id_bits_of, state_of
 from p2pkit.observe import Snapshot
 from p2pkit.observe.converged import edge_kinds, gaps
-from p2pkit.observe.ring import SUCCESSOR, key_gaps, ring_gaps
+from p2pkit.observe.ring import FINGER, SUCCESSOR, key_gaps, ring_gaps
 
 if TYPE_CHECKING:
     from tqdm import tqdm
@@ -33,6 +35,16 @@ MAX_LISTED = 5
 
 MAX_STABILIZE_ROUNDS = 32
 """Rounds after a wave; it takes about as many as the most newcomers in one gap."""
+
+FINGER_ROUNDS = 2
+"""Further rounds after a wave, for fingers, which shorten the next wave's lookups."""
+
+MAX_FRUITLESS_ROUNDS = 40
+MAX_FRUITLESS_MESSAGES = 1_000
+"""After so many rounds without progress, and then so many messages for each node,
+the pauses between rounds grow by `PAUSE_GROWTH`."""
+
+PAUSE_GROWTH = 1.5
 
 
 def join(
@@ -101,8 +113,7 @@ def _stabilize_ring(run: ClusterRun, deadline_s: float) -> None:
     Otherwise all later nodes find the same few successors, and the ring untangles one
     node per round. This uses at most half of the remaining time.
     """
-    rounds = getattr(observer_of(run.task.protocol_class), "rounds_per_wave", 0)
-    if not rounds:
+    if SUCCESSOR not in _stated_links(run.task.protocol_class):
         return
     members = [run.records[index] for index in run.members.indices()]
     names = {one.name for one in members}
@@ -116,8 +127,13 @@ def _stabilize_ring(run: ClusterRun, deadline_s: float) -> None:
                 break
             before = lacking
             _maintain(run, [run.by_name[name] for name in lacking], until_s)
-        for _ in range(rounds):  # for fingers, which keep the next wave's lookups short
+        for _ in range(FINGER_ROUNDS):
             _maintain(run, members, until_s)
+
+
+def _stated_links(kind: type[Any]) -> Mapping[str, Any]:
+    state = state_of(kind)
+    return state.links if state else {}
 
 
 def _maintain(run: ClusterRun, records: Sequence[NodeRecord], until_s: float) -> None:
@@ -161,7 +177,6 @@ def settle(
     k: int,
     timeout_s: float,
     bar: tqdm[NoReturn] | NullProgressBar,
-    id_bits: int = 0,
 ) -> None:
     """Run maintenance until the overlay has converged.
 
@@ -175,6 +190,10 @@ def settle(
     alive_once = [one for one in run.records if one.state == "alive"]
     before: dict[str, str] = {}
     ask_all = False
+    id_bits = getattr(run.task.config, "id_bits", 0)
+    if FINGER in _stated_links(run.task.protocol_class):
+        id_bits = id_bits_of(run.task.config)
+    backoff = _Backoff(run, deadline_s)
     while lacking := _convergence_gaps(run, parts, k, id_bits):
         alive = [x for x in run.records if x.state == "alive" and not x.is_attacker]
         bar.total = len(alive)
@@ -182,6 +201,7 @@ def settle(
         if lacking == before:
             ask_all = not ask_all
             run.carrier.step()
+        backoff.pause(len(lacking))
         before = lacking
         records = alive if ask_all else [run.by_name[name] for name in lacking]
         left_s = deadline_s - run.carrier.now()
@@ -194,6 +214,43 @@ def settle(
         raise ClusterError(reason + _contacts_advice(run.task.protocol_class))
     bar.total = bar.n  # an unfinished bar would stay in the cell's output
     _raise_crash(run, alive_once, "as the overlay converged")
+
+
+class _Backoff:
+    """Lets virtual time pass between rounds of maintenance that achieve nothing.
+
+    A round takes almost no virtual time, so the timeout alone would allow thousands.
+    """
+
+    def __init__(self, run: ClusterRun, deadline_s: float) -> None:
+        self._run = run
+        self._deadline_s = deadline_s
+        self._fewest_lacking = inf
+        self._reset()
+
+    def _reset(self) -> None:
+        self._rounds = 0
+        self._message_limit = inf
+        self._pause_s = STEP_S
+
+    def pause(self, lacking: int) -> None:
+        """Pause before a round if that is due; `lacking` nodes have not converged."""
+        run = self._run
+        if lacking < self._fewest_lacking:
+            self._fewest_lacking = lacking
+            self._reset()
+        self._rounds += 1
+        if not isinstance(run.carrier, VirtualCarrier):
+            return
+        if self._rounds < MAX_FRUITLESS_ROUNDS:
+            return
+        messages = run.carrier.simulation.messages_sent()
+        if self._rounds == MAX_FRUITLESS_ROUNDS:
+            self._message_limit = messages + MAX_FRUITLESS_MESSAGES * len(run.records)
+        if messages > self._message_limit:
+            self._pause_s *= PAUSE_GROWTH
+            left_s = max(0.0, self._deadline_s - run.carrier.now())
+            run.carrier.advance(min(self._pause_s, left_s))
 
 
 def _is_complete(run: ClusterRun) -> bool:
@@ -286,7 +343,7 @@ def _repair(run: ClusterRun, records: Sequence[NodeRecord], timeout_s: float) ->
 
 def _contacts_advice(kind: type[Any]) -> str:
     """Return advice for a class that joins in its own way but reports its contacts."""
-    reports_contacts = kind.neighbors is Protocol.neighbors and not observer_of(kind)
+    reports_contacts = kind.neighbors is Protocol.neighbors and not _stated_links(kind)
     name = kind.__name__
     duties = []
     if kind.bootstrap is not Protocol.bootstrap:
@@ -305,7 +362,10 @@ def _convergence_error(missing: list[str], total: int, timeout_s: float, k: int)
     shown = "; ".join(missing[:MAX_LISTED])
     hidden = len(missing) - MAX_LISTED
     more = f"; and {hidden} more" if hidden > 0 else ""
-    advice = "Allow more time, or look at faults that hold now"
+    advice = (
+        "Allow more time, look at faults that hold now, or leave out wait_ready and "
+        "watch the cluster as it is"
+    )
     if k == 1:
         # A lookup with one candidate stops when no closer node is returned, and a node
         # that is in no bucket's single slot is never returned.

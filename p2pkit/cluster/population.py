@@ -45,6 +45,7 @@ from p2pkit.core import (
     TransportError,
 )
 from p2pkit.core.context import done
+from p2pkit.core.state import details_of
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
 from p2pkit.observe.snapshot import total
@@ -263,7 +264,7 @@ class Population:
             if node.state != "dead":
                 try:
                     edges = edges_of(node.protocol)
-                    inside = self._copy(node.protocol.inspect()) if details else None
+                    inside = self._copy(details_of(node.protocol)) if details else None
                     maker.add(name, str(node.state), edges, self.count(name), inside)
                     continue
                 except Exception as error:  # a bug in its class

@@ -8,9 +8,8 @@ driver never delivers a message from inside `send`.
 
 import random
 from collections.abc import Callable, Iterable, Sequence
-from functools import cache, partial
+from functools import partial
 from hashlib import sha1
-from pkgutil import resolve_name
 from typing import Any, ClassVar
 from typing import Protocol as Interface
 
@@ -23,6 +22,7 @@ from p2pkit.core.driver import LazyRng, Socket
 from p2pkit.core.events import Event, Joined
 from p2pkit.core.message import Codec, Settings
 from p2pkit.core.operations import Operation
+from p2pkit.core.state import state_of, stated_edges
 
 Rng = random.Random
 """A random number generator; a protocol must only use those that it is given."""
@@ -235,16 +235,14 @@ class Protocol(AsyncMethods):
 
     def neighbors(self) -> Iterable[Edge]:
         """Yield the neighbors for views and oracles; by default, the contacts."""
-        if (observer := observer_of(type(self))) is not None:
-            edges: Iterable[Edge] = observer.neighbors(self)
-            return edges
+        if (state := state_of(type(self))) and state.links:
+            return stated_edges(self, state)
         return edges_to(self, self.contacts, "contact")
 
     def inspect(self) -> dict[str, Any]:
         """Return the node's state as plain data; by default, its public attributes."""
-        if (observer := observer_of(type(self))) is not None:
-            state: dict[str, Any] = observer.inspect(self)
-            return state
+        if (state := state_of(type(self))) and state.details:
+            return state.details(self)
         public = {
             name: value
             for name, value in vars(self).items()
@@ -282,16 +280,6 @@ def edges_to(node: Protocol, peers: Sequence[Address], kind: str) -> Iterable[Ed
         return Others(others.members.mapped((kind, type(node)), edge_to), others.own)
     return map(edge_to, peers)
 
-
-def observer_of(protocol_class: type[Any]) -> Any:
-    """Return what reads the state of a textbook protocol, or of a copy of one."""
-    name = getattr(protocol_class, "description", None)
-    if isinstance(name, str) and name.startswith("p2pkit.textbook."):
-        return _load_description(name)._observer
-    return getattr(name, "_observer", None)  # of a changed copy of its description
-
-
-_load_description = cache(resolve_name)
 
 HIDDEN_ATTRIBUTES = ("config", "contacts")
 """Attributes that `Protocol.inspect` omits: shared, or reported by `neighbors`."""

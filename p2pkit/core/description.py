@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar, get_args
 from typing import Protocol as Interface
 
-from p2pkit.core.addresses import Address, Edge
+from p2pkit.core.addresses import Address
 from p2pkit.core.context import Rng
-from p2pkit.core.errors import LocalProtocolError, P2PError, RequestTimeout
+from p2pkit.core.errors import LocalProtocolError, P2PError, RequestTimeout, validate
 from p2pkit.core.events import Event, Record
 
 if TYPE_CHECKING:
@@ -423,17 +423,60 @@ class Drawing:
                 raise LocalProtocolError(reason)
 
 
-class _Observer(NamedTuple):
-    """Reads a node's state for views and oracles, so that its class need not."""
+@dataclass(frozen=True, kw_only=True)
+class State:
+    """Where a node keeps its state, for oracles and pictures; every fact is optional.
 
-    neighbors: Callable[[Any], Iterable[Edge]]
-    inspect: Callable[[Any], dict[str, Any]]
-    id_bits: int = 0  # of a ring with fingers
-    start_converged: Callable[[Any], None] | None = None  # in place of the class's
-    rounds_per_wave: int = 0  # of maintenance, between two waves of joins on a ring
-    # A sentence for a message, given its source, its target, itself and a function from
-    # addresses to names; or ""
-    narrate: Callable[[str, str, Any, Callable[[Address], str]], str] | None = None
+    `links` and `keys` name attributes of the node, or are functions of the node.
+
+    Parameters
+    ----------
+    links : mapping of str to str or function
+        Its neighbors, by kind of edge: addresses or contacts, in any collections. The
+        kinds ``successor``, ``predecessor`` and ``finger`` get the ring oracles, and
+        ``bucket`` those of Kademlia. By default the neighbors are its `contacts`.
+    keys : str or function
+        The ids of the values that it stores, such as a dict by key.
+    distance : function
+        ``distance(node_id, key)``; a key belongs to the nodes for which it is least.
+    copies : int or str
+        How many nodes hold each key: a number, or the name of a setting.
+    color, badge, arrow : str
+        The attribute that each shows, unless the description has a `Drawing`; ``""``
+        for none. By default the view chooses.
+    details : function
+        Returns what the node's ``inspect()`` shows in place of its attributes.
+    start_converged : function
+        Stands in for the class's own ``start_converged``, see `Protocol`.
+    """
+
+    links: Mapping[str, str | Callable[[Any], Any]] = field(default_factory=dict)
+    keys: str | Callable[[Any], Iterable[Any]] | None = None
+    distance: Callable[[int, int], float] | None = None
+    copies: int | str | None = None
+    color: str | None = None
+    badge: str | None = None
+    arrow: str | None = None
+    details: Callable[[Any], dict[str, Any]] | None = None
+    start_converged: Callable[[Any], None] | None = None
+
+    def __post_init__(self) -> None:
+        links: object = self.links
+        wanted = "links names an attribute for each kind, as in {'leaf': 'leaves'}"
+        validate(isinstance(links, Mapping), wanted, links)
+        for source in (*self.links.values(), self.keys or ""):
+            wanted = "links and keys are names of attributes, or functions of a node"
+            validate(isinstance(source, str) or callable(source), wanted, source)
+        for name in (self.color, self.badge, self.arrow):
+            wanted = "color, badge and arrow are names of attributes"
+            validate(isinstance(name, str | None), wanted, name)
+        wanted = "distance is a function of a node's id and a key"
+        validate(
+            self.distance is None or callable(self.distance), wanted, self.distance
+        )
+        is_count = isinstance(self.copies, int) and self.copies > 0
+        wanted = "copies is a positive number or the name of a setting"
+        validate(is_count or isinstance(self.copies, str | None), wanted, self.copies)
 
 
 @dataclass(frozen=True)
@@ -482,7 +525,10 @@ class Description:
     contracts : sequence of Contract
         What it promises after outages, partitions, restarts and churn.
     drawing : Drawing
-        The nodes' colors, badges and positions, and a live chart.
+        The nodes' colors, badges and positions, and a live chart. By default, a
+        picture of their attributes.
+    state : State, optional
+        Where a node keeps its neighbors and keys, for oracles and pictures.
     guide : Guide or str, optional
         What ``p2pkit demo --guided`` shows; or the name of a protocol that has it.
     """
@@ -504,4 +550,4 @@ class Description:
     contracts: Sequence[Contract] = ()
     drawing: Drawing = Drawing()
     guide: Guide | str | None = field(default=None, kw_only=True)
-    _observer: _Observer | None = field(default=None, kw_only=True, repr=False)
+    state: State | None = field(default=None, kw_only=True)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, get_args
 
+from p2pkit.core.addresses import Address
 from p2pkit.core.description import Hue, Look, Script, Stage, Trail
 from p2pkit.core.errors import LocalProtocolError
 
@@ -72,6 +73,40 @@ class Slide(NamedTuple):
     opened: Opened | None = None
 
 
+Narrator = Callable[[str, str, Any, Callable[[Address], str]], str]
+"""Returns a sentence for a source, a target, a message and a function from addresses
+to names; or an empty one."""
+
+
+class _Example(NamedTuple):
+    """One operation on a guide's cluster, in words that hold whatever the class does.
+
+    Each part is a script. `operation` leaves in ``stage.memory["claims"]`` the
+    arguments of a `Verdict` for each thing that it has checked.
+    """
+
+    prepare: Callable[[Stage], Script]  # returns a sentence on what is about to happen
+    operation: Callable[[Stage], Script]  # returns a sentence on its result
+    looks: Callable[[Stage], Script]  # returns a `Look` for each node, by name
+    legend: Mapping[str, Hue]
+
+
+class _Listing(NamedTuple):
+    """The class for which a guide's reasons hold, and what its copies are told instead.
+
+    A copy gets the guide only if it behaves as this class in a rehearsal. That runs
+    the guide, and then what else its sentences claim: `idle_s` seconds without a call,
+    and the action under `other_options`.
+    """
+
+    protocol_class: type[Any]
+    example: _Example
+    narrate: Narrator  # says only what a message holds
+    explain: Narrator  # may give a reason
+    idle_s: float = 0.0
+    other_options: Mapping[str, Any] = {}
+
+
 @dataclass(frozen=True)
 class Guide:
     """What ``p2pkit demo NAME --guided`` shows; assign it to a description's `guide`.
@@ -104,6 +139,7 @@ class Guide:
     options: Mapping[str, Any] = field(default_factory=dict)
     edges: Sequence[str] = ()
     action: Callable[[Stage, list[Sent]], Script] | None = None
+    _listing: _Listing | None = field(default=None, kw_only=True, repr=False)
 
     def __post_init__(self) -> None:
         if len(self.legend) > MAX_LEGEND_ENTRIES:

@@ -3,17 +3,31 @@
 They see all nodes at once, which no single node can. They accept anything with
 snapshots and callable nodes: a real or virtual cluster, in a notebook, a test or a
 grader. A `Verdict` is true, or shows its first counterexample, or says that there was
-nothing to check.
+nothing to check. An oracle that cannot read a class is inconclusive, and names the fact
+that the `State` of its description lacks.
 """
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from heapq import nsmallest
 from math import log2
+from operator import xor
 from typing import Any, Protocol
 
+from p2pkit import core
 from p2pkit.core import Id, P2PError, short
+from p2pkit.core.state import UNREADABLE, copies_of, state_of
 from p2pkit.observe import converged as rule
+from p2pkit.observe.refusals import (
+    NO_BUCKET_RANGES,
+    NO_BUCKETS,
+    NO_COPIES,
+    NO_DISTANCE,
+    NO_LINKS,
+    NO_LOOKUP,
+    no_keys,
+    not_a_contact,
+)
 from p2pkit.observe.ring import (
     appendages,
     fingers,
@@ -45,6 +59,8 @@ ID_BITS = 160
 
 NO_LIVE_NODES = "No node is alive."
 
+Distance = Callable[[int, int], float]
+
 
 class Watched(Protocol):
     """The interface that an oracle needs from a cluster."""
@@ -70,7 +86,8 @@ def k_closest(
     Parameters
     ----------
     cluster : Cluster
-        Its nodes must have a method ``lookup(key)``.
+        Its nodes must have a method ``lookup(key)`` that returns a list of contacts,
+        or the one contact that is closest. Distance is XOR, or that of its `State`.
     keys : iterable of int, optional
         The keys to look up, once each; random keys if not given.
     lookups : int
@@ -87,28 +104,68 @@ def k_closest(
 
     Notes
     -----
-    The querying node is not expected in its own result. Nodes that die or join while
-    the oracle runs show up as errors: check an overlay without churn.
+    Under XOR, the querying node is not expected in its own list. Nodes that die or join
+    while the oracle runs show up as errors: check an overlay without churn.
     """
-    alive = [(i, n) for i, n in enumerate(cluster.snapshot().nodes) if n.is_alive]
-    ids = [node.id for _, node in alive]
+    snapshot = cluster.snapshot()
+    alive = [(i, n) for i, n in enumerate(snapshot.nodes) if n.is_alive]
     chosen = _random_keys(seed, lookups) if keys is None else [int(key) for key in keys]
+    claim = "lookups find the closest nodes"
     if not alive:
-        return Verdict("lookups find the closest nodes", 0, 0, NO_LIVE_NODES)
+        return Verdict(claim, 0, 0, NO_LIVE_NODES)
+    if not hasattr(require_running(cluster[alive[0][0]]), "lookup"):
+        return Verdict(claim, 0, 0, NO_LOOKUP)
     size = _bucket_size(cluster, alive[0][0]) if k is None else k
+    distance = _distance_of(cluster, snapshot)
     exact = 0
     detail = ""
     evidence = dict[str, Any]()
     for number, key in enumerate(chosen):
         index, node = alive[_digest(f"{seed}/from/{number}") % len(alive)]
-        want = closest((one for one in ids if one != node.id), key, size)
-        got, error = _lookup(cluster, index, key)
+        result, error = _lookup(cluster, index, key)
+        if (got := _ids_in(result)) is None:
+            return Verdict(claim, 0, 0, not_a_contact(result))
+        is_single = hasattr(result, "id")
+        size = 1 if is_single else size
+        # Kademlia leaves the querying node out; other overlays may do either.
+        counts_itself = is_single or (distance not in (xor, None) and node.id in got)
+        ids = [one.id for _, one in alive if counts_itself or one is not node]
+        want = _nearest(ids, key, size, distance or xor)
         if got == want:
             exact += 1
         elif not evidence:
             detail, evidence = _counterexample(node.name, key, got, want, error)
     claim = f"lookups return the exact {size} closest alive nodes"
-    return Verdict(claim, exact, len(chosen), detail, evidence)
+    if size == 1:
+        claim = "lookups return the closest alive node"
+    verdict = Verdict(claim, exact, len(chosen), detail, evidence)
+    return verdict if verdict or distance else Verdict(claim, 0, 0, NO_DISTANCE)
+
+
+def _distance_of(cluster: Watched, snapshot: Snapshot) -> Distance | None:
+    """Return the distance that a class states, or XOR if it has buckets."""
+    state = state_of(getattr(cluster, "protocol_class", None))
+    if state is not None and state.distance is not None:
+        return state.distance
+    return xor if _has_buckets(cluster, snapshot) else None
+
+
+def _has_buckets(cluster: Watched, snapshot: Snapshot) -> bool:
+    if rule.BUCKET in rule.edge_kinds(snapshot.alive):
+        return True
+    return any(map(_has_bucket_ranges, cluster.snapshot(details=True).alive))
+
+
+def _has_bucket_ranges(node: NodeSnapshot) -> bool:
+    found = (node.details or {}).get("buckets")
+    is_list = isinstance(found, list | tuple) and bool(found)
+    return is_list and all(
+        isinstance(one, Mapping) and "low" in one for one in found or ()
+    )
+
+
+def _nearest(ids: Iterable[int], key: int, k: int, distance: Distance) -> list[int]:
+    return nsmallest(k, ids, key=lambda one: distance(one, key))
 
 
 def closest(ids: Iterable[int], key: int, k: int) -> list[int]:
@@ -119,7 +176,7 @@ def closest(ids: Iterable[int], key: int, k: int) -> list[int]:
     >>> closest([0b0001, 0b0100, 0b0110], key=0b0101, k=2)
     [4, 6]
     """
-    return nsmallest(k, ids, key=lambda one: one ^ key)
+    return _nearest(ids, key, k, xor)
 
 
 def buckets(cluster: Watched, k: int | None = None) -> Verdict:
@@ -131,8 +188,12 @@ def buckets(cluster: Watched, k: int | None = None) -> Verdict:
     must not also be contacts.
     """
     nodes = cluster.snapshot(details=True).alive
-    found = {node.name: broken_rule(node, k) for node in nodes}
-    return _by_node("buckets keep their rules", nodes, found)
+    claim = "buckets keep their rules"
+    for node in nodes:
+        require_details(node)
+    if nodes and not any(map(_has_bucket_ranges, nodes)):
+        return Verdict(claim, 0, 0, NO_BUCKET_RANGES)
+    return _by_node(claim, nodes, {node.name: broken_rule(node, k) for node in nodes})
 
 
 def table_size(
@@ -157,6 +218,8 @@ def table_size(
         return Verdict(claim, 0, 0, NO_LIVE_NODES)
     if len(nodes) == 1:
         return Verdict(claim, 1, 1, "There is one node.")
+    if not _has_buckets(cluster, snapshot):
+        return Verdict(claim, 0, 0, NO_BUCKETS)
     size = k if k is not None else _bucket_size(cluster, snapshot.nodes.index(nodes[0]))
     ids = sorted({node.id for node in nodes})
     known = frozenset(ids)
@@ -187,12 +250,19 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
         first. Extra holders fail the check if there are more than k of them.
     """
     number = int(Id.parse(key))
-    nodes = cluster.snapshot(details=True).alive
+    snapshot = cluster.snapshot(details=True)
+    nodes = snapshot.alive
+    claim = "the closest nodes hold it"
     if not nodes:
-        return Verdict("the closest nodes hold it", 0, 0, NO_LIVE_NODES)
-    size = int(require_details(nodes[0]).get("k", 8)) if k is None else k
-    nearest = sorted(nodes, key=lambda node: node.id ^ number)
-    held = [node.name for node in nearest if _holds_key(node, number)]
+        return Verdict(claim, 0, 0, NO_LIVE_NODES)
+    stored = {node.name: _stored_keys(node) for node in nodes}
+    details = require_details(nodes[0])
+    if None in stored.values():
+        return Verdict(claim, 0, 0, no_keys(nodes))
+    distance = _distance_of(cluster, snapshot)
+    size = int(details.get("k", 8)) if k is None else k
+    nearest = sorted(nodes, key=lambda node: (distance or xor)(node.id, number))
+    held = [node.name for node in nearest if number in (stored[node.name] or ())]
     want = [node.name for node in nearest[:size]]
     missing = [name for name in want if name not in held]
     extra = [name for name in held if name not in want]
@@ -206,7 +276,12 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
         claim += ", and few others do"
         detail = f"{len(held)} copies, where k is {size}. {detail}"
         cases += len(extra)
-    return Verdict(claim, len(want) - len(missing), cases, detail, evidence)
+    verdict = Verdict(claim, len(want) - len(missing), cases, detail, evidence)
+    if verdict or (distance and (k is not None or "k" in details)):
+        return verdict
+    # It fails only by an assumption: XOR distance, or eight copies.
+    unknown = NO_COPIES if distance else NO_DISTANCE
+    return Verdict("the closest nodes hold it", 0, 0, unknown, {"holders": held})
 
 
 def converged(cluster: Watched, k: int | None = None) -> Verdict:
@@ -219,13 +294,29 @@ def converged(cluster: Watched, k: int | None = None) -> Verdict:
     if k is None and nodes and any(e.kind == rule.BUCKET for e in nodes[0].edges):
         k = _bucket_size(cluster, snapshot.nodes.index(nodes[0]))
     found = rule.gaps(snapshot, k or 8)
-    return _by_node("every node knows enough of the overlay", nodes, found)
+    verdict = _by_node("every node knows enough of the overlay", nodes, found)
+    return _unless_links_are_unknown(cluster, nodes, verdict)
 
 
 def connected(cluster: Watched) -> Verdict:
     """Check that the live nodes form one connected graph, ignoring link direction."""
     nodes = cluster.snapshot().alive
-    return _by_node("all nodes are connected", nodes, rule.disconnected_nodes(nodes))
+    verdict = _by_node("all nodes are connected", nodes, rule.disconnected_nodes(nodes))
+    return _unless_links_are_unknown(cluster, nodes, verdict)
+
+
+def _unless_links_are_unknown(
+    cluster: Watched, nodes: Sequence[NodeSnapshot], verdict: Verdict
+) -> Verdict:
+    """Withdraw a failure if the class joins in its own way and reports no neighbors."""
+    kind: Any = getattr(cluster, "protocol_class", None)
+    if verdict.outcome != "fails" or kind is None or any(one.edges for one in nodes):
+        return verdict
+    state = state_of(kind)
+    is_stated = kind.neighbors is not core.Protocol.neighbors or (state and state.links)
+    if is_stated or kind.bootstrap is core.Protocol.bootstrap:
+        return verdict
+    return Verdict(verdict.claim, 0, 0, NO_LINKS)
 
 
 def _by_node(
@@ -240,12 +331,20 @@ def _by_node(
     return Verdict(claim, total - len(wrong), total, f"{message}.", evidence)
 
 
-def _lookup(cluster: Watched, at: int, key: int) -> tuple[list[int], P2PError | None]:
+def _lookup(cluster: Watched, at: int, key: int) -> tuple[Any, P2PError | None]:
     node = require_running(cluster[at])
     try:
-        return [contact.id for contact in node.lookup(Id(key))], None
+        return node.lookup(Id(key)), None
     except P2PError as error:
         return [], error
+
+
+def _ids_in(result: Any) -> list[int] | None:
+    """Return the ids of a contact or of a list of contacts; None for anything else."""
+    contacts = [result] if hasattr(result, "id") else result
+    if isinstance(contacts, list | tuple) and all(hasattr(x, "id") for x in contacts):
+        return [one.id for one in contacts]
+    return None
 
 
 def _counterexample(
@@ -267,16 +366,26 @@ def _counterexample(
     return message, {"node": name, "key": Id(key), **ids}
 
 
-def _holds_key(node: NodeSnapshot, key: int) -> bool:
+def _stored_keys(node: NodeSnapshot) -> set[int] | None:
+    """Return the keys of a node's items and peer lists; None if it reports none."""
     details = require_details(node)
-    kept = [*details.get("items", ()), *details.get("peers", ())]
-    return any(int(Id.parse(one)) == key for one in kept)
+    if "items" not in details or UNREADABLE in details:
+        return None
+    # Beside buckets, these are the infohashes of the Mainline DHT.
+    swarms = details.get("peers", ()) if _has_bucket_ranges(node) else ()
+    try:
+        return {int(Id.parse(one)) for one in (*details["items"], *swarms)}
+    except (TypeError, ValueError):  # an attribute that only has this name
+        return None
 
 
 def _bucket_size(cluster: Watched, index: int) -> int:
     node = cluster[index]
     is_stored = isinstance(node, NodeSnapshot)
-    return int((require_details(node) if is_stored else node.inspect()).get("k", 8))
+    details = require_details(node) if is_stored else node.inspect()
+    state = state_of(getattr(cluster, "protocol_class", None))
+    stated = state and copies_of(state, getattr(cluster, "config", None))
+    return int(stated or details.get("k", 8))
 
 
 def _random_keys(seed: int, count: int) -> list[int]:

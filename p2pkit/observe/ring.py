@@ -17,6 +17,14 @@ from math import log
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
+from p2pkit.core.state import UNREADABLE, state_of
+from p2pkit.observe.refusals import (
+    NO_LOOKUP,
+    NO_RING,
+    no_keys,
+    no_links_of_kind,
+    not_a_contact,
+)
 from p2pkit.observe.snapshot import NodeSnapshot, require_details, require_running
 from p2pkit.observe.verdict import Verdict
 
@@ -25,7 +33,6 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
-_NO_RING = "The nodes form no ring."
 
 
 class RingPosition(NamedTuple):
@@ -60,7 +67,7 @@ def ring(cluster: Watched) -> Verdict:
 def symmetry(cluster: Watched) -> Verdict:
     """Check that each ring position is the predecessor of its successor."""
     claim = "successors and predecessors fit each other"
-    return _check_positions(cluster, claim, _wrong_predecessor)
+    return _check_positions(cluster, claim, _wrong_predecessor, PREDECESSOR)
 
 
 def successor_lists(cluster: Watched) -> Verdict:
@@ -71,7 +78,8 @@ def successor_lists(cluster: Watched) -> Verdict:
 
 def fingers(cluster: Watched) -> Verdict:
     """Check whether finger i is the true successor of ``id + 2**i``, for every i."""
-    return _check_positions(cluster, "fingers name the true successors", _wrong_finger)
+    claim = "fingers name the true successors"
+    return _check_positions(cluster, claim, _wrong_finger, FINGER)
 
 
 def appendages(cluster: Watched) -> Verdict:
@@ -82,6 +90,8 @@ def appendages(cluster: Watched) -> Verdict:
     """
     places, _ = positions_from_details(cluster.snapshot(details=True).alive)
     claim = "every position is on the ring"
+    if not places:
+        return Verdict(claim, 0, 0, NO_RING)
     cycles = _cycles(places)
     largest = max(map(set, cycles), key=len, default=set())
     off_cycle = [one.node for index, one in enumerate(places) if index not in largest]
@@ -107,7 +117,12 @@ def replicas(
     Positions of one node count once, so with virtual nodes a list may cover fewer nodes
     than its length. `among` are the keys to check, by default all stored keys.
     """
-    places, shared = positions_from_details(cluster.snapshot(details=True).alive)
+    nodes = cluster.snapshot(details=True).alive
+    places, shared = positions_from_details(nodes)
+    state = state_of(getattr(cluster, "protocol_class", None))
+    is_unstated = state is not None and SUCCESSOR in state.links and state.keys is None
+    if is_unstated or any(UNREADABLE in require_details(one) for one in nodes):
+        return Verdict("keys are where they belong", 0, 0, no_keys(nodes))
     held: dict[int, list[int]] = {}
     for index, place in enumerate(places):
         for key in place.items:
@@ -116,7 +131,9 @@ def replicas(
     most = count or (1 if shared is None else shared.replicas)
     reach = len(places) if count or shared is None else shared.successors + 1
     if not places:
-        return Verdict("keys are where they belong", 0, len(wanted), _NO_RING)
+        return Verdict(
+            "keys are where they belong", 0, 0 if nodes else len(wanted), NO_RING
+        )
     wrong = {
         key: names
         for key in wanted
@@ -143,7 +160,7 @@ def load(cluster: Watched, most: float | None = None) -> Verdict:
     places, shared = positions_from_details(cluster.snapshot(details=True).alive)
     claim = "no node owns too large a part of the ring"
     if not places or shared is None:
-        return Verdict(claim, 0, 0, _NO_RING)
+        return Verdict(claim, 0, 0, NO_RING)
     whole = 1 << shared.id_bits
     parts = dict[str, float]()
     for index, place in enumerate(places):
@@ -170,12 +187,19 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
     asked = 0
     first = dict[str, Any]()
     claim = "lookups return the owner of the key"
+    if alive and not places:
+        return Verdict(claim, 0, 0, NO_RING)
     for number, key in enumerate(keys if alive else ()):
         index = alive[(start + number) % len(alive)]
         want = ids[owner_of(ids, key)]
         node = require_running(cluster[index])
+        if not hasattr(node, "lookup"):
+            return Verdict(claim, 0, 0, NO_LOOKUP)
         try:
-            got = node.lookup(Id(key)).id
+            result = node.lookup(Id(key))
+            if not hasattr(result, "id"):
+                return Verdict(claim, 0, 0, not_a_contact(result))
+            got = result.id
             why = ""
         except P2PError as error:
             got = None
@@ -204,10 +228,15 @@ def hops(finished: Finished) -> int:
     return sum(step.outcome == "answered" for step in finished.steps)
 
 
-def _check_positions(cluster: Watched, claim: str, rule: PositionRule) -> Verdict:
+def _check_positions(
+    cluster: Watched, claim: str, rule: PositionRule, needs: str = "successor"
+) -> Verdict:
     places, shared = positions_from_details(cluster.snapshot(details=True).alive)
     if shared is None:
-        return Verdict(claim, 0, 0, _NO_RING)
+        return Verdict(claim, 0, 0, NO_RING)
+    state = state_of(getattr(cluster, "protocol_class", None))
+    if state is not None and SUCCESSOR in state.links and needs not in state.links:
+        return Verdict(claim, 0, 0, no_links_of_kind(needs))
     found = {
         (place.node, place.id): rule(places, index, shared)
         for index, place in enumerate(places)
@@ -350,8 +379,10 @@ def positions_from_details(
     found = []
     for node in nodes:
         details = require_details(node)
+        names = ("id_bits", "successors", "replicas")
+        if not all(name in details for name in names):
+            continue
         for one in details.get("positions", ()):
-            names = ("id_bits", "successors", "replicas")
             shared = RingParameters(*(int(details[name]) for name in names))
             after = tuple(one["successors"])
             fingers = tuple(one["fingers"])
@@ -443,6 +474,7 @@ def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
 
 def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
     longest = max((len(place.successors) for place in places), default=0)
+    has_predecessors = any(place.predecessor is not None for place in places)
     found: dict[str, str] = {}
     for index, place in enumerate(places):
         want = next_ids(places, index, max(1, min(longest, k)))
@@ -452,7 +484,7 @@ def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
             wrong = next(i for i, one in enumerate(want) if got[i : i + 1] != [one])
             text = f"{place.node} lacks {short(want[wrong])} as successor {wrong + 1}"
             found.setdefault(place.node, text)
-        elif len(places) > 1 and place.predecessor != before:
+        elif has_predecessors and len(places) > 1 and place.predecessor != before:
             text = f"{place.node} lacks {short(before or 0)} as predecessor"
             found.setdefault(place.node, text)
     return found

@@ -25,6 +25,7 @@ from p2pkit.core import Crashed, LocalProtocolError
 
 if TYPE_CHECKING:
     from p2pkit.core.description import Description, PanelTable
+    from p2pkit.core.guide import _Listing
 
 
 BUILT_IN = {
@@ -261,6 +262,11 @@ def find_description(kind: type[Any]) -> tuple[type[Any] | None, Description]:
     return None, Description()
 
 
+def listing_of(kind: type[Any]) -> _Listing | None:
+    """Return the listing that a class is, or whose description it has taken over."""
+    return getattr(find_description(kind)[1].guide, "_listing", None)
+
+
 def describe(kind: type[Any]) -> Description:
     """Return the description of a protocol class, with its title and summary filled in.
 
@@ -275,6 +281,13 @@ def describe(kind: type[Any]) -> Description:
     title = found.title if owner is kind else ""
     first_line = inspect.cleandoc(kind.__doc__ or "").partition("\n")[0]
     summary = found.summary or first_line
+    listing = listing_of(kind)
+    if listing is not None and kind is not listing.protocol_class:
+        # A copy may have been edited, so what is said of the listing may be false.
+        published = find_description(listing.protocol_class)[1]
+        title = "" if title == published.title else title
+        if summary == published.summary:
+            summary = f"In the listing, {summary[0].lower()}{summary[1:]}"
     return replace(found, title=title or kind.__name__, summary=summary)
 
 

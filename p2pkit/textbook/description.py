@@ -5,16 +5,16 @@ here read the attributes that the listings define. See `core.description`.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from hashlib import sha1
 from itertools import groupby
+from operator import xor
 from typing import Any
 
 from msgspec.structs import astuple
 
-from p2pkit.core import Contact, Edge, Heard, format_address, short
-from p2pkit.core.context import edges_to
+from p2pkit.core import Contact, Heard, Id, format_address, short
 from p2pkit.core.description import (
     Actor,
     Chart,
@@ -29,10 +29,11 @@ from p2pkit.core.description import (
     Scene,
     Script,
     Stage,
+    State,
     Trail,
-    _Observer,
     expect,
 )
+from p2pkit.core.state import stated_facts
 from p2pkit.protocols import lookup_drawing, scripts
 from p2pkit.protocols.ring_drawing import draw_split_ring
 from p2pkit.protocols.spread_drawing import (
@@ -44,11 +45,11 @@ from p2pkit.protocols.spread_drawing import (
 from p2pkit.textbook.chord import Chord
 from p2pkit.textbook.converged import fill_buckets, fill_ring
 from p2pkit.textbook.flooding import Flooding
-from p2pkit.textbook.guides import chord, kademlia, rumor, sentences
+from p2pkit.textbook.guides import chord, kademlia, rumor
 from p2pkit.textbook.guides import search as search_guides
 from p2pkit.textbook.guides.search import HOLDER, QUERY, REACHED, SEARCHER
 from p2pkit.textbook.guides.wording import shown_bits
-from p2pkit.textbook.kademlia import ID_BITS, Kademlia, contact_at, hash_of
+from p2pkit.textbook.kademlia import ID_BITS, Kademlia, hash_of
 from p2pkit.textbook.random_walk import RandomWalk
 from p2pkit.textbook.rumor import Rumor
 
@@ -77,8 +78,12 @@ def get(node: Actor, value: str = "hello") -> Script:
     return f"{node} found {what} under key {short(key)}."
 
 
+def _values(node: Kademlia | Chord) -> dict[Id, bytes]:
+    return getattr(node, "values", {})  # a copy may leave out storage
+
+
 def _values_table(node: Kademlia | Chord) -> PanelTable:
-    return PanelTable("Stored values", ("key", "value"), node.values.items())
+    return PanelTable("Stored values", ("key", "value"), _values(node).items())
 
 
 def _with_ids(overview: Overview, min_bits: int, template: str) -> Overview:
@@ -110,12 +115,6 @@ def _xor_distance(node_id: int, key: int) -> float:
     return (node_id ^ key) / ID_SPACE
 
 
-def _bucket_edges(node: Kademlia) -> Iterator[Edge]:
-    for bucket in node.buckets:
-        for contact in bucket:
-            yield Edge("bucket", Contact(int(contact.id), contact.address))
-
-
 def _subtrees(node: Kademlia) -> Iterator[tuple[int, int, list[Contact]]]:
     """Yield the lowest id, the end and the contacts of each bucket, farthest first.
 
@@ -141,7 +140,7 @@ def _kademlia_state(node: Kademlia) -> dict[str, Any]:
         }
         for low, high, contacts in _subtrees(node)
     ]
-    keys = [int(key) for key in node.values]
+    keys = [int(key) for key in _values(node)]
     return {"buckets": buckets, "items": keys, "k": node.config.k, "id_bits": ID_BITS}
 
 
@@ -159,7 +158,7 @@ def _draw_tree(overview: Overview) -> dict[str, Look]:
 
 
 def _recent_keys(node: Kademlia | Chord) -> tuple[int, ...]:
-    return lookup_drawing.recent_keys({int(key): None for key in node.values})
+    return lookup_drawing.recent_keys({int(key): None for key in _values(node)})
 
 
 def _kademlia_tables(node: Kademlia) -> Iterator[PanelTable]:
@@ -201,11 +200,13 @@ KADEMLIA = Description(
     guide=kademlia.GUIDE,
     colors=("FindValue", "Store", "FindNode", "Answer"),
     contracts=(scripts.DHT_CONTRACT,),
-    _observer=_Observer(
-        _bucket_edges,
-        _kademlia_state,
+    state=State(
+        links={"bucket": "buckets"},
+        keys="values",
+        distance=xor,
+        copies="k",
+        details=_kademlia_state,
         start_converged=fill_buckets,
-        narrate=sentences.kademlia,
     ),
 )
 
@@ -223,27 +224,18 @@ def _others(node: Chord, contacts: list[Contact | None]) -> list[Contact]:
     return [Contact(int(one.id), one.address) for one in peers]
 
 
-def _ring_edges(node: Chord) -> Iterator[Edge]:
-    yield from (Edge("successor", one) for one in _others(node, [*node.successors]))
-    yield from (Edge("predecessor", one) for one in _others(node, [node.predecessor]))
-    yield from (Edge("finger", one) for one in _others(node, [*node.fingers]))
-
-
-def _chord_state(node: Chord) -> dict[str, Any]:
-    predecessors = _others(node, [node.predecessor])
-    position = {
-        "id": node.ctx.me.id,
-        "successors": [one.id for one in _others(node, [*node.successors])],
-        "predecessor": predecessors[0].id if predecessors else None,
-        "fingers": [int(one.id) for one in node.fingers],
-        "items": [int(key) for key in node.values],
-    }
-    return {
-        "positions": [position],
-        "id_bits": ID_BITS,
-        "successors": node.config.successors,
-        "replicas": node.config.replicas,
-    }
+_CHORD_STATE = State(
+    links={
+        "successor": "successors",
+        "predecessor": "predecessor",
+        "finger": "fingers",
+    },
+    keys="values",
+    distance=lambda node_id, key: (node_id - key) % ID_SPACE,
+    copies="replicas",
+    details=lambda node: stated_facts(node, _CHORD_STATE),
+    start_converged=fill_ring,
+)
 
 
 def _chord_look(node: Chord) -> Look:
@@ -294,14 +286,7 @@ CHORD = Description(
     guide=chord.GUIDE,
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
-    _observer=_Observer(
-        _ring_edges,
-        _chord_state,
-        ID_BITS,
-        fill_ring,
-        rounds_per_wave=2,
-        narrate=sentences.chord,
-    ),
+    state=_CHORD_STATE,
 )
 
 # Rumor mongering.
@@ -310,14 +295,6 @@ CHORD = Description(
 def publish(node: Actor, text: str = "hello") -> Script:
     """Start a rumor and wait until no node spreads it any more."""
     return scripts.publish_rumor(node, text, sha1(text.encode()).digest())
-
-
-def _contact_edges(node: Rumor) -> Iterable[Edge]:
-    return edges_to(node, node.contacts, "contact")
-
-
-def _plain_contact(address: tuple[str, int]) -> Contact:
-    return Contact(int(contact_at(address).id), address)
 
 
 def _rumor_state(node: Rumor) -> dict[str, Any]:
@@ -354,7 +331,7 @@ RUMOR = Description(
     colors=("Tell", "Feedback"),
     # With k = 2, a rumor misses some nodes even without a disturbance.
     contracts=(replace(scripts.RUMOR_CONTRACT, options={"k": 30, "round_s": 0.2}),),
-    _observer=_Observer(_contact_edges, _rumor_state, narrate=sentences.rumor),
+    state=State(details=_rumor_state),
 )
 
 # Flooding and random walks.
@@ -388,10 +365,6 @@ def _search_for_a_song(stage: Stage, limit: int, label: str) -> Script:
     hits = hits or (yield node.search(word))  # again, without the scene's limit
     expect(hits, f"{node} found no file that matches {word!r}")
     return scripts.describe_hits(node, word, hits, label)
-
-
-def _link_edges(node: Flooding) -> Iterator[Edge]:
-    return (Edge("link", _plain_contact(one)) for one in sorted(node.links))
 
 
 def _search_state(node: Flooding) -> dict[str, Any]:
@@ -497,7 +470,7 @@ FLOODING = Description(
     guide=search_guides.FLOODING,
     colors=("Query", "QueryHit"),
     contracts=(Contract(write=_share_text, read=_find_text, readers=2),),
-    _observer=_Observer(_link_edges, _search_state, narrate=sentences.flooding),
+    state=State(links={"link": "links"}, details=_search_state),
 )
 
 RANDOM_WALK = replace(
@@ -520,7 +493,6 @@ RANDOM_WALK = replace(
     ),
     colors=("Query", "QueryHit", "Check"),
     contracts=(Contract(write=_share_text, read=_find_text_by_walks, readers=2),),
-    _observer=_Observer(_link_edges, _search_state, narrate=sentences.random_walk),
 )
 
 DESCRIPTIONS = {

@@ -9,13 +9,19 @@ from msgspec.structs import replace
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
+from p2pkit.cluster.examples import (
+    behaves_as_listing,
+    guide_cluster,
+    small_cluster,
+    verdicts,
+)
+from p2pkit.cluster.live.plain_story import plain_guide
 from p2pkit.cluster.live.slides import DrawnSlide
 from p2pkit.cluster.run import ClusterRun
 from p2pkit.cluster.scenes import GUIDES, SCENES, find_scene
 from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
 from p2pkit.core.guide import Guide, Sent
-from p2pkit.faults import Constant
 from p2pkit.observe.frames import Scene
 from p2pkit.protocols.registry import PROTOCOLS, describe, require_protocol
 from p2pkit.view.guide_packets import opened_message, sent_content
@@ -25,9 +31,6 @@ from p2pkit.view.stills import Still, still
 from p2pkit.view.text import escape
 
 DEFAULT_SEED = 7
-
-LATENCY_S = 0.05
-"""Of every link, so that messages that are sent together arrive together."""
 
 
 def guided_name(name: str) -> str:
@@ -99,6 +102,10 @@ def cost(slides: Sequence[DrawnSlide]) -> dict[str, int]:
     }
 
 
+def _retold(drawn: DrawnSlide, text: str) -> DrawnSlide:
+    return DrawnSlide(text, drawn.scene, drawn.slide._replace(text=text))
+
+
 class GuidedRun:
     """A guide that has run on a `cluster` of its own, which the caller closes.
 
@@ -112,17 +119,35 @@ class GuidedRun:
         kind, self._guide = find_guide(protocol)
         self._about = describe(kind)
         seed = self._guide.options.get("seed", DEFAULT_SEED) if seed is None else seed
-        fixed = {"carrier": "virtual", "seed": seed, "progress": "none"}
-        options: dict[str, Any] = {**self._guide.options, **fixed}
-        self.cluster = Cluster(kind, self._guide.nodes, **options)
+        self._is_confirmed = behaves_as_listing(kind, seed)
+        problem = ""
+        if self._is_confirmed:
+            self.cluster = guide_cluster(kind, self._guide, seed)
+        else:
+            self.cluster, problem = small_cluster(kind, seed)
+            self._guide = plain_guide(self._guide)
         with close_on_error(self.cluster):
-            self.cluster.wait_ready()
-            self.cluster.run.scene_latency_s = LATENCY_S
-            self.cluster.link(latency=Constant(LATENCY_S))
-            self.slides = director(self.cluster).run_guide()
+            if self._is_confirmed:
+                self.slides = director(self.cluster).run_guide()
+            else:
+                self.slides = self._tell_what_happens(problem)
             self.given_places = self._find_given_places()
             self.places = self._find_places()
             self.message = self._as_message()
+
+    def _tell_what_happens(self, problem: str) -> list[DrawnSlide]:
+        """Return the slides for an edited listing, and the oracles' verdicts."""
+        first, *others, last = director(self.cluster).run_guide()
+        warning = (
+            f"{self._about.title} does not behave as the listing, so these slides "
+            "say only what happens."
+        )
+        found = verdicts(self.cluster)
+        failed = [one.line() for one in found if not one]
+        passed = f"All {len(found)} checks hold: {'; '.join(x.claim for x in found)}."
+        opening = [_retold(first, text) for text in (warning, problem) if text]
+        closing = [_retold(last, text) for text in failed or [passed] if found]
+        return [*opening, first, *others, last, *closing]
 
     def _find_given_places(self) -> dict[str, Position]:
         """Return the first position that a slide gives each node."""
@@ -149,6 +174,7 @@ class GuidedRun:
             if hasattr(self.cluster.config, name)
         ]
         action = getattr(self._guide.action, "__name__", "run")
+        action = action if self._is_confirmed else "run again"
         return {
             "title": self._about.title,
             "action": self._guide.action and action.replace("_", " ").capitalize(),

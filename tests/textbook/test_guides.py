@@ -1,7 +1,6 @@
 """The five guides hold for any seed, and their sentences agree with their pictures."""
 
 import re
-from dataclasses import replace
 from functools import cache
 from itertools import pairwise
 from random import Random
@@ -11,9 +10,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.cluster.director import director
-from p2pkit.core import P2PError
-from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk, Rumor, kademlia
-from p2pkit.textbook.description import KADEMLIA
+from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk, Rumor
 from p2pkit.view.guides import GuidedRun
 
 NAMES = ["kademlia", "chord", "rumor", "flooding", "random-walk"]
@@ -214,16 +211,3 @@ def test_the_action_is_told_in_a_cluster_that_is_not_the_guides(protocol):
 
     check_against_the_messages(slides)
     assert any(one.slide.messages for one in slides)
-
-
-def test_a_guide_refuses_to_give_a_reason_that_the_run_contradicts():
-    class AsksTheSecondClosestFirst(Kademlia):
-        description = replace(KADEMLIA, title="Changed")
-
-        async def get(self, key):
-            second = kademlia.by_distance(self._contacts(), key)[1]
-            await self._call(second, kademlia.FindValue(key))
-            return await super().get(key)
-
-    with pytest.raises(P2PError, match=r"guide of Changed failed.*not the closest"):
-        GuidedRun(AsksTheSecondClosestFirst)

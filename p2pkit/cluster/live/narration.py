@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from p2pkit.observe.paths import Hop
-from p2pkit.protocols.registry import find_description
+from p2pkit.protocols.registry import listing_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.run import ClusterRun
@@ -23,13 +23,15 @@ FATES = {
 
 def narrated(run: ClusterRun, hop: Hop, payload: bytes) -> Hop:
     """Return a hop with the sentence for its payload, or else as it is."""
-    observer = find_description(run.task.protocol_class)[1]._observer
-    if observer is None or observer.narrate is None or len(payload) < hop.size_bytes:
+    kind = run.task.protocol_class
+    listing = listing_of(kind)
+    if listing is None or len(payload) < hop.size_bytes:
         return hop
+    narrate = listing.explain if kind is listing.protocol_class else listing.narrate
     try:
         message = run.wire_class.codec.decode(payload)
         name_of = run.frame_builder.names.of_address
-        sentence = observer.narrate(hop.source, hop.target, message, name_of)
+        sentence = narrate(hop.source, hop.target, message, name_of)
     except Exception:  # noqa: BLE001  # an edited listing may have other fields
         return hop
     fate = FATES.get(hop.role, "").format(target=hop.target)

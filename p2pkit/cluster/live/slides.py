@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 from p2pkit.cluster.live.looks import LookTracker
 from p2pkit.cluster.virtual import ChainedTap
 from p2pkit.core import Address, LocalProtocolError, Node, P2PError
-from p2pkit.core.description import Actor, Look, Script, Stage
+from p2pkit.core.description import Actor, Hue, Look, Script, Stage
 from p2pkit.core.driver import framing_of
 from p2pkit.core.guide import Guide, Sent, Slide
 from p2pkit.observe.capture.encapsulation import wire_cost
@@ -41,7 +41,7 @@ def run_slides(
     execute: Callable[[Script], object],
 ) -> list[DrawnSlide]:
     """Run a part of a guide to its end; `execute` runs a script and waits for it."""
-    log = _SentLog(run)
+    log = SentLog(run)
     slides = list[DrawnSlide]()
     function = guide.script if part == "script" else guide.action
     script = function and function(stage, log.sent_so_far)
@@ -58,7 +58,8 @@ def run_slides(
             reason = f"the guide has more than {MAX_SLIDES} slides: let its script end"
             raise LocalProtocolError(reason)
         [slide] = found
-        slides.append(DrawnSlide(str(slide.text), _draw(run, guide, slide), slide))
+        scene = draw_slide(run, guide.legend, slide, current_scene(run))
+        slides.append(DrawnSlide(str(slide.text), scene, slide))
     if not slides:
         reason = "the guide's script ended without a slide: yield a Slide in it"
         raise LocalProtocolError(reason)
@@ -97,16 +98,24 @@ def _until_slide(script: Script, found: list[Slide]) -> Script:
     found.append(request)
 
 
-def _draw(run: ClusterRun, guide: Guide, slide: Slide) -> Scene:
+def current_scene(run: ClusterRun) -> Scene:
+    """Return the overlay as it is now."""
     live = Scene()
-    scene = Scene()
     with run.watching.open_feed(0) as feed:
         for frame in feed.take():
             live.apply(frame)
+    return live
+
+
+def draw_slide(
+    run: ClusterRun, legend: Mapping[str, Hue], slide: Slide, live: Scene
+) -> Scene:
+    """Return the nodes and edges of `live` with the looks of a slide."""
+    scene = Scene()
     scene.nodes = live.nodes
     scene.edges = live.edges
     scene.at_s = live.at_s
-    colors = {name: HUES[hue] for name, hue in guide.legend.items()}
+    colors = {name: HUES[hue] for name, hue in legend.items()}
     scene.legend = Legend(colors, HUES)
 
     _check_names(slide, scene.nodes)
@@ -147,7 +156,7 @@ def _check_names(slide: Slide, names: Container[str]) -> None:
             raise LocalProtocolError(reason)
 
 
-class _SentLog(ChainedTap):
+class SentLog(ChainedTap):
     """A tap that lists the messages that nodes send inside its ``with`` blocks."""
 
     def __init__(self, run: ClusterRun) -> None:

@@ -6,19 +6,16 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Id, PeerUnreachable, RequestTimeout
 from p2pkit.core.description import Key, Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Question, Sent, Slide
+from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
 from p2pkit.textbook.chord import (
     ID_BITS,
-    Answer,
     Chord,
-    FindSuccessor,
-    GetLinks,
-    Notify,
     distance,
     is_between,
 )
-from p2pkit.textbook.guides import sentences
+from p2pkit.textbook.guides import examples, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, shown_bits
 
 MIN_SHOWN_BITS = 6
@@ -138,9 +135,9 @@ class _Ring:
         replies = {
             (one.source, one.message.tid): one
             for one in sent
-            if isinstance(one.message, Answer) and one.target == self.asker
+            if is_a(one.message, "Answer") and one.target == self.asker
         }
-        requests = [one for one in sent if isinstance(one.message, FindSuccessor)]
+        requests = [one for one in sent if is_a(one.message, "FindSuccessor")]
         exchanges = [
             (one, replies.get((one.target, one.message.tid)))
             for one in requests
@@ -207,7 +204,9 @@ class _Ring:
         named = [self.stage.name_of(one) for one in reply.message.preceding]
         after = self.stage.name_of(reply.message.successors[0])
         return self.slide(
-            sentences.chord(peer, self.asker, reply.message, self.stage.name_of),
+            sentences.explain_chord(
+                peer, self.asker, reply.message, self.stage.name_of
+            ),
             *(Trail((peer, one), "", KNOWS) for one in named or [after]),
             messages=[Trail((peer, self.asker), "", REPLY, dashed=True)],
             sent=[reply],
@@ -307,7 +306,7 @@ def _maintain(ring: _Ring, name: str) -> Script:
     start = len(ring.sent)
     yield ring.nodes[name].maintain()
     own = (one for one in ring.sent[start:] if one.source == name)
-    return {(type(one.message), one.target): one for one in own}
+    return {(type(one.message).__name__, one.target): one for one in own}
 
 
 def _crash_and_repair(ring: _Ring) -> Script:
@@ -328,15 +327,15 @@ def _crash_and_repair(ring: _Ring) -> Script:
     yield ring.slide(text, Trail((before, victim), "", KNOWS))
     sent = yield from _maintain(ring, heir)
     text = f"Nodes check their neighbors: {heir} gets no reply from {victim}."
-    yield request(text, sent.get((GetLinks, victim)))
+    yield request(text, sent.get(("GetLinks", victim)))
     sent = yield from _maintain(ring, before)
     text = f"Neither does {before}; this periodic check is called stabilization."
-    yield request(text, sent.get((GetLinks, victim)), before)
+    yield request(text, sent.get(("GetLinks", victim)), before)
     yield from ring.read_links()
     is_accepted = ring.links[heir].predecessor == ring.nodes[before].id
     expect(is_accepted and ring.is_closed(), "the ring is still open")
     text = f"{before} keeps a second successor for this case, and turns to {heir}."
-    yield request(text, sent.get((Notify, heir)), before)
+    yield request(text, sent.get(("Notify", heir)), before)
     found, exchanges = yield from ring.run_lookup()
     expect(found == heir, f"the second lookup found {found}, not {heir}")
     ring.asked = [one.target for one, _ in exchanges]
@@ -392,4 +391,11 @@ GUIDE = Guide(
     # The paper's period, in which the guide ends before any node maintains by itself
     options={"successors": 2, "stabilize_s": 30, "port": PORT, "converged": True},
     action=look_up,
+    _listing=_Listing(
+        Chord,
+        examples.dht(distance),
+        sentences.chord,
+        sentences.explain_chord,
+        idle_s=60,  # "periodic"
+    ),
 )

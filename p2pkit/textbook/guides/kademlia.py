@@ -3,20 +3,19 @@
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import pairwise
+from operator import xor
 from typing import Any, NamedTuple
 
 from p2pkit.core import Contact, Id, P2PError, RequestTimeout
 from p2pkit.core.description import Key, Look, Range, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Question, Sent, Slide
-from p2pkit.textbook.guides import sentences
+from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
+from p2pkit.textbook.guides import examples, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, listed, shown_bits
 from p2pkit.textbook.kademlia import (
     ID_BITS,
-    Answer,
-    FindValue,
     Kademlia,
-    Store,
     by_distance,
     contact_at,
     hash_of,
@@ -175,12 +174,12 @@ class _Lookups:
         replies = {
             (one.source, one.message.tid): one
             for one in sent
-            if isinstance(one.message, Answer) and one.target == self.asker
+            if is_a(one.message, "Answer") and one.target == self.asker
         }
         return [
             _Exchange(one, replies.get((one.target, one.message.tid)))
             for one in sent
-            if isinstance(one.message, FindValue) and one.source == self.asker
+            if is_a(one.message, "FindValue") and one.source == self.asker
         ]
 
     # The narration.
@@ -209,7 +208,9 @@ class _Lookups:
             return self.slide(f"{peer} does not reply, so the request times out.")
         named = map(self.stage.name_of, reply.message.peers)
         self.known += [one for one in named if one not in (*self.known, self.asker)]
-        text = sentences.kademlia(peer, self.asker, reply.message, self.stage.name_of)
+        text = sentences.explain_kademlia(
+            peer, self.asker, reply.message, self.stage.name_of
+        )
         if reply.message.value is not None:
             text = f"{text[:-1]}, after {counted(len(self.asked), 'request')}."
         arrow = Trail((peer, self.asker), "", REPLY, dashed=True)
@@ -238,7 +239,7 @@ class _Lookups:
         yield self.nodes[holder].maintain()
         yield from self.read_holders()
         new = [one for one in self.holders if one not in before]
-        stores = [x for x in self.sent[start:] if isinstance(x.message, Store)]
+        stores = [x for x in self.sent[start:] if is_a(x.message, "Store")]
         stores = [one for one in stores if one.target in new]
         yield self.slide(
             f"{holder} looks up the key, and sends a new copy to {listed(new)}.",
@@ -361,4 +362,11 @@ GUIDE = Guide(
     nodes=14,
     options={"k": 2, "alpha": 1, "port": PORT, "converged": True},
     action=look_up,
+    _listing=_Listing(
+        Kademlia,
+        examples.dht(xor),
+        sentences.kademlia,
+        sentences.explain_kademlia,
+        idle_s=3600,  # "hourly"
+    ),
 )

@@ -5,10 +5,12 @@ from math import cos, sin, tau
 from typing import NamedTuple
 
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Sent, Slide
+from p2pkit.core.guide import Guide, Sent, Slide, _Listing
+from p2pkit.textbook.guides import examples, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, listed
-from p2pkit.textbook.rumor import Feedback, Rumor, Tell
+from p2pkit.textbook.rumor import Rumor
 
 MAX_ROUNDS = 200
 """A timeout is no wasted call, so among dead peers a node spreads a rumor forever."""
@@ -99,11 +101,11 @@ class _RumorStory:
         replies = {
             (one.target, one.message.tid): one
             for one in sent
-            if isinstance(one.message, Feedback)
+            if is_a(one.message, "Feedback")
         }
         self.calls = []
         for tell in sent:
-            if isinstance(tell.message, Tell) and tell.message.body == self.body:
+            if is_a(tell.message, "Tell") and tell.message.body == self.body:
                 reply = replies.get((tell.source, tell.message.tid))
                 was_news = reply.message.was_news if reply else None
                 both = [tell, reply] if reply else [tell]
@@ -217,4 +219,11 @@ GUIDE = Guide(
     },
     options={"k": 2, "round_s": 1},
     action=start_a_rumor,
+    _listing=_Listing(
+        Rumor,
+        examples.RUMOR,
+        sentences.rumor,
+        sentences.explain_rumor,
+        other_options={"k": 4},  # "a larger k"
+    ),
 )

@@ -7,9 +7,11 @@ from typing import Any
 
 from p2pkit.core import Heard
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Question, Sent, Slide
+from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
 from p2pkit.textbook import flooding, random_walk
+from p2pkit.textbook.guides import examples, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
+from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, listed
 
 POSITIONS = (
@@ -112,8 +114,8 @@ def _roles(stage: Stage) -> tuple[str, str]:
     return choose_actor(stage, unfit=[holder]), holder
 
 
-def _of_type(sent: Iterable[Sent], kind: type) -> list[Sent]:
-    return [one for one in sent if isinstance(one.message, kind)]
+def _of_type(sent: Iterable[Sent], kind: str) -> list[Sent]:
+    return [one for one in sent if is_a(one.message, kind)]
 
 
 def _arrows(sent: Iterable[Sent], color: str, label: str = "") -> list[Trail]:
@@ -138,7 +140,7 @@ class _Flood(_Search):
     def flood(self, ttl: int) -> Script:
         """Return the queries, those that were news, and the messages of the hit."""
         _, sent = yield from self.search(ttl=ttl)
-        queries = _of_type(sent, flooding.Query)
+        queries = _of_type(sent, "Query")
         ids = {one.message.id for one in queries}
         first_from = {
             name: self.stage.name_of(heard.sender)
@@ -147,7 +149,7 @@ class _Flood(_Search):
         }
         firsts = [one for one in queries if first_from.get(one.target) == one.source]
         self.reached = {self.searcher: f"TTL {ttl}"}
-        return queries, firsts, _of_type(sent, flooding.QueryHit)
+        return queries, firsts, _of_type(sent, "QueryHit")
 
     def arrive(self, firsts: Iterable[Sent]) -> None:
         for one in firsts:
@@ -256,6 +258,12 @@ FLOODING = Guide(
     options={"topology": LINKS},
     edges=("link",),
     action=search,
+    _listing=_Listing(
+        flooding.Flooding,
+        examples.flood(POSITIONS),
+        sentences.flooding,
+        sentences.explain_flooding,
+    ),
 )
 
 # Random walks.
@@ -289,8 +297,8 @@ class _Walk(_Search):
         """Run a search with one walker and tell it; return its hits."""
         holder = self.holder
         hits, sent = yield from self.search(walkers=1, wait_s=WAIT_S)
-        steps = _of_type(sent, random_walk.Query)
-        checks = _of_type(sent, random_walk.Check)
+        steps = _of_type(sent, "Query")
+        checks = _of_type(sent, "Check")
         told = steps[:MAX_TOLD_STEPS]
         for index, step in enumerate(told):
             text = self.tell_step(step, told[index - 1].source if index else None)
@@ -312,7 +320,7 @@ class _Walk(_Search):
                 question=Question(self.searcher, WALK_RULE),
             )
             text = f"{holder} answers directly, after {counted(len(steps), 'step')}."
-            yield self.moving(text, _of_type(sent, random_walk.QueryHit), HIT)
+            yield self.moving(text, _of_type(sent, "QueryHit"), HIT)
         elif steps and not self.nodes[steps[-1].target].is_alive:
             text = f"{steps[-1].target} is dead, so the only walker is lost."
             yield self.slide(text, way)
@@ -344,7 +352,7 @@ class _Walk(_Search):
     def repair(self, victim: str, walkers: int = 4) -> Script:
         searcher = self.searcher
         hits, sent = yield from self.search(walkers=walkers, wait_s=WAIT_S)
-        steps = _of_type(sent, random_walk.Query)
+        steps = _of_type(sent, "Query")
         first = [one for one in steps if one.message.hops == 1]
         self.visit(first)
         counts = Counter(one.target for one in first)
@@ -420,4 +428,10 @@ RANDOM_WALK = Guide(
     options={"topology": LINKS},
     edges=("link",),
     action=walk,
+    _listing=_Listing(
+        random_walk.RandomWalk,
+        examples.walk(POSITIONS),
+        sentences.random_walk,
+        sentences.explain_random_walk,
+    ),
 )

@@ -1,0 +1,156 @@
+"""A pasted listing gets its guide, and an edited one is told only what happens."""
+
+import importlib
+import inspect
+import sys
+import types
+from dataclasses import replace
+
+import pytest
+
+from p2pkit import Cluster, check, textbook
+from p2pkit.cluster.director import director
+from p2pkit.cluster.examples import behaves_as_listing, small_cluster, verdicts
+from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol
+from p2pkit.protocols import describe
+from p2pkit.textbook.description import KADEMLIA
+from p2pkit.view.guides import GuidedRun
+
+LISTINGS = ["rumor", "flooding", "random_walk", "chord", "kademlia"]
+
+
+@pytest.fixture
+def paste(monkeypatch):
+    def paste(module, old="", new=""):
+        source = inspect.getsource(importlib.import_module(f"p2pkit.textbook.{module}"))
+        assert old in source
+        cell = types.ModuleType("cell")
+        monkeypatch.setitem(sys.modules, "cell", cell)
+        exec(source.replace(old, new, 1), vars(cell))
+        return getattr(cell, module.title().replace("_", ""))
+
+    return paste
+
+
+def sentences(kind):
+    run = GuidedRun(kind)
+    run.cluster.close()
+    return [one.text for one in run.slides]
+
+
+@pytest.mark.parametrize("module", LISTINGS)
+def test_an_unchanged_copy_gets_the_guide(paste, module):
+    copy = paste(module)
+
+    assert sentences(copy) == sentences(getattr(textbook, copy.__name__))
+
+
+@pytest.mark.parametrize(
+    ("module", "old", "new"),
+    [
+        ("kademlia", "self.spawn(self._maintain_forever())", "pass"),  # "hourly"
+        ("chord", "self.spawn(self._maintain_forever())", "pass"),  # "periodic"
+        ("rumor", "< self.config.k:", "< 2:"),  # "a larger k"
+    ],
+)
+def test_an_edit_that_no_slide_shows_still_loses_the_reasons(paste, module, old, new):
+    assert not behaves_as_listing(paste(module, old, new), seed=7)
+
+
+def test_a_flood_without_duplicate_detection_is_not_said_to_drop_queries(paste):
+    kind = paste("flooding", "if query.id in self.came_from:", "if False:")
+
+    told = " ".join(sentences(kind))
+
+    assert "drops" not in told
+    assert "5 nodes send 18 Query messages" in told
+    assert "FAILED: expected that each node reports the query as new only once" in told
+    assert "as published" not in describe(kind).title
+    assert describe(kind).summary.startswith("In the listing, each node")
+
+
+def test_the_action_of_an_edited_class_gives_no_reasons_either():
+    class AsksTheSecondClosestFirst(textbook.Kademlia):
+        description = replace(KADEMLIA, title="Changed")
+
+        async def get(self, key):
+            second = textbook.kademlia.by_distance(self._contacts(), key)[1]
+            await self._call(second, textbook.kademlia.FindValue(key))
+            return await super().get(key)
+
+    run = GuidedRun(AsksTheSecondClosestFirst)
+    with run.cluster as cluster:
+        cluster.kill(3)
+        action = director(cluster).run_guide("action")
+
+    assert run.slides[0].text.startswith("Changed does not behave as the listing")
+    assert "got the value" in action[-1].text
+    assert not any("closest" in one.text for one in [*run.slides[:-1], *action])
+
+
+@pytest.mark.filterwarnings("ignore::p2pkit.core.errors.CrashWarning")
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("matches(query.text", "matches(query.txt"), ("self.links.add(s", "self.x.add(s")],
+    ids=["in the search", "while joining"],
+)
+def test_a_class_that_raises_is_shown_with_its_error(paste, old, new):
+    told = sentences(paste("flooding", old, new))
+
+    assert any("crashed: AttributeError" in one for one in told[:-3])
+
+
+def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
+    monkeypatch.setattr("p2pkit.cluster.example_scripts.MAX_MESSAGES", 200)
+    step = "self.ctx.send(peer, onward)"
+    kind = paste("random_walk", step, f"for _ in range(5): {step}")
+
+    assert any("the rest were dropped" in one for one in sentences(kind))
+
+
+def test_nodes_that_cannot_converge_say_so_after_few_rounds():
+    rounds = []
+
+    class Forgetful(textbook.Kademlia):
+        def _bucket_index(self, contact):
+            return 159
+
+        async def maintain(self):
+            rounds.append(self)
+            await super().maintain()
+
+    with Cluster(Forgetful, 10, k=2, alpha=1, seed=7, carrier="virtual") as cluster:
+        with pytest.raises(ClusterError, match="still lack something"):
+            cluster.wait_ready()
+
+        assert len(rounds) < 300 * len(cluster)
+        assert len(cluster.alive) == 10
+
+
+class Note(Message, frozen=True):
+    text: str
+
+
+class Kademlia(Protocol):
+    """Has only the name in common with the listing."""
+
+    codec = MsgpackCodec(Note)
+
+    def tell(self, text: str):
+        self.ctx.send(self.contacts[0], Note(text))
+
+    def receive(self, sender, message):
+        self.heard = message.text
+
+
+def test_an_unrelated_class_with_a_listings_name_runs_its_own_first_action():
+    cluster, problem = small_cluster(Kademlia, seed=1)
+    with cluster:
+        assert director(cluster).prepare_example().ok
+        assert director(cluster).run_example().text == "n00 ran tell."
+        assert cluster[1].inspect() == {"heard": "hello"}
+        claims = [one.claim for one in verdicts(cluster)]
+        assert check.buckets(cluster).outcome == "inconclusive"
+
+    assert problem == ""
+    assert claims == ["no node crashes", "all nodes are connected"]
