@@ -1,0 +1,180 @@
+"""Problems on Chord: whom a lookup asks, and which fingers change at a join."""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+from p2pkit.classroom.paper.problem import Part, Problem
+from p2pkit.classroom.paper.runs import Run, address_with_id, by_id
+from p2pkit.classroom.pictures import diagrams
+from p2pkit.core import Id, Rng
+from p2pkit.core.description import expect
+from p2pkit.textbook.chord import ID_BITS, Chord, ChordConfig, FindSuccessor
+from p2pkit.textbook.converged import fill_ring
+from p2pkit.textbook.guides.chord import next_to_ask
+from p2pkit.textbook.guides.wording import listed
+
+BITS = 6
+SIZE: int = 2**BITS
+OFFSETS: list[int] = [2**bit for bit in range(BITS)]
+NODES = 10
+REQUESTS = 3
+CHANGES = 5
+
+LOOKUP_EFFORT = f"{REQUESTS} requests among {NODES} nodes with {BITS}-bit ids"
+JOIN_EFFORT = f"{CHANGES} changed fingers among {NODES} nodes with {BITS}-bit ids"
+
+CONFIG = ChordConfig(successors=1, replicas=1)
+
+REPAIR_ROUNDS = 2 * BITS + 2
+"""Two rounds close the ring. Then one pass over the fingers ends, and one follows."""
+
+RULES = (
+    f"Ids run clockwise from 0 to {SIZE - 1}, and sums are taken modulo {SIZE}. The "
+    "owner of a key is the first node at or after it.",
+    f"Node n has {BITS} fingers: the owners of the keys "
+    f"{listed(f'n+{one}' for one in OFFSETS)}. The first is its successor.",
+)
+
+
+def lookup(rng: Rng) -> Problem | None:
+    """Return the problem of a random lookup, if it takes `REQUESTS` requests."""
+    ids = _random_ids(rng)
+    if len(ids) < NODES:
+        return None
+    asker = ids[0]
+    # Long lookups are those that go most of the way around.
+    key = (asker + rng.randrange(SIZE // 2, SIZE)) % SIZE
+    if key in ids:
+        return None
+    run = _start(ids, rng)
+    owner = run.finish(run.nodes[str(asker)].lookup(Id(key << (ID_BITS - BITS))))
+    asked = [int(one.target) for one in run.of_type(FindSuccessor)]
+    if len(asked) != REQUESTS:
+        return None
+    found = run.name_of(owner.address)
+    return Problem(
+        "A lookup in Chord",
+        f"A ring has the nodes {listed(sorted(ids))}. Node {asker} looks up key {key}.",
+        [
+            *RULES,
+            "Each node knows only its fingers, and all of them are correct.",
+            "If the key lies between a node and its successor, that node names the "
+            "successor as the owner. The lookup ends, and the owner is not asked.",
+            "Otherwise the node names its finger that is closest before the key, and "
+            f"{asker} asks that one next. Node {asker} begins with its own fingers, "
+            "which does not count as asking.",
+        ],
+        _ring(ids),
+        [
+            Part(f"Which nodes does {asker} ask, in order?", asked),
+            Part("Which node owns the key?", [found]),
+        ],
+        [
+            *_explain_lookup(run, [asker, *asked], key),
+            f"Key {key} lies between {asked[-1]} and its successor {found}, the owner.",
+        ],
+    )
+
+
+def _explain_lookup(run: Run, route: Sequence[int], key: int) -> Iterator[str]:
+    for node, peer in pairwise(route):
+        fingers = _fingers(run, node)
+        best = next_to_ask(node, {str(one): one for one in fingers}, key)
+        expect(best == str(peer), f"{node} did not name its best finger")
+        yield (
+            f"The fingers of {node} are {listed(fingers)}. "
+            f"{route[0]} asks {peer}, the closest before the key."
+        )
+
+
+def join(rng: Rng) -> Problem | None:
+    """Return the problem of a random join, if it changes `CHANGES` fingers."""
+    new, *old = _random_ids(rng)
+    before = min(old, key=lambda one: (new - one) % SIZE)
+    taken = [(before + step + 1) % SIZE for step in range((new - before) % SIZE)]
+    fingers = [(node, offset) for node in sorted(old) for offset in OFFSETS]
+    moving = [(node, x) for node, x in fingers if (node + x) % SIZE in taken]
+    if len(old) + 1 < NODES or len(moving) != CHANGES:
+        return None
+    run = _start(old, rng)
+    earlier = _finger_owners(run, old)
+    node = run.add(str(new), address_with_id(new, BITS))
+    run.finish(node.bootstrap([run.address_of(str(old[0]))]))
+    run.simulation.advance(CONFIG.stabilize_s * (REPAIR_ROUNDS + 0.5))
+    later = _finger_owners(run, old)
+    changed = [one for one in fingers if earlier[one] != later[one]]
+    expect(changed == moving, f"the join of {new} changed the fingers {changed}")
+    starts = [(new + offset) % SIZE for offset in OFFSETS]
+    sums = (f"{node}+{x} = {(node + x) % SIZE}" for node, x in changed)
+    return Problem(
+        "A node joins a Chord ring",
+        f"A ring has the nodes {listed(sorted(old))}. Then node {new} joins.",
+        [
+            *RULES,
+            "All fingers are correct before the join. Stabilization then runs until "
+            "all are correct again.",
+        ],
+        _ring(old),
+        [
+            Part(
+                f"To which nodes do the {BITS} fingers of {new} point in the end? List "
+                f"them from {new}+1 to {new}+{OFFSETS[-1]}, with repeats.",
+                _fingers(run, new),
+            ),
+            Part(
+                "Which fingers of the other nodes change? Write each as the node plus "
+                "its offset, in the form n+8.",
+                [f"{node}+{offset}" for node, offset in changed],
+                is_ordered=False,
+            ),
+        ],
+        [
+            f"The fingers of {new} are the owners of the keys {listed(starts)}.",
+            f"{new} follows {before}, so it takes the keys {taken[0]} to {new} from "
+            f"{_fingers(run, new)[0]}.",
+            f"Only the fingers for those keys change, to {new}: {listed(sums)}.",
+        ],
+    )
+
+
+def _random_ids(rng: Rng) -> list[int]:
+    """Return up to `NODES` ids, none of which lies a power of two after another.
+
+    Real ids have 160 bits. If a finger's key began like a node's id, bits that the
+    sheet does not show would decide on its owner.
+    """
+    ids: list[int] = []
+    for place in rng.sample(range(SIZE), SIZE):
+        gaps = {sign * (place - one) % SIZE for one in ids for sign in (1, -1)}
+        if gaps.isdisjoint(OFFSETS):
+            ids.append(place)
+    return ids[:NODES]
+
+
+def _start(ids: Sequence[int], rng: Rng) -> Run:
+    run = Run(Chord, CONFIG, rng)
+    for place in ids:
+        run.add(str(place), address_with_id(place, BITS))
+    fill_ring(by_id(run.nodes.values()))
+    return run
+
+
+def _fingers(run: Run, node: int) -> list[int]:
+    """Return the fingers that the sheet shows; all shorter ones are the successor."""
+    longest = run.nodes[str(node)].fingers[-BITS:]
+    return [int(run.name_of(one.address)) for one in longest]
+
+
+def _finger_owners(run: Run, ids: Sequence[int]) -> dict[tuple[int, int], int]:
+    """Return where each finger points, by its node and its offset."""
+    return {
+        (node, offset): owner
+        for node in ids
+        for offset, owner in zip(OFFSETS, _fingers(run, node), strict=True)
+    }
+
+
+def _ring(ids: Sequence[int]) -> diagrams.Diagram:
+    nodes = sorted(ids)
+    arrows = [(nodes[at - 1], node, "") for at, node in enumerate(nodes)]
+    return diagrams.graph(diagrams.ring(nodes, radius=1.15), arrows)

@@ -1,0 +1,124 @@
+"""A problem on Kademlia: given the routing tables, whom a lookup asks."""
+
+from collections.abc import Iterator, Mapping
+
+from p2pkit.classroom.paper.problem import Part, Problem
+from p2pkit.classroom.paper.runs import Run, address_with_id, shuffled_names
+from p2pkit.classroom.pictures.diagrams import Diagram
+from p2pkit.core import Id, Rng
+from p2pkit.core.description import expect
+from p2pkit.textbook.guides import sentences
+from p2pkit.textbook.guides.kademlia import keep_farthest, next_to_ask
+from p2pkit.textbook.guides.wording import listed
+from p2pkit.textbook.kademlia import (
+    ID_BITS,
+    Answer,
+    FindNode,
+    Kademlia,
+    KademliaConfig,
+    contact_at,
+)
+
+BITS = 5
+NODES = 12
+K = 2
+REQUESTS = 4
+
+EFFORT = f"{REQUESTS} requests among {NODES} nodes with {BITS}-bit ids"
+
+# Pixels of the id tree: between two leaves, and between two levels
+LEAF_STEP = 38
+LEVEL_STEP = 26
+
+
+def lookup(rng: Rng) -> Problem | None:
+    """Return the problem of a random lookup, if it takes `REQUESTS` requests."""
+    key, *places = rng.sample(range(2**BITS), NODES + 1)
+    ids = dict(zip(shuffled_names(NODES, rng), places, strict=True))
+    distances = {name: ids[name] ^ key for name in ids}
+    # From the other half of the tree, so that it is not among the closest itself
+    asker = max(ids, key=distances.__getitem__)
+    run = Run(Kademlia, KademliaConfig(k=K, alpha=1), rng)
+    for name, place in ids.items():
+        run.add(name, address_with_id(place, BITS))
+    whole_key = Id(key << (ID_BITS - BITS))
+    everyone = [contact_at(run.address_of(name)) for name in ids]
+    for node in run.nodes.values():
+        keep_farthest(node, everyone, whole_key)
+    tables = {name: _contacts(run, name) for name in sorted(ids)}
+    found = run.finish(run.nodes[asker].lookup(whole_key))
+    asked = [one.target for one in run.of_type(FindNode)]
+    if len(asked) != REQUESTS:
+        return None
+    result = [run.name_of(one.address) for one in found]
+    return Problem(
+        "A lookup in Kademlia",
+        f"Node {asker} looks up the key {key:0{BITS}b}, with k = {K} and alpha = 1. "
+        "Closest always means the least distance: a node's id XOR the key.",
+        [
+            f"{asker} knows its own contacts, and every node that a reply has named.",
+            f"Of the {K} closest nodes that it knows, {asker} asks the closest that it "
+            "has not asked yet, and waits for the reply. It never asks itself.",
+            f"A node that is asked names the {K} of its contacts that are closest to "
+            "the key. No message is lost, and the table below does not change.",
+            f"The lookup ends when the {K} closest nodes that {asker} knows have both "
+            "replied. They are its result.",
+        ],
+        _id_tree(ids),
+        [
+            Part(f"Which nodes does {asker} ask, in order?", asked),
+            Part("Which nodes are the result?", result, is_ordered=False),
+        ],
+        list(_explain(run, asker, tables[asker], distances)),
+        [
+            ("node", "id", "contacts"),
+            *((x, f"{ids[x]:0{BITS}b}", " ".join(tables[x])) for x in tables),
+        ],
+    )
+
+
+def _contacts(run: Run, name: str) -> list[str]:
+    buckets = run.nodes[name].buckets
+    return sorted(run.name_of(one.address) for bucket in buckets for one in bucket)
+
+
+def _explain(
+    run: Run, asker: str, contacts: list[str], distances: Mapping[str, int]
+) -> Iterator[str]:
+    known = {name: distances[name] for name in contacts}
+    closest_first = sorted(known, key=known.__getitem__)
+    yield f"{asker} knows {listed(f'{x} (d = {known[x]})' for x in closest_first)}."
+    asked: list[str] = []
+    for request in run.of_type(FindNode):
+        peer = request.target
+        expect(next_to_ask(known, asked) == peer, f"{peer} is not the closest node")
+        asked.append(peer)
+        reply = run.reply_to(request, Answer).message
+        known |= {name: distances[name] for name in map(run.name_of, reply.peers)}
+        answer = sentences.kademlia(peer, asker, reply, run.name_of)
+        yield f"{asker} asks {peer}, the closest one left: d = {known[peer]}. {answer}"
+    closest = sorted(known, key=known.__getitem__)[:K]
+    yield f"The {K} closest known nodes, {listed(closest)}, have replied."
+
+
+def _id_tree(ids: Mapping[str, int]) -> Diagram:
+    """Draw the binary tree whose leaves are the nodes, as in the guide."""
+    leaves = sorted(ids, key=ids.__getitem__)
+    paths = {name: f"{ids[name]:0{BITS}b}" for name in leaves}
+
+    def point(prefix: str) -> str:
+        below = [at for at, x in enumerate(leaves) if paths[x].startswith(prefix)]
+        x = LEAF_STEP * (below[0] + below[-1] + 1) / 2
+        return f"{x:.0f} {8 + LEVEL_STEP * len(prefix)}"
+
+    shapes = []
+    for name, path in paths.items():
+        branch = "L".join(point(path[:depth]) for depth in range(BITS + 1))
+        shapes.append(
+            f'<path d="M{branch}" fill="none" stroke="#555"/>'
+            f'<g transform="translate({point(path)})">'
+            '<circle r="13" fill="#fff" stroke="#000"/>'
+            f'<text y="5">{name}</text><text y="28" font-size="11">{path}</text></g>'
+        )
+    size = (LEAF_STEP * len(leaves), LEVEL_STEP * BITS + 44)
+    return Diagram("".join(shapes), *size, "The nodes as leaves of the tree of ids")

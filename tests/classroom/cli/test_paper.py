@@ -1,0 +1,73 @@
+"""`p2pkit paper` writes sheets and their key into the teacher's folder."""
+
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from p2pkit.cli.app import app
+from tests.classroom.paper.by_hand import sections_by_student
+
+ROSTER = "First name,Last name,ID number\nZoë,<b>Ng</b>,z1\nBen,Okri,b2\n"
+
+
+@pytest.fixture(autouse=True)
+def course(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("P2PKIT_COURSE_SECRET", raising=False)
+    Path("class.csv").write_text(ROSTER, "utf-8")
+    Path("secret.txt").write_text("words")
+    Path("course.toml").write_text('roster = "class.csv"\nsecret_file = "secret.txt"')
+
+
+def paper(*words):
+    return CliRunner().invoke(app, ["paper", *words])
+
+
+def written(kind):
+    return Path(f"grades/paper/quiz-{kind}.html").read_text("utf-8")
+
+
+def test_writes_the_chosen_topics_under_each_name_as_text():
+    run = paper("quiz", "flooding", "Packet", "flooding")
+
+    assert run.exit_code == 0, run.output
+    for kind in ("sheets", "key"):
+        sections = sections_by_student(written(kind))
+        assert list(sections) == ["Zoë <b>Ng</b> (z1)", "Ben Okri (b2)"]
+        assert "<b>Ng" not in written(kind)
+        flood, packets = sections["Ben Okri (b2)"]
+        assert "1. A flood" in flood
+        assert "2. Packets" in packets
+
+
+def test_a_new_student_changes_no_other_sheet():
+    paper("quiz", "flooding")
+    before = sections_by_student(written("sheets"))
+    Path("class.csv").write_text(ROSTER.replace("\n", "\nAda,Byron,a0\n", 1), "utf-8")
+
+    paper("quiz", "flooding")
+
+    after = sections_by_student(written("sheets"))
+    assert after.pop("Ada Byron (a0)")
+    assert after == before
+
+
+@pytest.mark.parametrize(
+    ("words", "settings", "message"),
+    [
+        (["quiz"], 'roster = "class.csv"', "without the course secret"),
+        (["quiz"], 'secret_file = "secret.txt"', "needs the class"),
+        (["quiz", "swim"], "", "no topic 'swim'"),
+        (["../quiz"], "", "cannot name a test '../quiz'"),
+        (["chord", "rumor"], "", "name the test first"),
+    ],
+)
+def test_refuses_and_writes_nothing(words, settings, message):
+    Path("course.toml").write_text(settings)
+
+    run = paper(*words)
+
+    assert run.exit_code != 0
+    assert message in run.output
+    assert not Path("grades").exists()

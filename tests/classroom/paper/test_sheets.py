@@ -1,0 +1,65 @@
+"""The key equals what follows from a sheet, and sheets are equally hard but differ."""
+
+from itertools import pairwise
+
+import pytest
+
+from p2pkit.classroom.paper.sheets import key_html, make_sheet, sheets_html
+from p2pkit.classroom.paper.topics import TOPICS
+from tests.classroom.paper import by_hand
+
+STEPS = [6, 4, 3, 5, (11, 5), 6]
+"""What the key states for each topic: packets, requests, fingers, calls, senders."""
+
+
+@pytest.mark.parametrize(
+    "size",
+    [3, pytest.param(200, marks=[pytest.mark.thorough, pytest.mark.timeout(600)])],
+)
+def test_each_key_equals_an_independent_computation(size):
+    sheets = [make_sheet("quiz", f"s{n}", "", TOPICS, "words") for n in range(size)]
+    asked = by_hand.sections_by_student(sheets_html("quiz", sheets))
+    answered = by_hand.sections_by_student(key_html("quiz", sheets, TOPICS))
+
+    assert len(asked) == len(answered) == size
+    keys = []
+    for student, sections in asked.items():
+        answers, steps = zip(*map(by_hand.solve, sections), strict=True)
+        keys.append([by_hand.printed_answers(one) for one in answered[student]])
+        assert keys[-1] == list(answers), student
+        assert list(steps) == STEPS, student
+    # Copying a neighbor's answers to a problem pays less than once in fifty times.
+    copied = [x == y for a, b in pairwise(keys) for x, y in zip(a, b, strict=True)]
+    assert sum(copied) < len(copied) / 50
+
+
+def test_a_sheet_shows_no_answer_or_reason():
+    sheet = make_sheet("quiz", "ada", "", TOPICS, "words")
+    text = by_hand.plain(sheets_html("quiz", [sheet]))
+
+    for problem in sheet.problems:
+        assert [one for one in problem.reasoning if one in text] == []
+    assert "any order" not in text
+
+
+def test_a_problem_depends_on_secret_test_and_student_but_not_on_other_topics():
+    def flood(test="quiz", student="ada", secret="words", topics=("flooding",)):
+        return make_sheet(test, student, "", topics, secret).problems[-1]
+
+    assert flood() == flood(topics=["packet", "flooding"]) == flood(student="ADA")
+    assert flood() != flood(test="exam")
+    assert flood() != flood(student="ben")
+    assert flood() != flood(secret="other words")
+
+
+@pytest.mark.browser
+def test_any_two_problems_fit_on_a_page(visitor):
+    sheet = make_sheet("quiz", "ada", "Ada Lovelace", TOPICS, "words")
+    tab = visitor.tab
+    tab.emulate_media(media="print")
+    tab.set_content(sheets_html("quiz", [sheet]))
+
+    heights = [one.bounding_box()["height"] for one in tab.locator("section").all()]
+
+    # Letter is the shorter paper. Its margins, the header and the gaps take 43 mm.
+    assert sum(sorted(heights)[-2:]) / 96 * 25.4 < 279 - 43
