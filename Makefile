@@ -177,7 +177,7 @@ notebooks: env
 		--ExecutePreprocessor.record_timing=False \
 		--ExecutePreprocessor.store_widget_state=False \
 		--ClearMetadataPreprocessor.enabled=True \
-		--ClearMetadataPreprocessor.preserve_cell_metadata_mask="{'tags', 'jupyter', 'jp-MarkdownHeadingCollapsed'}" \
+		--ClearMetadataPreprocessor.preserve_cell_metadata_mask="{'tags', 'jupyter', 'slideshow', 'jp-MarkdownHeadingCollapsed'}" \
 		--ClearMetadataPreprocessor.preserve_nb_metadata_mask="{('language_info', 'name'), 'kernelspec'}" \
 		$(NOTEBOOKS)
 	$(BIN)/python -m docs.pictures
