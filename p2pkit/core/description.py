@@ -293,6 +293,12 @@ class Peer(NamedTuple):
     key: int | Address
 
 
+class _Value(NamedTuple):
+    """A table cell with any plain value, whose addresses are shown as names."""
+
+    value: Any
+
+
 class PanelTable(NamedTuple):
     """A table of the node panel.
 

@@ -78,12 +78,18 @@ def stated_facts(node: Any, state: State) -> dict[str, Any]:
         if (copies := copies_of(state, node.config)) is not None:
             facts["k"] = copies
         if state.keys is not None:
-            facts["items"] = [int(Id.parse(key)) for key in read(node, state.keys)]
+            facts["items"] = stored_keys(node, state)
     except (LocalProtocolError, AttributeError, TypeError, ValueError) as error:
         facts[UNREADABLE] = str(error)
     if "successor" in state.links:
         facts |= _ring_facts(node, state, facts)
     return facts
+
+
+def stored_keys(node: Any, state: State) -> list[int]:
+    """Return the ids of the values that a node stores."""
+    keys = () if state.keys is None else read(node, state.keys)
+    return [int(Id.parse(key)) for key in keys]
 
 
 def copies_of(state: State, config: Any) -> int | None:

@@ -91,6 +91,7 @@ class Legend(msgspec.Struct, frozen=True):
     error: str = ""  # of a function of the drawing
     is_of_operation: bool = False  # the looks and the chart show the latest operation
     is_truncated: bool = False  # even recent events were too many to keep
+    notes: tuple[str, ...] = ()  # entries without a symbol, such as what a badge shows
 
 
 def _extended(samples: Samples, more: Samples) -> Samples:

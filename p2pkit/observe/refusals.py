@@ -20,7 +20,7 @@ def no_links_of_kind(kind: str) -> str:
 
 NO_LINKS = no_links_of_kind("neighbor")
 NO_BUCKETS = no_links_of_kind("bucket")
-NO_RING = f"The nodes form no ring. {no_links_of_kind('successor')}"
+NO_RING = no_links_of_kind("successor")
 NO_BUCKET_RANGES = (
     "The nodes report no buckets to examine: their inspect() needs buckets, each with "
     "low, high, contacts and replacements."

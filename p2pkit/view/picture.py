@@ -404,7 +404,7 @@ def _look_legend(scene: Scene, hidden: Sequence[str]) -> list[Swatch]:
     if scene.legend.scale:
         label = "{} {:,.4g} to {:,.4g}".format(*scene.legend.scale)
         legend.append(Swatch("wave", ",".join(SPREAD_RAMP), label))
-    return legend
+    return legend + [Swatch("note", "", text) for text in scene.legend.notes]
 
 
 def key_of(path: Any) -> int | None:

@@ -12,6 +12,7 @@ from typing import Any
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.live import steps
+from p2pkit.cluster.live.attributes import uses_default_drawing
 from p2pkit.core import Record
 from p2pkit.core.description import Description
 from p2pkit.core.trace import Trace, check_kinds, kept
@@ -129,7 +130,9 @@ def _scene_with_looks(
     """Return the protocol's own drawing, if any; of a path if there are `hops`."""
     scene = Scene()
     drawing = _description_of(cluster).drawing
-    if cluster.run.watching.is_closed or not (drawing.look or drawing.combine):
+    is_default = uses_default_drawing(cluster.run.task.protocol_class, len(cluster))
+    is_drawn = is_default or drawing.look or drawing.combine
+    if cluster.run.watching.is_closed or not is_drawn:
         return scene
     with cluster.frames(marks_hz=0) as feed:
         for frame in feed.take():

@@ -607,6 +607,8 @@ def _legend_entry(spot: LegendSlot) -> str:
 def _legend_symbol(spot: LegendSlot) -> str:
     (mark, color, _) = spot.entry
     at = (spot.x, spot.y)
+    if mark == "note":
+        return ""
     if mark in ("line", "dash"):
         return _legend_line(at, color, 3, "5 4" if mark == "dash" else "")
     if mark == "edge":

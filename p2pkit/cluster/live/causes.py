@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from typing import Any, Literal, NamedTuple
 
+from p2pkit.cluster.live.attributes import look_function
 from p2pkit.cluster.live.telemetry import read_look
 from p2pkit.core import Address, Node, Record, Tap
-from p2pkit.protocols.registry import find_description
 
 MAX_ENTRIES = 100_000
 """Maximum entries that a host logs for one operation; about 30 MB."""
@@ -60,7 +60,7 @@ class CauseLog:
         self._left = MAX_ENTRIES
         self._look_bytes_left = MAX_LOOK_BYTES
         self._look_of: Callable[[Any], Any] = cache(
-            lambda kind: find_description(kind)[1].drawing.look
+            lambda kind: look_function(kind, len(nodes))
         )
         self._looks: dict[str, bytes] = {}
         # When and why each node has begun to react since its look was read

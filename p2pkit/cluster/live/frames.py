@@ -29,7 +29,6 @@ from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import Frame, Mark, Note, Scene, merged
 from p2pkit.observe.meters import MEASURED_METHODS, AttackMeters, Meter
 from p2pkit.observe.paths import UNANSWERED, forwarder
-from p2pkit.protocols.registry import find_description
 
 MAX_MARKS = 4_000
 """Maximum message animations buffered for the next frame; the rest are counted."""
@@ -233,7 +232,7 @@ class FrameBuilder:
         with self._lock:
             self._is_watched = True
             self.scene = Scene()
-            self._looks.reset(find_description(self._protocol_class)[1].drawing)
+            self._looks.begin(self._protocol_class, len(self._graph.members))
             self._graph.clear()
             self._marks = []
             self._unsampled = 0

@@ -13,11 +13,17 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from p2pkit.cluster.live.attributes import (
+    AttributePicture,
+    Attributes,
+    uses_default_drawing,
+)
 from p2pkit.cluster.live.overlay import Member, Names
 from p2pkit.cluster.live.telemetry import checked_look
 from p2pkit.core import Contact, Record
-from p2pkit.core.description import Drawing, Look, Overview
+from p2pkit.core.description import Drawing, Look, Overview, State
 from p2pkit.observe.frames import HUES, Legend, NodeLook, Samples, Scene
+from p2pkit.protocols.registry import find_description
 
 MAX_RECORDS = 2_000
 """Maximum recent events in an `Overview`."""
@@ -46,9 +52,22 @@ class LookTracker:
         self._upcoming: Sequence[Record] = ()
         self.reset(Drawing())
 
+    def begin(self, protocol_class: type[Any], nodes: int) -> None:
+        """Reset for a class's own drawing, or else for that of its attributes."""
+        description = find_description(protocol_class)[1]
+        self.reset(description.drawing)
+        if uses_default_drawing(protocol_class, nodes):
+            state = description.state or State()
+            self._use_picture(AttributePicture(state, self._names.find))
+
+    def _use_picture(self, picture: AttributePicture) -> None:
+        self._picture = picture
+        self._drawing = Drawing(combine=picture.draw, is_state=True)
+
     def reset(self, drawing: Drawing) -> None:
         """Forget all looks, but not the events: a view may open at any time."""
         self._drawing = drawing
+        self._picture: AttributePicture | None = None
         self._reported: dict[str, Look] = {}
         self._resolved: dict[str, tuple[tuple[Look, int], NodeLook]] = {}
         self._errors: dict[str, str] = {}  # of the look function, by node
@@ -69,6 +88,8 @@ class LookTracker:
         """Return a tracker with the same looks and color scale, but no events."""
         twin = LookTracker(self._id_bits, self._names)
         twin.reset(self._drawing)
+        if self._picture is not None:
+            twin._use_picture(self._picture.copy())
         twin._reported = dict(self._reported)
         twin._errors = dict(self._errors)
         twin._low, twin._high = self._low, self._high
@@ -93,12 +114,14 @@ class LookTracker:
         if isinstance(look, str):
             self._errors[name] = look
             look = Look()
+        if isinstance(look.data, Attributes) and self._picture is None:
+            look = Look()  # of an attacker, among nodes that have a drawing
         self._reported[name] = look
         self.is_stale = True
 
     def on_record(self, record: Record) -> None:
         self._records.append(record)
-        self.is_stale |= self._drawing.combine is not None
+        self.is_stale |= self._drawing.combine is not None and self._picture is None
 
     def changes(
         self, members: Mapping[str, Member], scene: Scene, now_s: float
@@ -115,6 +138,8 @@ class LookTracker:
             if name in living
         ]
         looks = self._combined_looks(ids, living, now_s, errors)
+        if self._is_blank(looks) and not (scene.looks or errors):
+            return {}
         changed = self._changed_looks(looks, ids, scene, errors)
         latest = scene.looks | changed
         shown = {name: look for name, look in latest.items() if name in living}
@@ -127,6 +152,12 @@ class LookTracker:
             "legend": None if legend == scene.legend else legend,
             "samples": self._new_samples(shown, scene, now_s),
         }
+
+    def _is_blank(self, looks: Mapping[str, Look]) -> bool:
+        """Return whether the default drawing has found no attribute to draw."""
+        if self._picture is None or self._picture.notes:
+            return False
+        return all(one == Look() for one in looks.values())
 
     def _combined_looks(
         self,
@@ -262,8 +293,9 @@ class LookTracker:
     def _legend(self, old: Legend, looks: Mapping[str, NodeLook], error: str) -> Legend:
         """Return the legend: declared categories, then the others that are in use."""
         it = self._drawing
+        chosen = self._picture or it
         used = dict.fromkeys(x for look in looks.values() for x in look.colors())
-        colors = {name: HUES[hue] for name, hue in it.colors.items()}
+        colors = {name: HUES[hue] for name, hue in chosen.colors.items()}
         colors = colors | {k: x for k, x in old.colors.items() if k in used} | colors
         for name in used:
             if name and name not in colors and name not in HUES:
@@ -274,7 +306,9 @@ class LookTracker:
             logging.getLogger("p2pkit").warning("the drawing failed in %s", error)
         legend = Legend(colors, HUES, dict(it.edges), error=error)
         if self._low <= self._high:
-            legend = replace(legend, scale=(it.scale, self._low, self._high))
+            legend = replace(legend, scale=(chosen.scale, self._low, self._high))
+        if self._picture is not None:
+            legend = replace(legend, notes=self._picture.notes)
         if it.chart is not None:
             legend = replace(legend, chart=(it.chart.title, it.chart.kind))
         return legend

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.cluster.live.attributes import look_function
 from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting, Tally
 from p2pkit.core.complete_graph import Members, Others, as_others
 from p2pkit.core.description import Look
@@ -24,7 +25,6 @@ from p2pkit.core.driver import NodeState
 from p2pkit.observe import NodeSnapshot
 from p2pkit.observe.frames import DownloadProgress, Fields, fields_of
 from p2pkit.observe.matching import Fit, Matcher
-from p2pkit.protocols.registry import find_description
 
 # Updates: the changes at a host's nodes, as sent to the frame builder.
 #
@@ -301,7 +301,7 @@ class Telemetry:
         self._active_at = self._idle_at = 0  # where each sweep resumes
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
         self._look_of: Callable[[Any], Any] = cache(
-            lambda kind: find_description(kind)[1].drawing.look
+            lambda kind: look_function(kind, len(nodes))
         )
         self._totals: dict[str, Totals] = {}
         self.sent = 0

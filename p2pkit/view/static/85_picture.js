@@ -18,6 +18,7 @@ async function showPicture(element, model) {
 }
 
 function legendRow({ mark, color, text }) {
+  if (mark === "note") return make("span", {}, text);
   if (mark === "edge") return legendRow({ mark: "line", color: color.split(",")[0], text });
   return make("span", {}, swatch(mark === "wave" ? "ramp" : mark, color), text);
 }

@@ -338,7 +338,7 @@ export class Drawing {
 
   // Rows of [mark, color, text].
   legend() {
-    const { settings, looks } = this.view, { colors, scale } = this.shown.legend;
+    const { settings, looks } = this.view, { colors, scale, notes = [] } = this.shown.legend;
     const drawn = [...this.living ?? [], ...this.view.player.pictures.outcome?.looks ?? []];
     const has = (part, name) => drawn.some(([, look]) => look[part]?.some((one) => one[2] === name));
     const isRing = (name) =>
@@ -352,6 +352,7 @@ export class Drawing {
       rows.push(["dot", this.color(this.viewer.ranges[0]?.[3] ?? "blue"), `known to ${this.viewer.name}`]);
       rows.push(["dot", this.fillOf("gray"), `unknown to ${this.viewer.name}`]);
     }
+    rows.push(...notes.map((text) => ["note", "", text]));
     if (!scale || settings.color_by !== "state") return rows;
     return [["ramp", looks.colors.wave.join(","), `${scale[0]} ${brief(scale[1])} to ${brief(scale[2])}`], ...rows];
   }
