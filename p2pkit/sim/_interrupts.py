@@ -18,7 +18,7 @@ from signal import SIGINT
 from threading import RLock, get_ident, main_thread
 from traceback import walk_tb
 from types import FrameType
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from p2pkit.core import ClusterError, Crashed, Node, NodeState
 from p2pkit.core._waits import SIGNAL_CHECK_S
@@ -35,6 +35,19 @@ class _Forwarded(KeyboardInterrupt):
     """A second Ctrl-C, in a thread other than the main one."""
 
 
+class Observer(Protocol):
+    """What is told, in the thread that runs it, of each outermost `NodeCode` block."""
+
+    def enter(self) -> None:
+        """Note that a block begins."""
+
+    def leave(self) -> None:
+        """Note that the block has ended."""
+
+    def end(self) -> None:
+        """Note that the simulation is closed."""
+
+
 class NodeCode:
     """A block that runs the code of nodes, and crashes those that Ctrl-C cuts short."""
 
@@ -45,11 +58,16 @@ class NodeCode:
     def __enter__(self) -> None:
         if self._simulation._node_code is None:
             self._simulation._node_code = self
+            self._observers = self._simulation._observers
+            for observer in self._observers:
+                observer.enter()
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         is_outermost = self._simulation._node_code is self
         if is_outermost:
             self._simulation._node_code = None
+            for observer in reversed(self._observers):
+                observer.leave()
         if error is not None:
             _crash_interrupted(self._simulation, error)
         if is_outermost and isinstance(error, _Forwarded):  # threads expect no Ctrl-C

@@ -47,6 +47,8 @@ def watch(
     *,
     guided: bool = False,
     seed: int | None = None,
+    code: bool = False,
+    original: Any = None,
     **settings: Any,
 ) -> LiveView:
     """Open a live view of a cluster's overlay: its nodes, edges and messages.
@@ -80,7 +82,15 @@ def watch(
         on a small cluster of its own, which closes with the view; a given cluster only
         lends its class and its seed.
     seed : int, optional
-        The seed of the guide's run.
+        The seed of the guide's run, or of the two that are compared.
+    code : bool
+        Whether to show the class's source, and step through the lines that each
+        message, timer and call ran. `cluster` is a small one in virtual time, a
+        finished `Run`, a counterexample, or a class, which runs a typical operation.
+    original : type or Cluster, optional
+        The class before an edit. Both run on one seed, and the view opens at the first
+        step in which they differ. If either argument is a cluster, both classes repeat
+        its calls; otherwise they run a typical operation.
     **settings
         Other initial settings: `kinds`, `paused`, `at_s`, `selected`, `show_dead`.
 
@@ -93,13 +103,21 @@ def watch(
     TransportError
         If the page's port is in use.
     """
+    if code or original is not None:
+        from p2pkit.view.code.view import watch_code
+
+        unused = {"path": path, "guided": guided, "size_by": size_by, **settings}
+        shown = watch_code(cluster, original, seed, layout, where, port, unused)
+        if show:
+            shown.show()
+        return shown
     if seed is not None and not guided:
         reason = f"seed={seed} is for a guide: add guided=True, or seed the Cluster"
         raise LocalProtocolError(reason)
     if isinstance(cluster, (str, type)) and not guided:
         reason = (
             f"cannot watch the protocol {getattr(cluster, '__name__', cluster)!r} "
-            "itself: pass a Cluster that runs it, or add guided=True"
+            "itself: pass a Cluster that runs it, or add guided=True or code=True"
         )
         raise LocalProtocolError(reason)
     if hasattr(cluster, "playback") and not guided:
@@ -406,7 +424,7 @@ class CellOutput:
     `said` returns the view's plain-text form. `draw` returns its current still.
     """
 
-    def __init__(self, said: Callable[[], str], draw: Callable[[], Still]) -> None:
+    def __init__(self, said: Callable[[], str], draw: Callable[[], Any]) -> None:
         self._describe = said
         self._draw = draw
         self.widget: Any = None

@@ -35,14 +35,23 @@ def as_page(session: Session, *, autoplay: bool, guide: object = None) -> str:
     hello["about"]["autoplay"] = autoplay
     nearest_first = frames if autoplay else frames[::-1]
     hello |= _node_tables(session) | _message_contents(session, nearest_first)
-    return _page(hello)
+    return page_of(hello)
 
 
-def _page(hello: dict[str, Any]) -> str:
+def page_of(hello: dict[str, Any]) -> str:
+    """Return a page that shows a view's ``hello`` message."""
     hello["about"] = hello["about"] | {"flights": None, "ticker": None}
     rules = csp_header("p2pkit", connect="'none'")
     start = "mount(document.body, filePort(opening))"
     return page(start, rules, "p2pkit", encode_json(hello))
+
+
+def embedded(path: Path, classes: str, title: str) -> str:
+    """Return HTML that embeds a page from a folder ``recordings`` next to it."""
+    source = f"recordings/{path.name}"
+    title = html.escape(f"Recording: {title}")
+    attributes = f'class="{classes}" loading="lazy" src="{source}" title="{title}"'
+    return f"<iframe {attributes}></iframe>"
 
 
 def _node_tables(session: Session) -> dict[str, Any]:
@@ -80,7 +89,7 @@ class Recorder:
         self.path = folder / f"{secrets.token_hex(6)}.html"
         self.session = session
         self._initial = session.hello(live=False) | _node_tables(session)
-        self.path.write_text(_page(self._initial), "utf-8")
+        self.path.write_text(page_of(self._initial), "utf-8")
         session.subscribe(self)
         session.start()
         atexit.register(self.close)
@@ -88,11 +97,9 @@ class Recorder:
     @property
     def frame(self) -> str:
         """HTML that embeds the page from a folder ``recordings`` next to it."""
-        title = html.escape(f"Recording: {self._initial['about']['title']}")
-        source = f"recordings/{self.path.name}"
+        title = self._initial["about"]["title"]
         classes = "recording guide" if self._initial["guide"] else "recording"
-        attributes = f'class="{classes}" loading="lazy" src="{source}" title="{title}"'
-        return f"<iframe {attributes}></iframe>"
+        return embedded(self.path, classes, title)
 
     def send(self, text: str) -> None:
         """Handle a session message; finish the recording when it ends or is full."""
@@ -115,4 +122,4 @@ class Recorder:
         if len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
         hello |= _message_contents(self.session, frames)
-        self.path.write_text(_page(hello), "utf-8")
+        self.path.write_text(page_of(hello), "utf-8")

@@ -330,17 +330,15 @@ def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> N
                 break
             _advance(twin, entry.before.at_s)
             _require_same(twin, entry.before)
-            args = _restore_argument(entry.args, twin)
-            kwargs = _restore_argument(entry.kwargs, twin)
             if entry.after.at_s > at_s and entry.number >= keep:
                 if entry.owner is None and entry.function.__name__ == "call":
-                    _begin(twin, *args, **kwargs)
+                    args = _restore_argument(entry.args, twin)
+                    _begin(twin, *args, **_restore_argument(entry.kwargs, twin))
                 elif entry.function.__name__ != "step":
                     at_s = entry.before.at_s
                 break
-            first = entry.owner(twin) if callable(entry.owner) else handles[entry.owner]
             try:
-                handles[entry.number] = entry.function(first, *args, **kwargs)
+                repeat(entry, twin, handles)
             except Exception:
                 if entry.error is None:
                     raise
@@ -359,6 +357,20 @@ def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> N
             new._replayed = new
             old.__dict__ = new.__dict__
             twin.journal.handles[owner] = old
+
+
+def repeat(entry: Entry, twin: _Replayable, handles: dict[Owner, Any]) -> Any:
+    """Make a recorded call on another cluster; `handles` collects what calls return."""
+    args = _restore_argument(entry.args, twin)
+    kwargs = _restore_argument(entry.kwargs, twin)
+    first = entry.owner(twin) if callable(entry.owner) else handles[entry.owner]
+    handles[entry.number] = entry.function(first, *args, **kwargs)
+    return handles[entry.number]
+
+
+def pass_time(twin: _Replayable, from_s: float, to_s: float) -> None:
+    """Let as much time pass as between two moments of the recorded run."""
+    _advance(twin, to_s if twin.now() == from_s else twin.now() + (to_s - from_s))
 
 
 def _begin(

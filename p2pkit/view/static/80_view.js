@@ -1,6 +1,7 @@
 // View: one overlay in one element. It keeps the film, so time can be scrubbed without
 // a request; it sends what was clicked to its port, and receives frames from it.
 
+import { CodeView } from "./modules/code.js";
 import { Guide } from "./modules/guide.js";
 import { Presentation } from "./modules/presentation.js";
 import { Theme } from "./modules/theme.js";
@@ -35,6 +36,7 @@ class View {
   }
 
   receive(message) {
+    if (message.code || this.code) return (this.code ??= new CodeView(this)).receive(message);
     if (this.guide && message.type !== "reply") return this.guide.hold(message);
     if (message.guide && this.guide === undefined) return (this.guide = new Guide(this, message)).show(); // null after it
     const handlers = { hello: "onHello", frames: "onFrames", set: "onSet", reply: "onReply", play: "onPlay", places: "onPlaces", about: "onAbout", ended: "onEnded", lost: "onLost", silence: "onSilence" };

@@ -218,6 +218,7 @@ Object.assign(View.prototype, {
   close() {
     this.observer.disconnect();
     this.guide?.close();
+    this.code?.close();
     this.theme.close();
     this.presentation.close();
     this.takeDown();

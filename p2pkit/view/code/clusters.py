@@ -1,0 +1,218 @@
+"""Records the steps of a cluster: its past by a replay, and its future as it happens."""
+
+from __future__ import annotations
+
+import io
+import warnings
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing, nullcontext, redirect_stdout, suppress
+from math import inf
+from typing import Any
+
+from p2pkit.cluster import Cluster
+from p2pkit.cluster.live import journal
+from p2pkit.core import ClusterError, LocalProtocolError
+from p2pkit.observe.frames import NodeFrame
+from p2pkit.sim import Simulation
+from p2pkit.view.code.tracer import MAX_STEPS_IN_A_ROW, CodeRun, LineTracer
+from p2pkit.view.layout import Position, overlay_of, places
+
+Layout = str | Mapping[str, Position] | None
+
+MAX_NODES = 64
+"""Maximum nodes of a cluster whose lines are shown."""
+
+MAX_LINKS_PER_NODE = 3
+"""A denser overlay is drawn on a circle, without its links."""
+
+MAX_PAST_CALLS = 5
+"""How many of the calls before `watch` are shown."""
+
+MAX_SILENT_MOMENTS = 1_000
+"""Maximum moments that are passed in search of the next step."""
+
+
+def require_traceable(cluster: Cluster) -> None:
+    """Raise `LocalProtocolError` unless the cluster is small, and in virtual time."""
+    if not cluster.run.is_virtual:
+        reason = (
+            "cannot show the lines of a cluster on sockets, whose nodes run in other "
+            'processes: make it with carrier="virtual"'
+        )
+        raise LocalProtocolError(reason)
+    if len(cluster) > MAX_NODES:
+        reason = (
+            f"cannot show the lines of {len(cluster):,} nodes: make a cluster of at "
+            f"most {MAX_NODES}, or watch this one without code= and original="
+        )
+        raise LocalProtocolError(reason)
+
+
+def simulation_of(cluster: Cluster) -> Simulation:
+    """Return the simulation of a cluster in virtual time."""
+    carrier: Any = cluster.run.carrier
+    simulation: Simulation = carrier.simulation
+    return simulation
+
+
+def nodes_of(simulation: Simulation | None) -> list[NodeFrame]:
+    """Return the nodes of a simulation, without calling them."""
+    nodes = simulation.nodes.values() if simulation else ()
+    return [NodeFrame(one.name, one.me.id, one.me.address, "alive") for one in nodes]
+
+
+def code_run(cluster: Cluster, tracer: LineTracer, layout: Layout) -> CodeRun:
+    """Return a tracer's steps with the cluster's nodes, and its links if they are few."""
+    graph = overlay_of(cluster)
+    links = sorted({(min(ends), max(ends)) for ends in graph.edges})
+    if len(links) > MAX_LINKS_PER_NODE * len(graph) or _has_routing_tables(graph):
+        links = []
+        layout = layout or "circle"
+    nodes = nodes_of(simulation_of(cluster))
+    bits = getattr(cluster.config, "id_bits", 160)
+    return CodeRun(tracer, nodes, links, places(graph, layout), bits)
+
+
+def _has_routing_tables(graph: Any) -> bool:
+    kinds = {kind for *_, data in graph.edges.data() for kind in data.get("kinds", ())}
+    return bool(kinds & {"bucket", "finger", "successor"})
+
+
+def cluster_like(model: Cluster, kind: type[Any], seed: int) -> Cluster:
+    """Return a cluster of a class with the arguments of another; it is not started."""
+    arguments = model.journal.arguments | {"protocol_class": kind, "seed": seed}
+    config = arguments["config"]
+    if config is not None and not isinstance(config, kind.Config):
+        shared = (x for x in kind.Config.__struct_fields__ if hasattr(config, x))
+        arguments["config"] = kind.Config(**{x: getattr(config, x) for x in shared})
+    return Cluster(**arguments, progress="none")
+
+
+def is_joining(entry: journal.Entry) -> bool:
+    """Return whether a call only waits for the overlay to converge."""
+    return entry.function.__name__ == "wait_ready"
+
+
+class ClusterRecorder:
+    """Records a cluster's steps until it is closed, also across a rewind.
+
+    `on_steps` is called when there are new steps, and `on_change` when `run` has been
+    replaced or the recording has ended. Either may come from any thread.
+    """
+
+    def __init__(self, cluster: Cluster, layout: Layout) -> None:
+        self.cluster = cluster
+        self.on_steps: Callable[[], None] = lambda: None
+        self.on_change: Callable[[], None] = lambda: None
+        self.is_live = False
+        self._layout = layout
+        self._count = self._remaining = 0  # the tracer's, as a block began
+        self._record_past()
+
+    def _record_past(self) -> None:
+        cluster = self.cluster
+        with cluster.journal.lock:
+            self._simulation = simulation_of(cluster)
+            self._tracer = LineTracer(cluster.protocol_class)
+            why = journal.why_not_repeatable(cluster, cluster.now())
+            opens_at = None if why else self._replay()
+            note = ""
+            if opens_at is None:
+                why = why or "a replay from the seed differs from this run"
+                note = f"Earlier steps are not shown, since {why}."
+                self._tracer = LineTracer(cluster.protocol_class)
+            self._tracer.simulation = self._simulation
+            run = code_run(cluster, self._tracer, self._layout)
+            self.run = run._replace(opens_at=opens_at or 0, note=note)
+
+    def _replay(self) -> int | None:
+        """Trace the latest calls on a twin; return the index of the last one's step."""
+        cluster = self.cluster
+        tracer = self._tracer
+        entries: Sequence[journal.Entry] = list(cluster.journal.entries)
+        acts = [
+            one.number
+            for one in entries
+            if not is_joining(one) and one.function.__name__ != "step"
+        ][-MAX_PAST_CALLS:]
+        twin = cluster_like(cluster, cluster.protocol_class, cluster.seed)
+        handles: dict[journal.Owner, Any] = {None: twin}
+        traced: Any = nullcontext() if acts else tracer
+        starts = [0]
+        # The original run has printed and warned already.
+        with closing(twin), warnings.catch_warnings(), redirect_stdout(io.StringIO()):
+            warnings.simplefilter("ignore")
+            with traced:
+                twin.start()
+            tracer.simulation = simulation_of(twin)
+            for entry in entries:
+                with traced:
+                    journal.pass_time(twin, twin.now(), entry.before.at_s)
+                if entry.number in acts:
+                    traced = tracer
+                    tracer.remaining = MAX_STEPS_IN_A_ROW
+                    starts.append(tracer.count)
+                with traced, suppress(*filter(None, [entry.error])):
+                    journal.repeat(entry, twin, handles)
+            with traced:
+                journal.pass_time(twin, twin.now(), cluster.now())
+            twin.run.unreported_crashes.clear()
+            if journal.fingerprint_of(twin.run) != journal.fingerprint_of(cluster.run):
+                return None
+        start = max((one for one in starts if one < tracer.count), default=0)
+        return max(start - (tracer.count - len(tracer.steps)), 0)
+
+    def start(self) -> None:
+        """Record what the cluster does from now on."""
+        self.is_live = True
+        self._tracer.remaining = MAX_STEPS_IN_A_ROW
+        self._simulation._observers += (self,)
+
+    def close(self) -> None:
+        """Stop recording."""
+        self.is_live = False
+        observers = self._simulation._observers
+        self._simulation._observers = tuple(x for x in observers if x is not self)
+
+    def advance(self) -> None:
+        """Let time pass until a node has taken a step, or raise `ClusterError`."""
+        count = self._tracer.count
+        self._tracer.remaining = MAX_STEPS_IN_A_ROW
+        for _ in range(MAX_SILENT_MOMENTS):
+            if (next_s := self._simulation.scheduler.next_s) == inf:
+                break
+            self.cluster.advance(max(next_s - self.cluster.now(), 0.0))
+            if self._tracer.count > count:
+                return
+        reason = (
+            "No node has anything left to do. Start a call in a cell, as in "
+            'cluster.begin(0, "method"), and it appears here.'
+        )
+        raise ClusterError(reason)
+
+    # The interface of an observer of the simulation.
+
+    def enter(self) -> None:
+        """Begin to trace; a command gets a new allowance, if it turns out to be a step."""
+        self._count = self._tracer.count
+        self._remaining = self._tracer.remaining
+        if not self._simulation.is_running:
+            self._tracer.remaining = MAX_STEPS_IN_A_ROW
+        self._tracer.__enter__()
+
+    def leave(self) -> None:
+        """Stop tracing, and report new steps."""
+        self._tracer.__exit__()
+        if self._tracer.count == self._count:
+            self._tracer.remaining = self._remaining
+        elif self.is_live:
+            self.on_steps()
+
+    def end(self) -> None:
+        """Follow a rewind, which closes the old simulation; or end with the cluster."""
+        self.close()
+        with suppress(ClusterError):  # it is closed
+            if simulation_of(self.cluster) is not self._simulation:
+                self._record_past()
+                self.start()
+        self.on_change()

@@ -1,0 +1,218 @@
+"""The source of a protocol class as rows, function by function, and what an edit did.
+
+It reads functions and not classes, since Python cannot find the source of a class from
+a notebook's cell.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import sys
+import textwrap
+import tokenize
+from collections.abc import Iterable, Iterator
+from difflib import SequenceMatcher
+from types import CodeType, FunctionType
+from typing import Any, NamedTuple
+
+from p2pkit.core import LocalProtocolError
+from p2pkit.core.task_methods import nested_code
+from p2pkit.view.text import escape_controls
+
+Line = tuple[str, int]
+"""The name of a file or a cell, and a line number in it."""
+
+MAX_FOLDED_GAP = 2
+"""So many lines between two that ran are shown; more are folded."""
+
+
+class Row(NamedTuple):
+    """A line of the listing; `function` is the index of its function."""
+
+    number: int
+    text: str
+    function: int
+
+
+class Function(NamedTuple):
+    """A function of the listing, with the indexes of its rows."""
+
+    title: str  # such as ``Flooding.receive``
+    code: CodeType
+    rows: range
+
+
+def methods_of(kind: type[Any]) -> list[FunctionType]:
+    """Return the methods of a protocol's classes, those of the base class first."""
+    found = []
+    for base in reversed(kind.__mro__):
+        package = base.__module__.partition(".")[0]
+        if base.__module__.startswith("p2pkit.core.") or (
+            package in sys.stdlib_module_names
+        ):
+            continue
+        for member in vars(base).values():
+            if isinstance(member, property):
+                member = member.fget
+            function = getattr(member, "__func__", member)
+            if isinstance(function, FunctionType):
+                found.append(inspect.unwrap(function))
+    return [one for one in found if isinstance(one, FunctionType)]
+
+
+def require_source(kind: type[Any]) -> None:
+    """Raise `LocalProtocolError` unless the source of a class's methods can be read."""
+    methods = [one for one in methods_of(kind) if "<" not in one.__code__.co_name]
+    missing = [one for one in methods if _read(one.__code__) is None]
+    if missing or not methods:
+        name = missing[0].__qualname__ if missing else kind.__name__
+        reason = (
+            f"cannot find the source of {name}: define the class in a notebook's cell "
+            "or in a file, and import it again if that file has changed"
+        )
+        raise LocalProtocolError(reason)
+
+
+def _read(code: CodeType) -> list[str] | None:
+    """Return the lines of a function; None if they are gone, or no longer its own."""
+    try:
+        lines, first = inspect.getsourcelines(code)
+    except (OSError, SyntaxError, tokenize.TokenError):
+        return None
+    last = max(number or 0 for *_, number in code.co_lines())
+    has_its_place = first == code.co_firstlineno and last < first + len(lines)
+    head = "lambda" if code.co_name == "<lambda>" else f"def {code.co_name}"
+    return lines if has_its_place and any(head in one for one in lines) else None
+
+
+class Listing:
+    """The methods that a class resolves to, and whichever other functions have run."""
+
+    def __init__(self, kind: type[Any]) -> None:
+        self.rows: list[Row] = []
+        self.functions: list[Function] = []
+        self._index: dict[Line, int] = {}
+        methods = methods_of(kind)
+        latest = {one.__name__: one for one in methods}
+        self.methods = {name: one.__code__ for name, one in latest.items()}
+        self.add(x.__code__ for x in methods if x is latest[x.__name__])
+
+    def add(self, functions: Iterable[CodeType]) -> None:
+        """Append those functions that are not yet listed, nor inside a listed one."""
+        for code in functions:
+            if (code.co_filename, code.co_firstlineno) in self._index:
+                continue
+            if (lines := _read(code)) is None:
+                continue
+            first = len(self.rows)
+            margin = len(lines[0]) - len(lines[0].lstrip())
+            for number, line in enumerate(lines, code.co_firstlineno):
+                text = line[margin:] if line[:margin].isspace() else line
+                text = escape_controls(text.rstrip().expandtabs(4))
+                self._index[code.co_filename, number] = len(self.rows)
+                self.rows.append(Row(number, text, len(self.functions)))
+            rows = range(first, len(self.rows))
+            self.functions.append(Function(code.co_qualname, code, rows))
+
+    def rows_of(self, lines: Iterable[Line]) -> list[int]:
+        """Return the indexes of the rows of those lines that have a source."""
+        return [self._index[one] for one in lines if one in self._index]
+
+    def excerpt(self, ran: list[int], wanted: Iterable[int] = ()) -> list[int]:
+        """Return the rows to show for those that ran, by function in order of entry.
+
+        `wanted` rows are shown too, if their function ran.
+        """
+        shown = []
+        marked = {*ran, *wanted}
+        for index in dict.fromkeys(self.rows[row].function for row in ran):
+            rows = self.functions[index].rows
+            head = next((x for x in rows if "def " in self.rows[x].text), rows[0])
+            kept = sorted({head, *marked.intersection(rows)})
+            for row, following in zip(kept, [*kept[1:], rows.stop], strict=True):
+                is_near = row != head and following - row - 1 <= MAX_FOLDED_GAP
+                shown += range(row, following) if is_near else [row]
+        return shown
+
+    def statements(self, rows: Iterable[int]) -> set[int]:
+        """Return those of the rows at which Python reports that a line runs."""
+        lines = {
+            (code.co_filename, number)
+            for function in self.functions
+            for code in nested_code(function.code)
+            for *_, number in code.co_lines()
+            if number and number != function.code.co_firstlineno
+        }
+        return set(rows).intersection(self.rows_of(lines))
+
+    def text_of(self, function: Function) -> list[str]:
+        """Return the lines of a function."""
+        return [self.rows[row].text for row in function.rows]
+
+
+class Edit(NamedTuple):
+    """The rows that only the original has, and those that only the edited class has."""
+
+    removed: list[int]
+    added: list[int]
+    is_cosmetic: bool  # whether only comments, docstrings or the layout differ
+
+
+def edit_between(original: Listing, edited: Listing) -> Edit:
+    """Compare the functions of the same name in two listings."""
+    removed = list[int]()
+    added = list[int]()
+    is_cosmetic = True
+    for old, new in _pairs(original, edited):
+        before = original.text_of(old) if old else []
+        after = edited.text_of(new) if new else []
+        if before == after:
+            continue
+        is_cosmetic &= _syntax(before) == _syntax(after)
+        matcher = SequenceMatcher(None, before, after, autojunk=False)
+        for tag, old_from, old_to, new_from, new_to in matcher.get_opcodes():
+            if tag != "equal":
+                removed += old.rows[old_from:old_to] if old else []
+                added += new.rows[new_from:new_to] if new else []
+    return Edit(removed, added, is_cosmetic)
+
+
+def _pairs(
+    original: Listing, edited: Listing
+) -> Iterator[tuple[Function | None, Function | None]]:
+    """Yield the two versions of each method and of each helper that ran in both."""
+    olds = _by_name(original)
+    news = _by_name(edited)
+    for name in olds | news:
+        old = olds.get(name)
+        new = news.get(name)
+        if (old and new) or name.startswith("."):
+            # An override that calls the inherited method has removed nothing of it.
+            is_extended = old and any(
+                x.code is old.code and x is not new for x in edited.functions
+            )
+            yield (None if is_extended else old), new
+
+
+def _by_name(listing: Listing) -> dict[str, Function]:
+    """Return the class's methods by ``.name``, and the other functions by title."""
+    found = {}
+    for one in listing.functions:
+        is_method = listing.methods.get(one.code.co_name) is one.code
+        found[f".{one.code.co_name}" if is_method else one.title] = one
+    return found
+
+
+def _syntax(lines: list[str]) -> str:
+    """Return a form of a function that ignores comments, docstrings and layout."""
+    text = textwrap.dedent("\n".join(lines))
+    try:
+        tree = ast.parse(text)
+    except SyntaxError:  # a lambda in the middle of a statement
+        return text
+    for node in ast.walk(tree):
+        match node:
+            case ast.FunctionDef() | ast.AsyncFunctionDef() if ast.get_docstring(node):
+                del node.body[0]
+    return ast.dump(tree)

@@ -1,0 +1,195 @@
+"""Turns recorded runs into the plain data that a code view and its still draw.
+
+A *story* has one side, or two if it compares. It has chapters, and each of their steps
+is a list with one entry for each side. Text from users stays unescaped here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import zip_longest
+from math import cos, sin, tau
+from typing import Any
+
+from p2pkit.core import Address
+from p2pkit.core.value_text import value_text
+from p2pkit.view.code.comparison import Finding, Phase, Side, first_difference
+from p2pkit.view.code.source import Edit, Listing, edit_between, methods_of
+from p2pkit.view.code.state import plain_copy
+from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Effect, Step
+from p2pkit.view.layout import Position
+
+Story = dict[str, Any]
+
+MAX_EFFECT_LINES = 12
+
+VALUE_CHARS = 72
+DIFFERING_CHARS = 240
+"""The length of a value's text; the second where short ones would look the same."""
+
+
+class Narrator:
+    """Puts the steps of one run into words, and into rows of its listing."""
+
+    def __init__(self, run: CodeRun) -> None:
+        self.run = run
+        self.listing = Listing(run.tracer.kind)
+        self.listing.add(list(run.tracer.functions.values()))
+        self.edited_rows: list[int] = []
+        self._names: dict[Address | int, str] = {x.id: x.name for x in run.nodes}
+        self._names |= {one.address: one.name for one in run.nodes}
+
+    def side(self, title: str = "") -> dict[str, Any]:
+        """Return what all steps share: the source and the picture's nodes."""
+        run = self.run
+        return {
+            "title": title,
+            **self.source(),
+            "edited": self.edited_rows,
+            "places": _fitted((x.name for x in run.nodes), run.places or {}),
+            "links": list(run.links),
+        }
+
+    def source(self) -> dict[str, Any]:
+        """Return the rows of the listing, and the titles of its functions."""
+        titles = [one.title for one in self.listing.functions]
+        return {"rows": [list(one) for one in self.listing.rows], "functions": titles}
+
+    def step(self, step: Step, other: Step | None = None) -> dict[str, Any]:
+        """Return a step; effects are marked if `other`, its counterpart, lacks them."""
+        ran = self.listing.rows_of(step.lines)
+        sends = (one.peer for one in step.effects if one.kind == "send")
+        return {
+            "at_s": step.at_s,
+            "node": self._name(step.node),
+            "sender": step.cause.peer and self._name(step.cause.peer),
+            "targets": list(dict.fromkeys(map(self._name, sends))),
+            "is_call": step.cause.kind == "call",
+            "has_changed": any(one.kind == "change" for one in step.effects),
+            "text": step.text or self._cause_text(step),
+            "effects": self._effect_lines(step, other),
+            "ran": ran,
+            "only": [],
+            "shown": self.listing.excerpt(ran, self.edited_rows),
+            "follows_gap": step.follows_gap,
+        }
+
+    def _name(self, address: Address | None) -> str:
+        if address is None:
+            return ""
+        return self._names.get(address) or self._show(address)
+
+    def _show(self, value: Any, max_chars: int = VALUE_CHARS) -> str:
+        return value_text(value, self._names.get, max_chars, self.run.id_bits)
+
+    def _cause_text(self, step: Step) -> str:
+        node = self._name(step.node)
+        kind, value, peer = step.cause
+        if kind == "message":
+            return f"{node} receives {self._show(value)} from {self._name(peer)}"
+        if kind == "timer":
+            return f"A timer fires at {node}"
+        method, arguments = value
+        if method == "__init__":
+            return f"{node} is created"
+        if arguments is None:
+            return f"{node} continues {method}"
+        parts = (f"{name}={self._show(x, 32)}" for name, x in arguments.items())
+        return f"{node}.{method}({', '.join(parts)}) is called"
+
+    def _effect_lines(self, step: Step, other: Step | None) -> list[list[Any]]:
+        """Return the kind and the text of each effect, and whether it differs."""
+        unmatched = list(other.effects) if other else []
+        differing = []
+        for effect in step.effects:
+            differing.append(other is not None and effect not in unmatched)
+            if effect in unmatched:
+                unmatched.remove(effect)
+        lookalikes = {self._effect_text(one, VALUE_CHARS) for one in unmatched}
+        lines: list[list[Any]] = []
+        previous = None
+        for effect, differs in zip(step.effects, differing, strict=True):
+            if effect.kind == "timeout" and not differs:
+                continue
+            text = self._effect_text(effect, VALUE_CHARS)
+            if differs and text in lookalikes:
+                text = self._effect_text(effect, DIFFERING_CHARS)
+            if effect.kind == "send" and previous == ("send", effect.value, differs):
+                lines[-1][1] += f", {self._name(effect.peer)}"
+            else:
+                lines.append([effect.kind, text, differs])
+            previous = effect.kind, effect.value, differs
+        return _shortened(lines, step)
+
+    def _effect_text(self, effect: Effect, max_chars: int) -> str:
+        kind, value, peer = effect
+
+        def show(one: Any) -> str:
+            return self._show(one, max_chars)
+
+        match kind:
+            case "send":
+                return f"sends {show(value)} to {self._name(peer)}"
+            case "timer":
+                return f"sets a timer for {show(value)} s"
+            case "timeout":
+                return f"waits up to {show(value)} s for a reply"
+            case "event":
+                return f"emits {show(value)}"
+            case "result":
+                return f"{value[0]} returns {show(value[1])}"
+            case "change":
+                return str(value.text(show))
+        return str(value)[:DIFFERING_CHARS]
+
+
+def _shortened(lines: list[list[Any]], step: Step) -> list[list[Any]]:
+    """Return at most `MAX_EFFECT_LINES`, those that differ or crash before others."""
+    ranked = sorted(lines, key=lambda one: (one[0] != "crash", not one[2]))
+    kept = {id(one) for one in ranked[:MAX_EFFECT_LINES]}
+    shown = [one for one in lines if id(one) in kept]
+    if more := len(lines) - len(shown) + step.omitted_effects:
+        return [*shown, ["note", f"and {more:,} more", False]]
+    kinds = {one.kind for one in step.effects}
+    lacks = [
+        text
+        for kind, text in (("send", "sends nothing"), ("change", "changes no attribute"))
+        if kind not in kinds
+    ]
+    return [*shown, ["note", ", ".join(lacks), False]] if lacks else shown
+
+
+def _fitted(names: Iterable[str], given: Any) -> dict[str, Position]:
+    """Return a place from 0 to 1 for each node; on a circle unless all are given."""
+    names = list(names)
+    if not all(name in given for name in names):
+        angles = {name: tau * index / len(names) for index, name in enumerate(names)}
+        given = {name: (sin(one), -cos(one)) for name, one in angles.items()}
+
+    def scaled(axis: int) -> list[float]:
+        values = [float(given[name][axis]) for name in names]
+        low = min(values, default=0.0)
+        span = max(values, default=0.0) - low
+        return [round((x - low) / span, 3) if span > 1e-6 else 0.5 for x in values]
+
+    return dict(zip(names, zip(scaled(0), scaled(1), strict=True), strict=True))
+
+
+def story_of(narrator: Narrator, outcomes: Sequence[Any] = ()) -> Story:
+    """Return the story of one run."""
+    run = narrator.run
+    steps = [[narrator.step(one)] for one in list(run.tracer.steps)]
+    first = run.tracer.count - len(steps)
+    chapter = {"title": "", "first": first, "steps": steps, "difference": None}
+    return {
+        "title": run.tracer.kind.__name__,
+        "note": run.note,
+        "is_cut_off": run.tracer.has_gap,
+        "edit": [],
+        "sides": [narrator.side()],
+        "chapters": [chapter],
+        "opens": [0, max(min(run.opens_at, len(steps) - 1), 0)],
+        "outcomes": list(outcomes),
+        "agreed": "",
+        "max_steps": MAX_STEPS,
+    }

@@ -1,0 +1,169 @@
+"""What `watch` returns for ``code=True`` and ``original=``."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Self
+
+from p2pkit.cluster import Cluster
+from p2pkit.core import LocalProtocolError
+from p2pkit.core.errors import close_on_error
+from p2pkit.protocols.registry import require_protocol
+from p2pkit.view import recording
+from p2pkit.view.code import clusters
+from p2pkit.view.code.comparison import Experiment
+from p2pkit.view.code.differences import Comparison, story_of_example
+from p2pkit.view.code.session import CodeSession
+from p2pkit.view.code.source import require_source
+from p2pkit.view.code.still import CodeStill
+from p2pkit.view.code.story import Narrator, Story, story_of
+from p2pkit.view.guides import DEFAULT_SEED
+from p2pkit.view.live import CellOutput, LiveView, _resolve_where
+from p2pkit.view.messages import Settings
+from p2pkit.view.page import Page
+
+
+def watch_code(
+    shown: Any,
+    original: Any,
+    seed: int | None,
+    layout: clusters.Layout,
+    where: str,
+    port: int,
+    others: Mapping[str, Any],
+) -> CodeView:
+    """Return the view for `watch`; `others` are arguments that do not apply to it."""
+    if given := [name for name, x in others.items() if x is not None and x is not False]:
+        reason = f"{given[0]}= does not apply with code= or original=: leave it out"
+        raise LocalProtocolError(reason)
+    form = _resolve_where(where)
+    if original is not None:
+        return CodeView(_comparison(shown, original, seed, layout), None, form, port)
+    if isinstance(shown, type):
+        experiment = Experiment(None, DEFAULT_SEED if seed is None else seed, layout)
+        story = story_of_example(experiment.run(_class_of(shown)))
+        return CodeView(story, None, form, port)
+    if seed is not None:
+        reason = f"seed={seed} is for a class: this run has a seed of its own"
+        raise LocalProtocolError(reason)
+    if isinstance(shown, Cluster):
+        _class_of(shown)
+        recorder = clusters.ClusterRecorder(shown, layout)
+        return CodeView(recorder, shown, form, port)
+    return CodeView(_finished(shown), None, form, port)
+
+
+def _class_of(given: Any) -> type[Any]:
+    """Return the class of a cluster or a class, if its lines can be shown."""
+    if isinstance(given, Cluster):
+        clusters.require_traceable(given)
+        given = given.protocol_class
+    if not isinstance(given, type):
+        reason = (
+            f"cannot compare {given!r:.60}: pass a protocol class, or a cluster in "
+            "virtual time"
+        )
+        raise LocalProtocolError(reason)
+    kind = require_protocol(given, repr(given))
+    require_source(kind)
+    return kind
+
+
+def _comparison(
+    edited: Any, original: Any, seed: int | None, layout: clusters.Layout
+) -> Story:
+    old = _class_of(original)
+    new = _class_of(edited)
+    model = next((x for x in (edited, original) if isinstance(x, Cluster)), None)
+    if seed is None:
+        seed = DEFAULT_SEED if model is None else model.seed
+    experiment = Experiment(model, seed, layout)
+    before = experiment.run(old)
+    return Comparison(before, experiment.run(new, before), seed).story()
+
+
+def _finished(shown: Any) -> Story:
+    found = getattr(shown, "counterexample", shown)
+    if found is None:
+        reason = "this search found no counterexample, so it has no lines to show"
+        raise LocalProtocolError(reason)
+    found = found.playback() if hasattr(found, "playback") else found
+    if not hasattr(found, "_code_run"):
+        reason = (
+            f"cannot show the lines of {shown!r:.60}: pass a cluster in virtual time, "
+            "a class, a finished run or a counterexample"
+        )
+        raise LocalProtocolError(reason)
+    run = found._code_run()
+    require_source(run.tracer.kind)
+    return story_of(Narrator(run))
+
+
+class CodeView(LiveView):
+    """A view that steps through the lines that ran; it prints its first step as text.
+
+    It can be shown, saved, frozen and closed like any `LiveView`.
+    """
+
+    def __init__(
+        self,
+        source: Story | clusters.ClusterRecorder,
+        cluster: Cluster | None,
+        form: str,
+        port: int,
+    ) -> None:
+        super().__init__(cluster, None, Settings(), "still", port, 1.0)
+        self._code = CodeSession(source)
+        self._cell = CellOutput(self.__repr__, self._code_still)
+        session: Any = self._code
+        if isinstance(source, clusters.ClusterRecorder):
+            source.start()
+        with close_on_error(self):
+            if form == "browser":
+                self._page = Page(session, port).__enter__()
+            elif form == "cell":
+                from p2pkit.view.widget import OverlayWidget
+
+                self._cell.widget = OverlayWidget(session)
+                atexit.register(self.freeze)
+            elif folder := os.environ.get(recording.FOLDER):
+                self._embed_recording(Path(folder))
+
+    def _embed_recording(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        path = self.save(folder / f"{secrets.token_hex(6)}.html")
+        title = self._code.story["title"]
+        self._cell.recording = recording.embedded(path, "recording code", title)
+
+    def _code_still(self) -> CodeStill:
+        return CodeStill(self._code.story)
+
+    def still(self) -> Any:
+        """Return the step at which the view opens, as HTML without scripts."""
+        return self._code_still()
+
+    def play(self, what: Any, speed: float | None = None, step: bool = False) -> Self:
+        """Raise `LocalProtocolError`: a code view plays no paths."""
+        reason = "a view of code plays no path: use watch(cluster, path=...)"
+        raise LocalProtocolError(reason)
+
+    def save(self, path: str | Path, *, autoplay: bool = False) -> Path:
+        """Save all steps as one HTML page, which has the source and needs no server."""
+        path = Path(path)
+        if path.suffix != ".html":
+            reason = f"{path.name} should end in .html: a view of code is saved as a page"
+            raise LocalProtocolError(reason)
+        path.write_text(recording.page_of(self._code.hello(live=False)), "utf-8")
+        return path
+
+    def close(self) -> None:
+        """Stop recording; the steps stay on the screen."""
+        self._code.close()
+        super().close()
+
+    def __repr__(self) -> str:
+        return repr(self._code_still())

@@ -1,0 +1,250 @@
+// The code view: one step at a time, with the lines that ran and what they did; two sides if it compares.
+// It draws a story of `view/code/story.py`. Users' source and values are only ever set as text.
+
+import { drawStep } from "./code_picture.js";
+import { box, button, make, precise, setText } from "./dom.js";
+
+const { ResizeObserver } = globalThis;
+
+const STEPS = { ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1, Home: -Infinity, End: Infinity };
+const NO_STEP = "No node has taken a step yet. Press Next, or call a method in a cell.";
+
+const div = (className, ...children) => make("div", { className }, ...children);
+
+// One run: its picture, what the step did, and its source.
+class Side {
+  constructor(side) {
+    this.side = side;
+    this.picture = div("p2p-code-picture");
+    const name = side.title || "This step";
+    this.facts = make("div", { className: "p2p-code-facts", tabIndex: 0, role: "status", "aria-label": name });
+    this.source = make("div", { className: "p2p-code-source", tabIndex: 0, role: "group" });
+    this.source.setAttribute("aria-label", `${name}: source`);
+    this.element = div("p2p-code-side", this.picture, this.facts, this.source);
+  }
+
+  show(step, earlier, isWhole, absence) {
+    const { side, picture } = this;
+    picture.replaceChildren(drawStep(side, step, earlier, [picture.clientWidth || 200, picture.clientHeight || 150]));
+    const when = step ? `${step.follows_gap ? "after steps that were not recorded, " : ""}at ${precise(step.at_s)}` : "";
+    const effects = (step?.effects ?? []).map(([kind, text, differs]) =>
+      make("li", { className: `p2p-effect-${kind}${differs ? " p2p-differs" : ""}` }, text)
+    );
+    this.facts.replaceChildren(
+      div("p2p-note", make("strong", {}, side.title), side.title && when ? ` ${when}` : when),
+      make("p", {}, step?.text ?? absence),
+      make("ul", {}, ...effects),
+    );
+    this.showSource(step, isWhole || (!step && !side.title));
+  }
+
+  showSource(step, isWhole) {
+    const { side: { rows, functions, edited }, source } = this;
+    const ran = new Set(step?.ran), only = new Set(step?.only);
+    const shown = isWhole ? [...rows.keys()] : step?.shown ?? [];
+    source.replaceChildren(...shown.map((row, i) => {
+      const [number, text, owner] = rows[row], isFirst = rows[shown[i - 1]]?.[2] !== owner;
+      const line = div("p2p-line", make("span", {}, String(number)), make("code", {}, text.trimStart()));
+      line.style.setProperty("--indent", `${(text.length - text.trimStart().length) / 2}ch`);
+      if (ran.has(row)) line.firstChild.setAttribute("title", "This line ran");
+      if (isFirst) line.title = functions[owner];
+      line.classList.toggle("p2p-first", isFirst);
+      line.classList.toggle("p2p-folded", !isFirst && shown[i - 1] !== row - 1);
+      line.classList.toggle("p2p-ran", ran.has(row));
+      line.classList.toggle("p2p-differs", only.has(row));
+      line.classList.toggle("p2p-edited", edited.includes(row));
+      return line;
+    }));
+    const marks = [".p2p-edited.p2p-ran", ".p2p-differs", isWhole ? ".p2p-ran" : ".p2p-edited"];
+    const focus = marks.map((one) => source.querySelector(one)).find(Boolean);
+    const top = focus ? focus.offsetTop - source.clientHeight / 4 : 0;
+    source.scrollTop = top;
+  }
+}
+
+export class CodeView {
+  constructor({ root, port, me }) {
+    Object.assign(this, { root, port, me, isWhole: false, remark: "" });
+    this.sizes = new ResizeObserver(() => this.update());
+  }
+
+  get chapter() {
+    return this.story.chapters[this.number];
+  }
+
+  receive(message) {
+    if (message.code) this.open(message);
+    else if (message.type === "steps") this.append(message);
+    else if (message.type === "reply" && message.to === this.me) this.onReply(message);
+    else if (message.type === "silence" || (message.type === "lost" && this.isLive)) this.say(message.text);
+  }
+
+  // A story is repeated when a view connects and when its cluster ends; the reader keeps their place.
+  open({ code, about }) {
+    const extent = (story) => String(story?.chapters.map(({ first, steps }) => [first, steps.length]));
+    const isKnown = extent(code) === extent(this.story);
+    this.isLive = about.live;
+    if (!isKnown) {
+      this.story = code;
+      [this.number, this.index] = code.opens;
+      this.arrange();
+    }
+    this.update();
+  }
+
+  // The view follows to a new call, and by one step if the reader has asked for it.
+  append({ after, steps, source, is_cut_off }) {
+    const { chapter, story } = this, known = chapter.first + chapter.steps.length;
+    if (after > known) return this.port.send({ type: "hello", from: this.me });
+    const fresh = steps.slice(known - after), wasLast = this.index >= chapter.steps.length - 1;
+    if (!fresh.length) return;
+    Object.assign(story.sides[0], source);
+    story.is_cut_off = is_cut_off;
+    const call = fresh.findIndex(([step]) => step.is_call);
+    const isAsked = this.isWaiting || fresh.length === 1;
+    if (call >= 0) this.index = chapter.steps.length + call;
+    else if (wasLast && isAsked) this.index = chapter.steps.length;
+    chapter.steps.push(...fresh);
+    const dropped = chapter.steps.splice(0, Math.max(0, chapter.steps.length - story.max_steps)).length;
+    chapter.first += dropped;
+    this.index = Math.max(0, this.index - dropped);
+    this.say("");
+  }
+
+  onReply({ error }) {
+    this.isWaiting = false;
+    this.say(error);
+  }
+
+  say(text) {
+    this.remark = text ?? "";
+    this.update();
+  }
+
+  arrange() {
+    const { story, root } = this, compares = story.sides.length > 1;
+    const hadFocus = root.contains(root.ownerDocument.activeElement);
+    this.sides = story.sides.map((side) => new Side(side));
+    this.count = make("span", { className: "p2p-note" });
+    this.note = make("p", { className: "p2p-code-note", role: "status" });
+    this.back = button("Back", "The step before (←)", () => this.step(-1));
+    this.next = button("Next", "The next step (→)", () => this.step(1), { className: "p2p-primary" });
+    this.slider = make("input", { type: "range", min: 0, "aria-label": "Step" });
+    this.slider.oninput = () => this.go(this.number, Number(this.slider.value));
+    this.tabs = story.chapters.map(({ title, focus, difference }, number) => {
+      const hint = difference === null ? "Show these steps" : "Go to the first difference in it";
+      return button(title, hint, () => this.go(number, focus ?? 0), { hidden: !compares });
+    });
+    const whole = box("Whole class", this.isWhole, (isOn) => {
+      this.isWhole = isOn;
+      this.update();
+    });
+    const heading = make(this.port.isPage ? "h1" : "h2", {}, story.title);
+    const edit = story.edit.map(([sign, text]) =>
+      make("code", { className: { "-": "p2p-removed", "+": "p2p-added" }[sign] ?? "" }, `${sign} ${text}`)
+    );
+    const body = make(
+      "div",
+      { className: compares ? "p2p-code p2p-compares" : "p2p-code", tabIndex: -1 },
+      make("header", {}, heading, ...this.tabs, whole, this.slider, this.count, this.back, this.next),
+      edit.length ? div("p2p-code-edit", ...edit) : null,
+      this.note,
+      div("p2p-code-sides", ...this.sides.map((side) => side.element)),
+      this.legend(compares),
+      this.outcomes(),
+    );
+    body.addEventListener("keydown", (event) => this.onKey(event));
+    root.replaceChildren(body);
+    root.setAttribute("aria-label", "The lines that ran");
+    root.dataset.drawn = "yes";
+    this.sizes.disconnect();
+    this.sizes.observe(this.sides[0].picture);
+    // A page of its own takes the keys at once; one in a frame must not take the focus.
+    if (hadFocus || (this.port.isPage && globalThis.top === globalThis.self)) body.focus({ preventScroll: true });
+  }
+
+  legend(compares) {
+    const entries = [
+      ["p2p-key-runs", "runs now"],
+      ["p2p-key-changed", "changed since the call"],
+      ["p2p-key-in", "received"],
+      ["p2p-key-out", "sent"],
+      ["p2p-key-passed", "earlier messages"],
+      ["p2p-key-ran", "line ran"],
+      ...(compares ? [["p2p-key-differs", "only on this side"]] : []),
+    ];
+    return div("p2p-code-legend", ...entries.map(([className, text]) => make("span", { className }, text)));
+  }
+
+  outcomes() {
+    const { outcomes, agreed, sides } = this.story;
+    if (!outcomes.length && !agreed) return null;
+    const cell = ([text, ok]) => make("td", { className: ok === false ? "p2p-error" : "" }, text);
+    const titles = ["Outcome", ...sides.map((side) => side.title)].map((text) => make("th", { scope: "col" }, text));
+    const rows = outcomes.map(([subject, ...cells]) =>
+      make("tr", {}, make("th", { scope: "row" }, subject), ...cells.map(cell))
+    );
+    return make(
+      "div",
+      { className: "p2p-code-outcomes", tabIndex: 0, role: "group", "aria-label": "Outcomes" },
+      rows.length ? make("table", {}, sides.length > 1 ? make("tr", {}, ...titles) : null, ...rows) : null,
+      agreed ? make("p", {}, agreed) : null,
+    );
+  }
+
+  update() {
+    if (!this.story) return;
+    const { chapter: { first, steps }, index } = this;
+    setText(this.note, this.noteText());
+    const absence = this.sides.length > 1 ? "This run has no such step." : this.isLive ? NO_STEP : "No node took a step.";
+    this.sides.forEach((side, i) => {
+      const earlier = steps.slice(0, index).map((pair) => pair[i]).filter(Boolean);
+      side.show(steps[index]?.[i] ?? null, earlier, this.isWhole, absence);
+    });
+    const position = steps.length ? `step ${first + index + 1} of ${this.chapter.total ?? first + steps.length}` : "";
+    setText(this.count, position);
+    Object.assign(this.slider, { max: Math.max(0, steps.length - 1), value: index });
+    this.slider.setAttribute("aria-valuetext", position);
+    this.tabs.forEach((tab, number) => tab.setAttribute("aria-pressed", number === this.number));
+    this.back.setAttribute("aria-disabled", index === 0);
+    this.next.setAttribute("aria-disabled", index >= steps.length - 1 && !this.isLive);
+  }
+
+  noteText() {
+    const { chapter: { steps, first, total, difference }, index, story } = this;
+    if (this.remark) return this.remark;
+    const isCutOff = story.is_cut_off || total > first + steps.length;
+    if (index === steps.length - 1 && isCutOff) return "The run went on; its later steps are not shown.";
+    if (difference !== null && index > difference) return "The runs have parted: each side shows its own next step.";
+    if (this.number > 0 && story.chapters[0].difference !== null) {
+      return "The nodes differed after joining, so the operation may differ where no edited line runs.";
+    }
+    return story.note;
+  }
+
+  go(number, index) {
+    this.number = number;
+    this.index = Math.max(0, Math.min(this.chapter.steps.length - 1, index));
+    this.say("");
+  }
+
+  // Beyond the last step, a running cluster takes its next one.
+  step(by) {
+    const isLast = this.index >= this.chapter.steps.length - 1;
+    if (by !== 1 || !isLast || !this.isLive) return this.go(this.number, this.index + by);
+    if (this.isWaiting) return;
+    this.isWaiting = true;
+    this.port.send({ type: "command", from: this.me, name: "step" });
+  }
+
+  onKey(event) {
+    if (!(event.key in STEPS) || event.ctrlKey || event.metaKey || event.altKey) return;
+    event.preventDefault();
+    event.stopPropagation();
+    this.step(STEPS[event.key]);
+  }
+
+  close() {
+    this.sizes.disconnect();
+  }
+}

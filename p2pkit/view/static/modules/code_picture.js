@@ -1,0 +1,54 @@
+// The picture of a code view: the nodes, the messages since the latest call, and those of one step.
+
+const { document } = globalThis;
+
+const MAX_NAMED_NODES = 20; // of more, only those of the step have names
+
+function shape(tag, attributes, ...children) {
+  const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  element.append(...children);
+  return element;
+}
+
+// `earlier` are the steps before `step`, which is null if the run has ended.
+export function drawStep(side, step, earlier, [width, height]) {
+  const names = Object.keys(side.places), isNamed = names.length <= MAX_NAMED_NODES;
+  const room = Math.min(width, height) * Math.PI / Math.max(names.length, 6);
+  const radius = isNamed ? Math.max(10, Math.min(20, 0.33 * room)) : 5, margin = Math.max(radius + 3, 14);
+  const high = Math.min(height, 1.2 * width);
+  const at = (name) => {
+    const [x, y] = side.places[name];
+    return [margin + x * (width - 2 * margin), (height - high) / 2 + margin + y * (high - 2 * margin)];
+  };
+  const isDrawn = ([from, to]) => from !== to && Object.hasOwn(side.places, from) && Object.hasOwn(side.places, to);
+  const line = (className) => ([from, to]) => shape("path", { class: className, d: `M${at(from)}L${at(to)}` });
+
+  // Shifted to its right, so that a request and its reply do not hide each other.
+  const arrow = (className) => ([from, to]) => {
+    const [x, y] = at(from), [toX, toY] = at(to), end = Math.hypot(toX - x, toY - y) - radius - 1;
+    const transform = `translate(${x} ${y}) rotate(${Math.atan2(toY - y, toX - x) * 180 / Math.PI}) translate(0 4)`;
+    const shaft = shape("path", { d: `M${radius} 0H${end - 7}` });
+    return shape("g", { class: className, transform }, shaft, shape("polygon", { points: `${end},0 ${end - 9},-4 ${end - 9},4` }));
+  };
+
+  const recent = step?.is_call ? [] : earlier.slice(Math.max(0, earlier.findLastIndex((one) => one.is_call)));
+  const passed = new Map(recent.map(({ sender, node }) => [`${sender}\n${node}`, [sender, node]]));
+  const changed = new Set(recent.filter((one) => one.has_changed).map((one) => one.node));
+  const involved = new Set(step ? [step.node, step.sender, ...step.targets] : []);
+  const node = (name) => {
+    const state = name === step?.node ? "p2p-runs" : changed.has(name) ? "p2p-changed" : "";
+    const size = `font-size: ${Math.max(9, Math.min(13, 0.75 * radius))}px`;
+    const label = shape("text", { y: isNamed ? 0 : -10, style: size }, isNamed || involved.has(name) ? name : "");
+    return shape("g", { class: state, transform: `translate(${at(name)})` }, shape("circle", { r: radius }), label);
+  };
+  return shape(
+    "svg",
+    { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": step?.text ?? "The nodes" },
+    ...side.links.filter(isDrawn).map(line("p2p-link")),
+    ...[...passed.values()].filter(isDrawn).map(line("p2p-passed")),
+    ...(step ? [[step.sender, step.node]] : []).filter(isDrawn).map(arrow("p2p-in")),
+    ...(step?.targets ?? []).map((to) => [step.node, to]).filter(isDrawn).map(arrow("p2p-out")),
+    ...names.map(node),
+  );
+}
