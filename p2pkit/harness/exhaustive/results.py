@@ -11,9 +11,11 @@ from p2pkit.core import LabError
 from p2pkit.core.errors import os_errors_as
 from p2pkit.harness.exhaustive import narration
 from p2pkit.harness.exhaustive.bounds import Bounds
+from p2pkit.harness.exhaustive.code_lines import trace_steps
 from p2pkit.harness.exhaustive.replay import Replayed, replay
 from p2pkit.harness.exhaustive.setup import Setup, require_searchable, setup_of
 from p2pkit.observe.verdict import Verdict
+from p2pkit.view.code.tracer import CodeRun
 from p2pkit.view.lamport import SpaceTime, write_page
 
 BEGIN, END = '<script type="application/json" id="counterexample">', "</script>"
@@ -67,6 +69,10 @@ class Counterexample:
         """
         keys = [step.key for step in self._run.steps]
         return replay_steps(trial or self._setup.trial, self._setup.bounds, keys)[0]
+
+    def _code_run(self) -> CodeRun:
+        run = trace_steps(self._setup, self._shown, self._lines)
+        return run._replace(note=self.verdict.line())
 
     def _repr_html_(self) -> str:
         return f"<pre>{escape(repr(self))}</pre>{self.diagram()._repr_html_()}"

@@ -1,4 +1,4 @@
-"""Records the steps of a cluster: its past by a replay, and its future as it happens."""
+"""Records a cluster's steps: its past by a replay, and its future as it happens."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def nodes_of(simulation: Simulation | None) -> list[NodeFrame]:
 
 
 def code_run(cluster: Cluster, tracer: LineTracer, layout: Layout) -> CodeRun:
-    """Return a tracer's steps with the cluster's nodes, and its links if they are few."""
+    """Return a tracer's steps with the cluster's nodes, and its links if few."""
     graph = overlay_of(cluster)
     links = sorted({(min(ends), max(ends)) for ends in graph.edges})
     if len(links) > MAX_LINKS_PER_NODE * len(graph) or _has_routing_tables(graph):
@@ -121,7 +121,7 @@ class ClusterRecorder:
                 why = why or "a replay from the seed differs from this run"
                 note = f"Earlier steps are not shown, since {why}."
                 self._tracer = LineTracer(cluster.protocol_class)
-            self._tracer.simulation = self._simulation
+            self._tracer.follow(self._simulation)
             run = code_run(cluster, self._tracer, self._layout)
             self.run = run._replace(opens_at=opens_at or 0, note=note)
 
@@ -144,7 +144,7 @@ class ClusterRecorder:
             warnings.simplefilter("ignore")
             with traced:
                 twin.start()
-            tracer.simulation = simulation_of(twin)
+            tracer.follow(simulation_of(twin))
             for entry in entries:
                 with traced:
                     journal.pass_time(twin, twin.now(), entry.before.at_s)
@@ -193,7 +193,7 @@ class ClusterRecorder:
     # The interface of an observer of the simulation.
 
     def enter(self) -> None:
-        """Begin to trace; a command gets a new allowance, if it turns out to be a step."""
+        """Begin to trace; a command that turns out to be a step renews the limit."""
         self._count = self._tracer.count
         self._remaining = self._tracer.remaining
         if not self._simulation.is_running:

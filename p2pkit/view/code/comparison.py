@@ -25,12 +25,12 @@ from p2pkit.view.code import clusters
 from p2pkit.view.code.state import attributes_of, plain_copy
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Limits, LineTracer, Runaway
 
-LIMITS = Limits(lines_per_step=200_000, inputs=200_000)
+LIMITS = Limits(lines_per_step=200_000, inputs=100_000)
 """Of each phase of a run; a step of a listing takes a few thousand lines at most."""
 
-MIN_INPUTS = 10_000
-MAX_INPUT_RATIO = 5
-"""An edited class may handle that many times the inputs of its original, or the minimum."""
+MIN_INPUTS = 5_000
+MAX_INPUT_RATIO = 3
+"""An edited class may handle so many times its original's inputs, or the minimum."""
 
 MAX_RESULT_CHARS = 90
 
@@ -132,8 +132,9 @@ class Experiment:
 
     def _operate(self, cluster: Cluster, side: Side, limits: Limits) -> None:
         tracer = side.operation.tracer
-        tracer.simulation = clusters.simulation_of(cluster)
-        guard = LineTracer(side.kind, cluster.now, limits=limits)
+        simulation = clusters.simulation_of(cluster)
+        tracer.follow(simulation)
+        guard = LineTracer(side.kind, limits=limits)
         guard.remaining = 0
         side.config = cluster.config
         side.joining.end = _state_of(cluster)
@@ -148,13 +149,14 @@ class Experiment:
             sent = _messages(cluster) - before
             counts = [f"{count:,} {kind}" for kind, count in sorted(sent.items())]
             side.findings["messages"] = Finding(", ".join(counts) or "none")
+        guard.follow(simulation)
         with guard:
             found = verdicts(cluster)
         for verdict in found:
             count = f"{verdict.exact:,} of {verdict.total:,}"
             text = f"holds ({count})"
             if not verdict:
-                text = f"FAILS: only {count}. {verdict.detail}".rstrip()
+                text = f"FAILS ({count}). {verdict.detail}".rstrip()
             side.findings[verdict.claim] = Finding(text, bool(verdict))
 
     def _calls(self, cluster: Cluster) -> Iterator[tuple[str, Finding]]:
@@ -177,7 +179,9 @@ class Experiment:
                 result = error
             if subject := _call_text(entry, cluster, isinstance(result, P2PError)):
                 is_repeated = subject in results
-                results[f"{subject}, call {entry.number + 1}" if is_repeated else subject] = result
+                results[
+                    f"{subject}, call {entry.number + 1}" if is_repeated else subject
+                ] = result
         journal.pass_time(cluster, self._before_s(None), self._model.now())
         for subject, result in results.items():
             yield subject, _result_finding(result, cluster)

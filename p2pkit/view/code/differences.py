@@ -68,7 +68,9 @@ class Comparison:
             "edit": self._edit_lines(),
             "sides": [
                 narrator.side(f"{role}, seed {self._seed}")
-                for narrator, role in zip(self._narrators, ("Original", "Edited"), strict=True)
+                for narrator, role in zip(
+                    self._narrators, ("Original", "Edited"), strict=True
+                )
             ],
             "chapters": chapters,
             "opens": [chapters.index(first), first["focus"] or 0],
@@ -78,7 +80,7 @@ class Comparison:
         }
 
     def _chapter(self, title: str, original: Phase, edited: Phase) -> dict[str, Any]:
-        """Return the steps around the first difference, or else the first edited line."""
+        """Return the steps around the first difference, or the first edited line."""
         pairs = list(zip_longest(original.tracer.steps, edited.tracer.steps))
         difference = first_difference(original, edited)
         focus = difference
@@ -123,12 +125,15 @@ class Comparison:
         def number(chapter: Story) -> str:
             return f"{chapter['first'] + chapter['difference'] + 1:,}"
 
+        early = "The runs differ already while joining"
         if joining["difference"] is not None:
-            return f"The runs differ already while joining, first in step {number(joining)}."
+            return f"{early}, first in step {number(joining)}."
         if self._differs_unrecorded("joining"):
-            return f"The runs differ already while joining, after its first {MAX_STEPS:,} steps."
+            return f"{early}, after the first {MAX_STEPS:,} steps."
         if operation["difference"] is not None:
-            return f"The runs first differ in step {number(operation)} of the operation."
+            return (
+                f"The runs first differ in step {number(operation)} of the operation."
+            )
         if self._differs_unrecorded("operation"):
             return f"The runs differ after the {MAX_STEPS:,} steps that were recorded."
         if ends_apart:
@@ -177,7 +182,7 @@ class Comparison:
                 yield name, value_text(old[name]), value_text(new[name])
 
     def _outcomes(self) -> tuple[list[list[Any]], str]:
-        """Return a row for each finding that differs or fails, and the others as text."""
+        """Return a row for each finding that differs, and the others as text."""
         old, new = (side.findings for side in self._sides)
         absent = Finding("not checked")
         rows: list[list[Any]] = []
@@ -191,7 +196,9 @@ class Comparison:
             elif is_same and pair[0].ok and subject != "joining":
                 claims.append(subject)
             elif is_same and not pair[0].ok and pair[0].text != "returns None":
-                results.append(f"{subject}: {pair[0].text.removesuffix('.')}")
+                is_sentence = subject in ("preparation", "operation")
+                label = "" if is_sentence else f"{subject}: "
+                results.append(label + pair[0].text.removesuffix("."))
         agreed = [f"In both: {'; '.join(results)}."] if results else []
         agreed += [f"Holds in both: {'; '.join(claims)}."] if claims else []
         return rows, " ".join(agreed)

@@ -93,11 +93,13 @@ class CodeSession:
             self.subscribe(port)
 
     def subscribe(self, port: ViewConnection) -> None:
+        """Send a view the later steps."""
         with self._lock:
             if port not in self._ports:
                 self._ports.append(port)
 
     def unsubscribe(self, port: ViewConnection) -> None:
+        """Send a view nothing more."""
         with self._lock:
             if port in self._ports:
                 self._ports.remove(port)
@@ -126,7 +128,9 @@ class CodeSession:
                 self._recorder.advance()
             except P2PError as failure:
                 error = str(failure).partition("\n")[0]
-        answer(encode_json({"type": "reply", "to": message.get("from"), "error": error}))
+        answer(
+            encode_json({"type": "reply", "to": message.get("from"), "error": error})
+        )
 
     def close(self) -> None:
         """Stop recording; the views keep their steps."""

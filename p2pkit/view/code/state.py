@@ -145,8 +145,8 @@ def _are_keys(items: list[Any]) -> bool:
 def _field_names(value: Any) -> tuple[str, ...] | None:
     """Return the fields of an object that holds data; None for timers and such."""
     kind = type(value)
-    if isinstance(value, (Request, Reply)):  # whose transaction id is random
-        return tuple(name for name in value.__struct_fields__ if name != "tid")
+    if isinstance(value, (Request, Reply)):
+        return _given_fields(value)
     if isinstance(value, msgspec.Struct) and value.__struct_config__.eq:
         return value.__struct_fields__
     if isinstance(value, tuple):
@@ -158,6 +158,18 @@ def _field_names(value: Any) -> tuple[str, ...] | None:
     slots = getattr(kind, "__slots__", ())
     names = [*getattr(value, "__dict__", ()), *slots]
     return tuple(name for name in names if not name.startswith("__"))
+
+
+def _given_fields(message: Request | Reply) -> tuple[str, ...]:
+    """Return the fields but the random transaction id, and those left empty."""
+    names = message.__struct_fields__
+    defaults = zip(reversed(names), reversed(message.__struct_defaults__), strict=False)
+    empty = {
+        name
+        for name, default in defaults
+        if default in (None, ()) and getattr(message, name) is default
+    }
+    return tuple(name for name in names if name not in empty and name != "tid")
 
 
 @lru_cache(maxsize=4096)

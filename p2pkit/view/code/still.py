@@ -39,10 +39,8 @@ class CodeStill:
         parts = [f"<p><b>{escape(story['title'])}</b></p>", edit]
         parts += [f"<p>{escape(note)}</p>" for note in [story["note"]] if note]
         if chapter["steps"]:
-            columns = "".join(
-                f'<div style="flex:1 1 340px;min-width:0">{self._side(x, chapter, index)}</div>'
-                for x in range(len(story["sides"]))
-            )
+            sides = (self._side(x, chapter, index) for x in range(len(story["sides"])))
+            columns = "".join(f'<div style="flex:1 1 340px">{x}</div>' for x in sides)
             style = "display:flex;flex-wrap:wrap;gap:4px 16px;margin:8px 0"
             parts.append(f'<div style="{style}">{columns}</div>')
         else:
@@ -96,7 +94,9 @@ class CodeStill:
         steps = story["chapters"][number]["steps"]
         lines = [story["title"], *(f"{sign} {text}" for sign, text in story["edit"])]
         lines.append(story["note"])
-        for side, step in zip(story["sides"], steps[index] if steps else (), strict=False):
+        for side, step in zip(
+            story["sides"], steps[index] if steps else (), strict=False
+        ):
             text = _sentence(step) if step else "no such step"
             lines.append(f"{side['title']}: {text}".removeprefix(": "))
         for subject, *cells in story["outcomes"]:
@@ -118,7 +118,9 @@ def _source(side: Story, step: Story) -> str:
         if row in step["ran"]:
             style += DIFFERS if row in step["only"] else RAN
         mark = "▸" if row in step["ran"] else " "
-        lines.append(f'<div style="{CODE};{style}">{number:3} {mark} {escape(text)}</div>')
+        lines.append(
+            f'<div style="{CODE};{style}">{number:3} {mark} {escape(text)}</div>'
+        )
         previous = row
     return "".join(lines)
 
@@ -159,7 +161,8 @@ def _picture(side: Story, step: Story, earlier: list[Story]) -> str:
             parts.append(f'<text x="{x:.1f}" y="{y + 3.5:.1f}">{escape(name)}</text>')
     head = (
         '<marker id="head" viewBox="0 0 6 6" refX="5" refY="3" markerWidth="4" '
-        'markerHeight="4" orient="auto"><path d="M0 0L6 3L0 6z" fill="#1b2230"/></marker>'
+        'markerHeight="4" orient="auto"><path d="M0 0L6 3L0 6z" fill="#1b2230"/>'
+        "</marker>"
     )
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" '

@@ -6,16 +6,13 @@ is a list with one entry for each side. Text from users stays unescaped here.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import zip_longest
+from collections.abc import Iterable, Sequence
 from math import cos, sin, tau
 from typing import Any
 
 from p2pkit.core import Address
 from p2pkit.core.value_text import value_text
-from p2pkit.view.code.comparison import Finding, Phase, Side, first_difference
-from p2pkit.view.code.source import Edit, Listing, edit_between, methods_of
-from p2pkit.view.code.state import plain_copy
+from p2pkit.view.code.source import Listing
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Effect, Step
 from p2pkit.view.layout import Position
 
@@ -153,7 +150,10 @@ def _shortened(lines: list[list[Any]], step: Step) -> list[list[Any]]:
     kinds = {one.kind for one in step.effects}
     lacks = [
         text
-        for kind, text in (("send", "sends nothing"), ("change", "changes no attribute"))
+        for kind, text in (
+            ("send", "sends nothing"),
+            ("change", "changes no attribute"),
+        )
         if kind not in kinds
     ]
     return [*shown, ["note", ", ".join(lacks), False]] if lacks else shown

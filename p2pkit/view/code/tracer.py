@@ -11,14 +11,24 @@ import inspect
 import linecache
 import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from types import CodeType, FrameType
 from typing import Any, Literal, NamedTuple, Self
 
-from p2pkit.core import Address, Crashed, Finished, Joined, Node, Operation
+from p2pkit.core import (
+    Address,
+    ClusterError,
+    Crashed,
+    Finished,
+    Joined,
+    Node,
+    Operation,
+)
 from p2pkit.core.context import is_public_method
 from p2pkit.core.driver import NodeTimer
 from p2pkit.observe.frames import NodeFrame
@@ -34,7 +44,7 @@ MAX_STEPS_IN_A_ROW = 500
 """The default of `LineTracer.remaining`."""
 
 MAX_EFFECTS = 200
-"""Maximum messages, timers and events that are kept of one step, and as many changes."""
+"""Maximum messages, timers and events kept of one step, and as many changes."""
 
 _OBSERVER_METHODS = frozenset({"inspect", "neighbors", "save", "choose_id"})
 
@@ -88,14 +98,14 @@ class CodeRun(NamedTuple):
 
 
 class Limits(NamedTuple):
-    """When a tracer stops a run, by raising `Runaway` in it."""
+    """When a tracer stops a simulation."""
 
-    lines_per_step: int
-    inputs: int  # messages and timers, in all
+    lines_per_step: int  # it raises `Runaway` in the node
+    inputs: int  # messages and timers in all; it raises `ClusterError` between two
 
 
 class Runaway(BaseException):  # which a protocol's `except Exception` does not catch
-    """A traced run has exceeded its `Limits`."""
+    """A traced step has run too many lines."""
 
 
 class LineTracer:
@@ -128,7 +138,7 @@ class LineTracer:
     inputs : int
         The number of messages and timers that were traced.
     simulation : Simulation or None
-        The one to which a node was added inside the block.
+        The one that it follows: by default, that to which a traced block adds a node.
     """
 
     def __init__(
@@ -167,12 +177,28 @@ class LineTracer:
         self._step: Step | None = None
         self._instance: object = None  # the protocol object of the open step
         self._copies: dict[int, tuple[object, dict[str, Any]]] = {}
-        self._entry: FrameType | None = None  # which delivers a message or a timer
+        self._entry: FrameType | Step | None = None  # what delivers the step's input
         self._depth = self._lines = 0
         self._is_async_call = False
 
     def _hook(self, function: Any, handler: Handler) -> None:
         self._handlers[id(function.__code__)] = handler, function.__code__
+
+    def follow(self, simulation: Simulation) -> None:
+        """Take the time from a simulation, and apply the limit on inputs to it."""
+        self.simulation = simulation
+        if self._limits is not None:
+            simulation.between_batches = partial(
+                self._limit_inputs, self._limits.inputs
+            )
+
+    def _limit_inputs(self, limit: int) -> None:
+        if self.inputs > limit:
+            reason = (
+                f"stopped at {self._now():.3g} s, after more than {limit:,} messages "
+                "and timers"
+            )
+            raise ClusterError(reason)
 
     def _simulated_s(self) -> float:
         return self.simulation.now() if self.simulation else 0.0
@@ -191,6 +217,14 @@ class LineTracer:
         self._entry = None
         self._depth = 0
         self._copies.clear()  # others may change the nodes before the next block
+
+    @contextmanager
+    def one_step(self, step: Step) -> Iterator[None]:
+        """Trace a block as one given step, for a driver that knows what it is doing."""
+        with self:
+            self._step = step
+            self._entry = step
+            yield
 
     def _suspend(self) -> None:
         if self._is_active:
@@ -231,12 +265,6 @@ class LineTracer:
     def _enter(self, frame: FrameType, cause: Cause) -> Any:
         self._begin_step(cause)
         self.inputs += 1
-        if self._limits and self.inputs > self._limits.inputs:
-            reason = (
-                f"stopped after {self._limits.inputs:,} messages and timers, at "
-                f"{self._now():.3g} s: check that forwarding ends and timers wait"
-            )
-            raise Runaway(reason)
         self._entry = frame
         return self._in_entry
 
@@ -314,7 +342,7 @@ class LineTracer:
             raise Runaway(reason)
 
     def _on_add(self, frame: FrameType) -> None:
-        self.simulation = frame.f_locals["self"]
+        self.follow(frame.f_locals["self"])
 
     def _on_send(self, frame: FrameType) -> None:
         context, to, message = _arguments(frame)
@@ -382,7 +410,8 @@ class LineTracer:
         has_acted = any(one.kind not in ("result", "timeout") for one in step.effects)
         # Oracles and pictures call methods too, but only such as do nothing.
         is_input = step.cause.kind != "call" or is_async_call
-        if step.node is not None and (has_acted or (is_input and step.lines)):
+        is_shown = step.node is not None and (has_acted or (is_input and step.lines))
+        if is_shown or step.text:
             self.steps.append(step)
             self.count += 1
             self.remaining = max(self.remaining - 1, 0)

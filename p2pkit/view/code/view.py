@@ -37,7 +37,9 @@ def watch_code(
     others: Mapping[str, Any],
 ) -> CodeView:
     """Return the view for `watch`; `others` are arguments that do not apply to it."""
-    if given := [name for name, x in others.items() if x is not None and x is not False]:
+    if given := [
+        name for name, x in others.items() if x is not None and x is not False
+    ]:
         reason = f"{given[0]}= does not apply with code= or original=: leave it out"
         raise LocalProtocolError(reason)
     form = _resolve_where(where)
@@ -155,7 +157,9 @@ class CodeView(LiveView):
         """Save all steps as one HTML page, which has the source and needs no server."""
         path = Path(path)
         if path.suffix != ".html":
-            reason = f"{path.name} should end in .html: a view of code is saved as a page"
+            reason = (
+                f"{path.name} should end in .html: a view of code is saved as a page"
+            )
             raise LocalProtocolError(reason)
         path.write_text(recording.page_of(self._code.hello(live=False)), "utf-8")
         return path
