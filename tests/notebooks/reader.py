@@ -2,6 +2,7 @@
 
 import ast
 import inspect
+import linecache
 import re
 import symtable
 from contextlib import ExitStack, contextmanager
@@ -52,8 +53,12 @@ def open_view(lecture):
         return views[-1]
 
     with ExitStack() as stack, mock.patch.object(p2pkit, "watch", serve):
-        for source in cells_of_view(lecture):
-            exec(source, names)  # the lecture's own code
+        stack.enter_context(mock.patch.dict(linecache.cache))
+        for number, source in enumerate(cells_of_view(lecture)):
+            # As in a kernel, so that a view of code finds the lines of a class.
+            cell = f"<cell {number}>"
+            linecache.cache[cell] = len(source), None, source.splitlines(True), cell
+            exec(compile(source, cell, "exec"), names)  # the lecture's own code
         [view] = views
         clusters = [x for x in names.values() if isinstance(x, p2pkit.Cluster)]
         for one in (*clusters, view.cluster, view):

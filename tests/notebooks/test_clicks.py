@@ -89,6 +89,13 @@ def _(reader):
     reader.until(lambda: is_one_ring(reader.cluster))
 
 
+@follows("04b", "*Next*")
+def _(reader):
+    reader.sees(".p2p-ran", "await self.ask")
+    reader.press("Next")
+    reader.sees(".p2p-ran", "return Number")
+
+
 @follows("10", "*Play*")
 def _(reader):
     reader.play()

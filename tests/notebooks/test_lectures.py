@@ -46,6 +46,7 @@ COLLAPSED = re.compile(r"# (Setup|Predict|Diagram|Plot|Check): ")
 MAX_BYTES = 1_000_000
 MAX_CELL_LINES = 45
 MAX_CORE_MINUTES = 35
+MAX_MINUTES_WITHOUT_SLIDERS = 10
 MAX_CONCLUSION_WORDS = 30
 
 pytestmark = pytest.mark.parametrize("lecture", LECTURES, ids=lambda one: one.stem)
@@ -53,6 +54,11 @@ pytestmark = pytest.mark.parametrize("lecture", LECTURES, ids=lambda one: one.st
 
 def prose(lecture: Path) -> str:
     return "\n".join(one.source for one in cells(lecture, "markdown"))
+
+
+def minutes(lecture: Path) -> int:
+    (found,) = re.findall(r"\*\*Time:\*\* about (\d+)", prose(lecture))
+    return int(found)
 
 
 def outputs(lecture: Path) -> list:
@@ -65,6 +71,29 @@ def calling(lecture: Path, name: str) -> list:
 
 def syntax(cell) -> ast.Module:
     return ast.parse(TransformerManager().transform_cell(cell.source))
+
+
+def definitions(source: str) -> tuple[list[str], str, dict[str, str]]:
+    """Return a listing's preamble, its class's name, and that class's members.
+
+    The members are source text by name, and include those inherited from stages.
+    """
+    lines = source.splitlines()
+    preamble, members, name = [], {}, "Protocol"
+
+    def text(node):
+        first = min(one.lineno for one in (node, *getattr(node, "decorator_list", ())))
+        return "\n".join(lines[first - 1 : node.end_lineno])
+
+    for node in ast.parse(source).body:
+        if [ast.unparse(base) for base in getattr(node, "bases", ())] != [name]:
+            preamble.append(text(node))
+            continue
+        name = node.name
+        for one in node.body:
+            if not isinstance(one, ast.Expr):  # each stage has its own docstring
+                members[getattr(one, "name", text(one))] = text(one)
+    return preamble, name, members
 
 
 def operands(code: CodeType, *operations: str, nested: bool = False) -> set[str]:
@@ -92,9 +121,7 @@ def test_lecture_closing_sections_are_in_order(lecture):
 
 
 def test_a_core_lecture_fits_into_one_sitting(lecture):
-    (minutes,) = re.findall(r"\*\*Time:\*\* about (\d+)", prose(lecture))
-
-    assert lecture.stem.startswith("case") or int(minutes) <= MAX_CORE_MINUTES
+    assert lecture.stem.startswith("case") or minutes(lecture) <= MAX_CORE_MINUTES
 
 
 def test_the_summary_has_three_to_five_short_sentences(lecture):
@@ -121,17 +148,31 @@ def test_the_other_conditions_are_folded_with_a_cell_to_run(lecture):
 
 
 def test_a_core_protocol_opens_with_its_guide_and_shows_its_listing_whole(lecture):
-    def lines(text):
-        return [line for line in text.splitlines() if line]
-
+    """A listing may come in stages: subclasses, of which the last is its class."""
     code = cells(lecture, "code")
     shown = "\n".join(one.source for one in code if is_textbook(one))
 
     if module := TEXTBOOK.get(lecture.stem):
         assert "guided=True" in code[1].source
-        assert lines(shown) == lines(listing(f"textbook.{module}").source)
+        assert definitions(shown) == definitions(listing(f"textbook.{module}").source)
     else:
         assert not shown
+
+
+def test_the_edited_class_differs_from_the_listing_in_one_line(lecture):
+    if not (module := TEXTBOOK.get(lecture.stem)):
+        pytest.skip("no listing")
+    source = listing(f"textbook.{module}").source
+    (cell,) = calling(lecture, "class Edited")
+    _, name, original = definitions(source)
+    *_, changed = definitions(f"{source}\n{cell.source}")
+    ((method, edited),) = changed.items() - original.items()
+    pairs = zip(original[method].splitlines(), edited.splitlines(), strict=True)
+
+    assert sum(old != new for old, new in pairs) == 1
+    assert calling(lecture, "watch")[-1].source.startswith(
+        f"watch(Edited, original={name},"
+    )
 
 
 def test_prose_says_probability_instead_of_odds(lecture):
@@ -174,8 +215,8 @@ def test_predictions_are_widgets_with_collapsed_source(lecture):
 
 
 def test_an_experiment_has_sliders(lecture):
-    if lecture == LECTURES[0]:
-        pytest.skip("the tour takes five minutes")
+    if minutes(lecture) <= MAX_MINUTES_WITHOUT_SLIDERS:
+        pytest.skip("a short lesson")
     shown = [one.get("data", {}).get("text/html", "") for one in outputs(lecture)]
 
     assert any('class="p2pkit-explore"' in one and "<img" in one for one in shown)

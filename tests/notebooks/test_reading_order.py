@@ -14,7 +14,7 @@ from tests.notebooks.lectures import LECTURES, ROOT, cells
 
 ORDER = [name for names in PARTS.values() for name in names]
 CORE = [name for name in ORDER if name not in PARTS["Optional case studies"]]
-MAX_CORE_LECTURES = 22
+MAX_CORE_LECTURES = 23
 PROSE = {
     one.stem: "\n".join(cell.source for cell in cells(one, "markdown"))
     for one in LECTURES
@@ -30,8 +30,11 @@ def number(name):
 
 
 def test_file_names_show_the_order_and_the_core_path():
-    assert sorted(ORDER, key=number) == ORDER
-    assert [name for name in ORDER if number(name).isdigit()] == CORE
+    cases = [number(name) for name in ORDER[len(CORE) :]]
+
+    assert sorted(CORE) == ORDER[: len(CORE)]
+    assert all(re.fullmatch(r"\d\d[a-z]?", number(name)) for name in CORE)
+    assert cases == [f"case{at}" for at in range(1, len(cases) + 1)]
     assert len({*map(number, CORE)}) <= MAX_CORE_LECTURES
 
 

@@ -12,7 +12,9 @@ from p2pkit.classroom.lectures.hidden_cells import with_hidden_answers
 
 PARTS = {
     "Introduction": ("00_start_here", "01_what_is_p2p", "02_reading_the_overlay"),
-    "Packets and faults": ("03_inside_a_packet", "04_partitions_and_recovery"),
+    "Packets and faults": (
+        "03_inside_a_packet", "04_partitions_and_recovery", "04b_writing_a_node",
+    ),
     "Distributed hash tables": (
         "05_kademlia", "06_consistent_hashing", "07_chord", "08_dht_compared",
     ),
@@ -25,6 +27,7 @@ PARTS = {
         "case1_bandwidth", "case2_edonkey", "case3_live_streaming", "case4_updates",
         "case5_content_addressing", "case6_volunteer_computing",
         "case7_attacks_on_the_wire", "case8_privacy", "case9_blockchain",
+        "case10_other_designs",
     ),
 }  # fmt: skip
 """The reading order: each part with the names of its notebooks in ``notebooks/``.
@@ -63,7 +66,7 @@ def numbered_paths(notebooks: Path) -> dict[str, str]:
 
 def subject_of(path: str) -> str:
     """Return a lecture's name without folder, number and suffix, such as ``chord``."""
-    return re.sub(r"^(case)?\d+_", "", Path(path).stem)
+    return re.sub(r"^(case)?\d+[a-z]?_", "", Path(path).stem)
 
 
 def without_checks(notebook: dict[str, Any]) -> dict[str, Any]:
