@@ -58,16 +58,16 @@ class NodeCode:
     def __enter__(self) -> None:
         if self._simulation._node_code is None:
             self._simulation._node_code = self
-            self._observers = self._simulation._observers
-            for observer in self._observers:
-                observer.enter()
+            self._observer = self._simulation._observer
+            if self._observer is not None:
+                self._observer.enter()
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         is_outermost = self._simulation._node_code is self
         if is_outermost:
             self._simulation._node_code = None
-            for observer in reversed(self._observers):
-                observer.leave()
+            if self._observer is not None:
+                self._observer.leave()
         if error is not None:
             _crash_interrupted(self._simulation, error)
         if is_outermost and isinstance(error, _Forwarded):  # threads expect no Ctrl-C

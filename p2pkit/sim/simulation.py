@@ -121,7 +121,7 @@ class Simulation:
         self._storms = StormGuard()
         self._cut_short_s = inf  # when a second Ctrl-C first ended a node's code
         self._node_code: _interrupts.NodeCode | None = None  # while it runs
-        self._observers: tuple[_interrupts.Observer, ...] = ()
+        self._observer: _interrupts.Observer | None = None
 
     def add(
         self,
@@ -203,8 +203,8 @@ class Simulation:
         """End the run: nodes that own a resource release it, in `on_lifecycle`."""
         for node in list(self.nodes.values()):
             node.release()
-        for observer in self._observers:
-            observer.end()
+        if self._observer is not None:
+            self._observer.end()
 
     def forget(self, node: SimNode) -> None:
         """Free a dead node's address; called by the node."""

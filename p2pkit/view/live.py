@@ -107,6 +107,7 @@ def watch(
         from p2pkit.view.code.view import watch_code
 
         unused = {"path": path, "guided": guided, "size_by": size_by, **settings}
+        unused["color_by"] = color_by != "state"
         shown = watch_code(cluster, original, seed, layout, where, port, unused)
         if show:
             shown.show()

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from p2pkit.harness.exhaustive.node import ModelContext, ModelNode
+from p2pkit.harness.exhaustive.node import DEAD, ModelContext, ModelNode
 from p2pkit.harness.exhaustive.setup import Setup
 from p2pkit.harness.exhaustive.system import Transition
 from p2pkit.harness.exhaustive.table import NodeState
@@ -58,4 +58,6 @@ def _step_of(setup: Setup, step: Transition, text: str) -> Step:
     if kind == "receive":
         cause = Cause("message", peer=setup.specs[move.stimulus[1]].me.address)
     address = None if kind == "clock" else setup.specs[move.node].me.address
-    return Step(step.after.nodes[move.node].now_s, cause, address, text=text)
+    states = zip(setup.specs, step.before.nodes, strict=True)
+    dead = [spec.me.address for spec, state in states if state.status == DEAD]
+    return Step(step.after.nodes[move.node].now_s, cause, address, dead=dead, text=text)

@@ -163,16 +163,19 @@ class ClusterRecorder:
         return max(start - (tracer.count - len(tracer.steps)), 0)
 
     def start(self) -> None:
-        """Record what the cluster does from now on."""
+        """Record what the cluster does from now on, in place of any other recorder."""
+        if isinstance(other := self._simulation._observer, ClusterRecorder):
+            other.close()
+            other.on_change()
         self.is_live = True
         self._tracer.remaining = MAX_STEPS_IN_A_ROW
-        self._simulation._observers += (self,)
+        self._simulation._observer = self
 
     def close(self) -> None:
         """Stop recording."""
         self.is_live = False
-        observers = self._simulation._observers
-        self._simulation._observers = tuple(x for x in observers if x is not self)
+        if self._simulation._observer is self:
+            self._simulation._observer = None
 
     def advance(self) -> None:
         """Let time pass until a node has taken a step, or raise `ClusterError`."""

@@ -24,6 +24,7 @@ from p2pkit.core.value_text import value_text
 from p2pkit.view.code import clusters
 from p2pkit.view.code.state import attributes_of, plain_copy
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Limits, LineTracer, Runaway
+from p2pkit.view.text import escape_controls
 
 LIMITS = Limits(lines_per_step=200_000, inputs=100_000)
 """Of each phase of a run; a step of a listing takes a few thousand lines at most."""
@@ -173,11 +174,12 @@ class Experiment:
         results = dict[str, Any]()
         for entry in self._entries[self._joins :]:
             journal.pass_time(cluster, self._before_s(entry), entry.before.at_s)
+            expected = P2PError, entry.error or P2PError
             try:
                 result = journal.repeat(entry, cluster, handles)
-            except P2PError as error:
+            except expected as error:
                 result = error
-            if subject := _call_text(entry, cluster, isinstance(result, P2PError)):
+            if subject := _call_text(entry, cluster, isinstance(result, BaseException)):
                 is_repeated = subject in results
                 results[
                     f"{subject}, call {entry.number + 1}" if is_repeated else subject
@@ -222,7 +224,7 @@ def _result_finding(result: Any, cluster: Cluster) -> Finding:
 
 
 def _first_line(error: BaseException) -> str:
-    return str(error).partition("\n")[0]
+    return escape_controls(str(error).partition("\n")[0])
 
 
 def _messages(cluster: Cluster) -> Counter[str]:

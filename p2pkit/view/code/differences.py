@@ -88,6 +88,7 @@ class Comparison:
             runs_edit = (i for i, pair in enumerate(pairs) if self._runs_edit(pair))
             focus = next(runs_edit, None)
         most = MAX_JOINING_STEPS if title == "Joining" else MAX_COMPARED_STEPS
+        is_cut_off = original.tracer.has_gap or edited.tracer.has_gap
         first = max((focus or 0) - most // 2, 0)
         steps = [self._pair(*pair) for pair in pairs[first : first + most]]
         return {
@@ -96,7 +97,8 @@ class Comparison:
             "steps": steps,
             "difference": None if difference is None else difference - first,
             "focus": None if focus is None else focus - first,
-            "total": len(pairs),
+            "total": None if is_cut_off else len(pairs),
+            "is_cut_off": is_cut_off or first + most < len(pairs),
         }
 
     def _runs_edit(self, pair: Sequence[Step | None]) -> bool:
@@ -147,7 +149,7 @@ class Comparison:
     def _why_alike(self, joining: Story, operation: Story) -> str:
         edit = self._edit
         if not edit.removed and not edit.added:
-            return ""
+            return "" if self._edit_lines() else ": their methods have the same source"
         if edit.is_cosmetic:
             return ": in the methods, only comments or the layout differ"
         if joining["focus"] is not None or operation["focus"] is not None:
@@ -195,13 +197,18 @@ class Comparison:
                 rows.append([subject, *([one.text, one.ok] for one in pair)])
             elif is_same and pair[0].ok and subject != "joining":
                 claims.append(subject)
-            elif is_same and not pair[0].ok and pair[0].text != "returns None":
-                is_sentence = subject in ("preparation", "operation")
-                label = "" if is_sentence else f"{subject}: "
+            elif is_same and not pair[0].ok and _is_news(subject, pair[0]):
+                label = "" if subject == "operation" else f"{subject}: "
                 results.append(label + pair[0].text.removesuffix("."))
         agreed = [f"In both: {'; '.join(results)}."] if results else []
         agreed += [f"Holds in both: {'; '.join(claims)}."] if claims else []
+        rows.sort(key=lambda row: row[1][1] is not False and row[2][1] is not False)
         return rows, " ".join(agreed)
+
+
+def _is_news(subject: str, finding: Finding) -> bool:
+    is_routine = subject == "preparation" or finding.text == "returns None"
+    return finding.ok is False or not is_routine
 
 
 def _values_of(side: Side, listing: Listing) -> dict[str, Any]:

@@ -68,7 +68,7 @@ class CodeSession:
             chapter["steps"] = (chapter["steps"] + steps)[-len(tracer.steps) :]
             chapter["first"] = tracer.count - len(tracer.steps)
             message = {"type": "steps", "after": known, "steps": steps}
-            message["is_cut_off"] = self.story["is_cut_off"] = not tracer.remaining
+            message["is_cut_off"] = chapter["is_cut_off"] = not tracer.remaining
             if len(self._narrator.listing.rows) > rows:
                 message["source"] = self._narrator.source()
                 self.story["sides"][0] |= self._narrator.source()
@@ -122,7 +122,7 @@ class CodeSession:
             return
         error = ""
         if self._recorder is None or self.has_ended:
-            error = "The cluster is closed; this is its recording."
+            error = "This view has ended; run its cell again."
         else:
             try:
                 self._recorder.advance()

@@ -8,11 +8,16 @@ from __future__ import annotations
 
 import ast
 import inspect
+import linecache
 import sys
 import textwrap
 import tokenize
+import warnings
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from difflib import SequenceMatcher
+from functools import lru_cache
+from importlib.machinery import SourceFileLoader
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
@@ -63,15 +68,47 @@ def methods_of(kind: type[Any]) -> list[FunctionType]:
 
 def require_source(kind: type[Any]) -> None:
     """Raise `LocalProtocolError` unless the source of a class's methods can be read."""
-    methods = [one for one in methods_of(kind) if "<" not in one.__code__.co_name]
+    methods = [
+        one
+        for one in methods_of(kind)
+        if one.__name__ != "<lambda>" and one.__code__.co_filename != "<string>"
+    ]
+    for method in methods:
+        if _is_outdated(method):
+            reason = (
+                f"{method.__code__.co_filename} has changed since {kind.__name__} was "
+                "imported: import it again, and keep an original in a file of its own"
+            )
+            raise LocalProtocolError(reason)
     missing = [one for one in methods if _read(one.__code__) is None]
     if missing or not methods:
         name = missing[0].__qualname__ if missing else kind.__name__
         reason = (
             f"cannot find the source of {name}: define the class in a notebook's cell "
-            "or in a file, and import it again if that file has changed"
+            "or in a file"
         )
         raise LocalProtocolError(reason)
+
+
+def _is_outdated(function: FunctionType) -> bool:
+    """Return whether a user's file no longer holds the code that was imported."""
+    module = function.__globals__
+    is_imported = type(module.get("__loader__")) is SourceFileLoader
+    code = function.__code__
+    if not is_imported or module.get("__file__") != code.co_filename:
+        return False
+    if module["__name__"].startswith("p2pkit."):
+        return False
+    linecache.checkcache(code.co_filename)
+    return code not in _compiled("".join(linecache.getlines(code.co_filename)))
+
+
+@lru_cache(maxsize=4)
+def _compiled(text: str) -> list[CodeType]:
+    with warnings.catch_warnings(), suppress(SyntaxError):
+        warnings.simplefilter("ignore")  # the import has issued them
+        return list(nested_code(compile(text, "", "exec", dont_inherit=True)))
+    return []
 
 
 def _read(code: CodeType) -> list[str] | None:

@@ -87,12 +87,21 @@ def _key_text(key: Any, show: Callable[[Any], str]) -> str:
 
 
 def attributes_of(node: object) -> dict[str, Any]:
-    """Return a copy of the attributes that a protocol's own code has set."""
+    """Return a copy of the attributes that a protocol's own code can change."""
+    shared = {name: getattr(node, name) for name in _class_collections(type(node))}
     return {
         name: plain_copy(value, (id(node),))
-        for name, value in getattr(node, "__dict__", {}).items()
+        for name, value in (shared | getattr(node, "__dict__", {})).items()
         if name not in _NOT_STATE and not name.startswith("_AsyncMethods__")
     }
+
+
+@lru_cache(maxsize=64)
+def _class_collections(kind: type) -> list[str]:
+    """Return the names of the collections that all nodes of a class share."""
+    members = {k: x for base in reversed(kind.__mro__) for k, x in vars(base).items()}
+    names = [k for k, x in members.items() if isinstance(x, (dict, list, set, deque))]
+    return [name for name in names if not name.startswith("__")]
 
 
 def plain_copy(value: Any, parents: tuple[int, ...] = ()) -> Any:
@@ -124,7 +133,11 @@ def _collection_copy(value: Any, parents: tuple[int, ...]) -> Any:
     if _PLAIN.issuperset(map(type, value)):
         items = list(value)
     else:
-        items = [plain_copy(one, parents) for one in value]
+        # Most of Kademlia's 160 buckets are empty.
+        items = [
+            [] if type(one) is list and not one else plain_copy(one, parents)
+            for one in value
+        ]
     if isinstance(value, dict):
         values = [plain_copy(one, parents) for one in value.values()]
         pairs = list(zip(items, values, strict=True))

@@ -13,6 +13,7 @@ WIDTH = 220
 HEIGHT = 170
 MARGIN = 16
 MAX_LISTED_STEPS = 40
+MAX_ROWS = 16
 
 # Translucent, so that they suit light and dark pages; as in ``static/style.css``.
 RAN = "background:rgba(61,155,224,.18)"
@@ -111,7 +112,7 @@ def _sentence(step: dict[str, Any]) -> str:
 def _source(side: Story, step: Story) -> str:
     lines = []
     previous = None
-    for row in step["shown"]:
+    for row in _rows_near_edit(side, step):
         number, text, _ = side["rows"][row]
         is_adjacent = previous is None or row == previous + 1
         style = "" if is_adjacent else "border-top:1px dotted gray;"
@@ -122,7 +123,19 @@ def _source(side: Story, step: Story) -> str:
             f'<div style="{CODE};{style}">{number:3} {mark} {escape(text)}</div>'
         )
         previous = row
+    if (more := len(step["shown"]) - len(lines)) > 0:
+        lines.append(f'<div style="{CODE}">      ({more} more lines)</div>')
     return "".join(lines)
+
+
+def _rows_near_edit(side: Story, step: Story) -> list[int]:
+    """Return at most `MAX_ROWS`, around the first that was edited or differs."""
+    shown: list[int] = step["shown"]
+    edited = [row for row in shown if row in side["edited"]]
+    focus = next(iter(edited + step["only"]), None)
+    first = shown.index(focus) - MAX_ROWS // 4 if focus in shown else 0
+    first = max(0, min(first, len(shown) - MAX_ROWS))
+    return shown[first : first + MAX_ROWS]
 
 
 def _picture(side: Story, step: Story, earlier: list[Story]) -> str:
@@ -140,9 +153,14 @@ def _picture(side: Story, step: Story, earlier: list[Story]) -> str:
             return ""
         x1, y1 = places[source]
         x2, y2 = places[target]
-        share = 1 - (radius + 2) / max(hypot(x2 - x1, y2 - y1), radius + 3)
-        end = f"{x1 + (x2 - x1) * share:.1f} {y1 + (y2 - y1) * share:.1f}"
-        return f'<path d="M{x1:.1f} {y1:.1f}L{end}" {style}/>'
+        # On a circle it bends inward, so that it crosses no other node.
+        pull = 0.0 if side["links"] else 0.5
+        x = (x1 + x2) / 2 * (1 - pull) + pull * WIDTH / 2
+        y = (y1 + y2) / 2 * (1 - pull) + pull * HEIGHT / 2
+        share = 1 - (radius + 2) / max(hypot(x2 - x, y2 - y), radius + 3)
+        end = f"{x + (x2 - x) * share:.1f} {y + (y2 - y) * share:.1f}"
+        curve = f"M{x1:.1f} {y1:.1f}Q{x:.1f} {y:.1f} {end}"
+        return f'<path d="{curve}" fill="none" {style}/>'
 
     parts = [line(a, b, 'stroke="#c5cad3"') for a, b in side["links"]]
     passed = {(one["sender"], one["node"]): None for one in earlier if one["sender"]}
@@ -155,8 +173,9 @@ def _picture(side: Story, step: Story, earlier: list[Story]) -> str:
     for name, (x, y) in places.items():
         fill = "#bcd9f7" if name in changed else "#eceff3"
         fill = "#ffc94d" if name == step["node"] else fill
+        dashes = 'fill-opacity=".3" stroke-dasharray="3 2"' * (name in step["dead"])
         place = f'cx="{x:.1f}" cy="{y:.1f}" r="{radius}"'
-        parts.append(f'<circle {place} fill="{fill}" stroke="#8b94a3"/>')
+        parts.append(f'<circle {place} fill="{fill}" stroke="#8b94a3" {dashes}/>')
         if radius > 5 or name in (step["node"], step["sender"]):
             parts.append(f'<text x="{x:.1f}" y="{y + 3.5:.1f}">{escape(name)}</text>')
     head = (

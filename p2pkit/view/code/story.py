@@ -15,6 +15,7 @@ from p2pkit.core.value_text import value_text
 from p2pkit.view.code.source import Listing
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Effect, Step
 from p2pkit.view.layout import Position
+from p2pkit.view.text import escape_controls
 
 Story = dict[str, Any]
 
@@ -61,9 +62,10 @@ class Narrator:
             "node": self._name(step.node),
             "sender": step.cause.peer and self._name(step.cause.peer),
             "targets": list(dict.fromkeys(map(self._name, sends))),
+            "dead": [self._name(one) for one in step.dead],
             "is_call": step.cause.kind == "call",
             "has_changed": any(one.kind == "change" for one in step.effects),
-            "text": step.text or self._cause_text(step),
+            "text": escape_controls(step.text or self._cause_text(step)),
             "effects": self._effect_lines(step, other),
             "ran": ran,
             "only": [],
@@ -114,8 +116,9 @@ class Narrator:
             if effect.kind == "send" and previous == ("send", effect.value, differs):
                 lines[-1][1] += f", {self._name(effect.peer)}"
             else:
-                lines.append([effect.kind, text, differs])
+                lines.append([effect.kind, escape_controls(text), differs])
             previous = effect.kind, effect.value, differs
+        lines.sort(key=lambda one: one[0] == "event")  # which only observers see
         return _shortened(lines, step)
 
     def _effect_text(self, effect: Effect, max_chars: int) -> str:
@@ -180,11 +183,16 @@ def story_of(narrator: Narrator, outcomes: Sequence[Any] = ()) -> Story:
     run = narrator.run
     steps = [[narrator.step(one)] for one in list(run.tracer.steps)]
     first = run.tracer.count - len(steps)
-    chapter = {"title": "", "first": first, "steps": steps, "difference": None}
+    chapter = {
+        "title": "",
+        "first": first,
+        "steps": steps,
+        "difference": None,
+        "is_cut_off": run.tracer.has_gap,
+    }
     return {
         "title": run.tracer.kind.__name__,
         "note": run.note,
-        "is_cut_off": run.tracer.has_gap,
         "edit": [],
         "sides": [narrator.side()],
         "chapters": [chapter],

@@ -7,6 +7,7 @@ calls nothing of the nodes, so a traced run is the same as any other.
 
 from __future__ import annotations
 
+import dis
 import inspect
 import linecache
 import sys
@@ -77,6 +78,7 @@ class Step:
     lines: dict[Line, None] = field(default_factory=dict)  # as they first ran
     effects: list[Effect] = field(default_factory=list)
     omitted_effects: int = 0
+    dead: Sequence[Address] = ()  # the nodes that were dead when it began
     follows_gap: bool = False  # whether steps before it were not recorded
     text: str = ""  # in place of a sentence about the cause
 
@@ -242,7 +244,8 @@ class LineTracer:
     def _handler_of(self, frame: FrameType) -> Handler | None:
         is_own = any(frame.f_globals is one for one in self._namespaces)
         if is_own or Path(frame.f_code.co_filename).parent in self._folders:
-            return self._on_own_call
+            may_spin = self._limits is not None and _jumps_to_itself(frame.f_code)
+            return self._on_spinning_call if may_spin else self._on_own_call
         return self._on_receive if _receives(frame.f_code) else None
 
     def _on_receive(self, frame: FrameType) -> Any:
@@ -273,13 +276,20 @@ class LineTracer:
             self._entry = None
         return self._in_entry
 
+    def _on_spinning_call(self, frame: FrameType) -> Any:
+        frame.f_trace_opcodes = True
+        return self._on_own_call(frame)
+
     def _on_own_call(self, frame: FrameType) -> Any:
         code = frame.f_code
         is_async = bool(code.co_flags & inspect.CO_COROUTINE)
         is_resumed = is_async and frame.f_lineno != code.co_firstlineno
-        if self._entry is None and not self._depth:
+        is_outermost = self._entry is None and not self._depth
+        if is_outermost and code.co_name in _OBSERVER_METHODS:
+            self._end_step()  # it is no step, but may still loop forever
+        elif is_outermost:
             instance = frame.f_locals.get("self")
-            if code.co_name in _OBSERVER_METHODS or not isinstance(instance, self.kind):
+            if not isinstance(instance, self.kind):
                 return None
             if _receives(code) and not is_resumed:
                 self._on_receive(frame)
@@ -308,7 +318,7 @@ class LineTracer:
     def _in_own_code(self, frame: FrameType, event: str, value: Any) -> Any:
         if not self._is_active:  # a coroutine keeps its trace function
             return None
-        if event == "line":
+        if event in ("line", "opcode"):
             if self._step is not None:
                 self._step.lines[frame.f_code.co_filename, frame.f_lineno] = None
             self._lines += 1
@@ -384,9 +394,10 @@ class LineTracer:
 
     def _begin_step(self, cause: Cause) -> None:
         self._end_step()
-        self._lines = 0
         if self.remaining:
-            self._step = Step(self._now(), cause, follows_gap=self.has_gap)
+            nodes = self.simulation.nodes.values() if self.simulation else ()
+            dead = [one.me.address for one in nodes if one.state == "dead"]
+            self._step = Step(self._now(), cause, dead=dead, follows_gap=self.has_gap)
             return
         self.has_gap = True
         if self._limits is None:
@@ -398,6 +409,7 @@ class LineTracer:
         is_async_call = self._is_async_call
         self._step = self._instance = None
         self._is_async_call = False
+        self._lines = 0
         if step is None:
             return
         if instance is not None:
@@ -416,6 +428,12 @@ class LineTracer:
             self.count += 1
             self.remaining = max(self.remaining - 1, 0)
             self.has_gap = False
+
+
+def _jumps_to_itself(code: CodeType) -> bool:
+    """Return whether it has ``while True: pass``, for which Python reports no lines."""
+    jumps = (x for x in dis.get_instructions(code) if x.opname == "JUMP_BACKWARD")
+    return any(one.argval == one.offset for one in jumps)
 
 
 def _receives(code: CodeType) -> bool:

@@ -8,6 +8,7 @@ const { ResizeObserver } = globalThis;
 
 const STEPS = { ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1, Home: -Infinity, End: Infinity };
 const NO_STEP = "No node has taken a step yet. Press Next, or call a method in a cell.";
+const DEAD_KEY = ["p2p-key-down", "dead"];
 
 const div = (className, ...children) => make("div", { className }, ...children);
 
@@ -57,8 +58,8 @@ class Side {
     }));
     const marks = [".p2p-edited.p2p-ran", ".p2p-differs", isWhole ? ".p2p-ran" : ".p2p-edited"];
     const focus = marks.map((one) => source.querySelector(one)).find(Boolean);
-    const top = focus ? focus.offsetTop - source.clientHeight / 4 : 0;
-    source.scrollTop = top;
+    const above = [...source.children].findLast((one) => one.offsetTop <= focus?.offsetTop - source.clientHeight / 6);
+    source.scrollTop = above?.offsetTop ?? 0;
   }
 }
 
@@ -99,7 +100,7 @@ export class CodeView {
     const fresh = steps.slice(known - after), wasLast = this.index >= chapter.steps.length - 1;
     if (!fresh.length) return;
     Object.assign(story.sides[0], source);
-    story.is_cut_off = is_cut_off;
+    chapter.is_cut_off = is_cut_off;
     const call = fresh.findIndex(([step]) => step.is_call);
     const isAsked = this.isWaiting || fresh.length === 1;
     if (call >= 0) this.index = chapter.steps.length + call;
@@ -167,6 +168,7 @@ export class CodeView {
     const entries = [
       ["p2p-key-runs", "runs now"],
       ["p2p-key-changed", "changed since the call"],
+      ...(this.story.chapters.some(({ steps }) => steps.flat().some((one) => one?.dead.length)) ? [DEAD_KEY] : []),
       ["p2p-key-in", "received"],
       ["p2p-key-out", "sent"],
       ["p2p-key-passed", "earlier messages"],
@@ -194,14 +196,14 @@ export class CodeView {
 
   update() {
     if (!this.story) return;
-    const { chapter: { first, steps }, index } = this;
+    const { chapter: { first, steps, total = first + steps.length }, index } = this;
     setText(this.note, this.noteText());
     const absence = this.sides.length > 1 ? "This run has no such step." : this.isLive ? NO_STEP : "No node took a step.";
     this.sides.forEach((side, i) => {
       const earlier = steps.slice(0, index).map((pair) => pair[i]).filter(Boolean);
       side.show(steps[index]?.[i] ?? null, earlier, this.isWhole, absence);
     });
-    const position = steps.length ? `step ${first + index + 1} of ${this.chapter.total ?? first + steps.length}` : "";
+    const position = steps.length ? `step ${first + index + 1}${total ? ` of ${total}` : ""}` : "";
     setText(this.count, position);
     Object.assign(this.slider, { max: Math.max(0, steps.length - 1), value: index });
     this.slider.setAttribute("aria-valuetext", position);
@@ -211,10 +213,9 @@ export class CodeView {
   }
 
   noteText() {
-    const { chapter: { steps, first, total, difference }, index, story } = this;
+    const { chapter: { steps, is_cut_off, difference }, index, story } = this;
     if (this.remark) return this.remark;
-    const isCutOff = story.is_cut_off || total > first + steps.length;
-    if (index === steps.length - 1 && isCutOff) return "The run went on; its later steps are not shown.";
+    if (index === steps.length - 1 && is_cut_off) return "The run went on; its later steps are not shown.";
     if (difference !== null && index > difference) return "The runs have parted: each side shows its own next step.";
     if (this.number > 0 && story.chapters[0].difference !== null) {
       return "The nodes differed after joining, so the operation may differ where no edited line runs.";

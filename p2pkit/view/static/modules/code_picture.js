@@ -3,6 +3,7 @@
 const { document } = globalThis;
 
 const MAX_NAMED_NODES = 20; // of more, only those of the step have names
+const BEND_PX = 9;
 
 function shape(tag, attributes, ...children) {
   const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
@@ -22,14 +23,21 @@ export function drawStep(side, step, earlier, [width, height]) {
     return [margin + x * (width - 2 * margin), (height - high) / 2 + margin + y * (high - 2 * margin)];
   };
   const isDrawn = ([from, to]) => from !== to && Object.hasOwn(side.places, from) && Object.hasOwn(side.places, to);
-  const line = (className) => ([from, to]) => shape("path", { class: className, d: `M${at(from)}L${at(to)}` });
+  const link = ([from, to]) => shape("path", { class: "p2p-link", d: `M${at(from)}L${at(to)}` });
 
-  // Shifted to its right, so that a request and its reply do not hide each other.
+  // It bends to its right, so that a request and its reply do not hide each other, and on a circle inward.
   const arrow = (className) => ([from, to]) => {
-    const [x, y] = at(from), [toX, toY] = at(to), end = Math.hypot(toX - x, toY - y) - radius - 1;
-    const transform = `translate(${x} ${y}) rotate(${Math.atan2(toY - y, toX - x) * 180 / Math.PI}) translate(0 4)`;
-    const shaft = shape("path", { d: `M${radius} 0H${end - 7}` });
-    return shape("g", { class: className, transform }, shaft, shape("polygon", { points: `${end},0 ${end - 9},-4 ${end - 9},4` }));
+    const [x, y] = at(from), [toX, toY] = at(to), far = Math.hypot(toX - x, toY - y) || 1;
+    const pull = side.links.length ? 0 : 0.5, bend = className === "p2p-passed" ? 0 : BEND_PX / far;
+    const via = [
+      (x + toX) / 2 * (1 - pull) + pull * width / 2 - bend * (toY - y),
+      (y + toY) / 2 * (1 - pull) + pull * height / 2 + bend * (toX - x),
+    ];
+    const turn = Math.atan2(toY - via[1], toX - via[0]);
+    const before = (px) => [toX - px * Math.cos(turn), toY - px * Math.sin(turn)];
+    const shaft = shape("path", { d: `M${x},${y}Q${via} ${before(bend ? radius + 5 : 0)}` });
+    const transform = `translate(${before(radius)}) rotate(${turn * 180 / Math.PI})`;
+    return shape("g", { class: className }, shaft, bend ? shape("polygon", { points: "0,0 -8,-4 -8,4", transform }) : "");
   };
 
   const recent = step?.is_call ? [] : earlier.slice(Math.max(0, earlier.findLastIndex((one) => one.is_call)));
@@ -37,7 +45,8 @@ export function drawStep(side, step, earlier, [width, height]) {
   const changed = new Set(recent.filter((one) => one.has_changed).map((one) => one.node));
   const involved = new Set(step ? [step.node, step.sender, ...step.targets] : []);
   const node = (name) => {
-    const state = name === step?.node ? "p2p-runs" : changed.has(name) ? "p2p-changed" : "";
+    const marks = { "p2p-runs": name === step?.node, "p2p-down": step?.dead.includes(name), "p2p-changed": changed.has(name) };
+    const state = Object.keys(marks).find((one) => marks[one]) ?? "";
     const size = `font-size: ${Math.max(9, Math.min(13, 0.75 * radius))}px`;
     const label = shape("text", { y: isNamed ? 0 : -10, style: size }, isNamed || involved.has(name) ? name : "");
     return shape("g", { class: state, transform: `translate(${at(name)})` }, shape("circle", { r: radius }), label);
@@ -45,8 +54,8 @@ export function drawStep(side, step, earlier, [width, height]) {
   return shape(
     "svg",
     { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": step?.text ?? "The nodes" },
-    ...side.links.filter(isDrawn).map(line("p2p-link")),
-    ...[...passed.values()].filter(isDrawn).map(line("p2p-passed")),
+    ...side.links.filter(isDrawn).map(link),
+    ...[...passed.values()].filter(isDrawn).map(arrow("p2p-passed")),
     ...(step ? [[step.sender, step.node]] : []).filter(isDrawn).map(arrow("p2p-in")),
     ...(step?.targets ?? []).map((to) => [step.node, to]).filter(isDrawn).map(arrow("p2p-out")),
     ...names.map(node),

@@ -1,0 +1,135 @@
+"""``watch(Edited, original=Original)``: the first difference, and both outcomes."""
+
+import threading
+
+import pytest
+
+from p2pkit.textbook.flooding import Flooding
+from p2pkit.view.code import comparison
+from p2pkit.view.code.tracer import Limits
+from tests.view.code.cells import (
+    ECHO,
+    code_view,
+    edited,
+    edited_flooding,
+    run_cells,
+    small,
+    steps_of,
+)
+
+DROPS = "if query.id in self.came_from:"
+APPENDS = "self.heard.append(message.text)"
+
+
+@pytest.fixture
+def greeted():
+    """A cluster of the original class, with the call that both classes repeat."""
+    with small(run_cells(ECHO).Echo) as cluster:
+        cluster[0].greet("hi")
+        yield cluster
+
+
+def compared(cluster, old, new):
+    return repr(code_view(edited(ECHO, old, new).Echo, original=cluster))
+
+
+def test_opens_at_the_first_duplicate_of_a_flood_without_threads(monkeypatch):
+    monkeypatch.delattr(threading.Thread, "start")
+
+    view = code_view(edited_flooding(DROPS, "if False:"), original=Flooding, seed=7)
+
+    _, index = view._code.story["opens"]
+    old, new = (steps_of(view, side) for side in (0, 1))
+    assert [one[:2] for one in old[:index]] == [one[:2] for one in new[:index]]
+    assert old[index][1] == ["sends nothing, changes no attribute"]
+    assert any(one.startswith("came_from[") and "→" in one for one in new[index][1])
+    assert (len(old[index][2]), len(new[index][2])) == (7, 14)
+    assert f"- {DROPS}\n+ if False:" in repr(view)
+    assert "holds (1 of 1) | FAILS (0 of 1)" in repr(view)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "why"),
+    [
+        (APPENDS, f"# kept\n        {APPENDS}", "only comments or the layout differ"),
+        (APPENDS, "self.heard += [message.text]", "ran, with the same effects"),
+        (APPENDS, f"{APPENDS}\n        unused = 1", "ran, with the same effects"),
+        (APPENDS, APPENDS, "their methods have the same source"),
+    ],
+)
+def test_other_lines_with_the_same_effects_are_no_difference(greeted, old, new, why):
+    headline = compared(greeted, old, new).splitlines()[0]
+
+    assert headline.startswith("No difference in this run")
+    assert why in headline
+
+
+def test_says_that_an_edited_line_did_not_run():
+    kind = edited_flooding("self.files[name] = data", "self.files[name] = name")
+    with small(Flooding) as cluster:
+        cluster[0].search("x")
+
+        assert "the edited lines did not run" in repr(code_view(kind, original=cluster))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "step", "shown"),
+    [
+        ("upper()", "title()", 2, "returns 'HI' | returns 'Hi'"),
+        ("sleep(1.5)", "sleep(2)", 3, "sets a timer for 2 s"),
+        ("Ping(text))", "Ping(text), 9.0)", 1, "waits up to 9 s for a reply"),
+        ("return self._last", "return 5", 4, "greet returns 5"),
+        (APPENDS, "1 / 0", 2, "crashes: ZeroDivisionError"),
+    ],
+)
+def test_finds_each_kind_of_difference(greeted, old, new, step, shown):
+    text = compared(greeted, old, new)
+
+    assert text.startswith(f"The runs first differ in step {step} of the operation.")
+    assert shown in text
+
+
+def test_shows_the_operation_after_a_difference_in_joining(greeted):
+    view = code_view(edited(ECHO, "heard = []", "heard = [0]").Echo, original=greeted)
+
+    assert repr(view).startswith("The runs differ already while joining")
+    assert "heard gains ['hi']" in steps_of(view, 1)[1][1]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "shown"),
+    [
+        (APPENDS, "while True: pass", "receive seems to loop forever"),
+        ("self._last = None", "while True: pass", "__init__ seems to loop forever"),
+        ("self._last = None", "1 / 0", "ZeroDivisionError"),
+        (
+            "await self.sleep(1.5)",
+            "while True:\n            try: len(text)\n            except: pass",
+            "greet seems to loop forever",
+        ),
+        ("await self.sleep(1.5)", "while True: await self.sleep(0)", "more than 100"),
+    ],
+)
+def test_stops_an_edit_that_fails_or_never_ends(greeted, monkeypatch, old, new, shown):
+    monkeypatch.setattr(comparison, "LIMITS", Limits(lines_per_step=1000, inputs=100))
+    monkeypatch.setattr(comparison, "MIN_INPUTS", 100)
+
+    assert shown in compared(greeted, old, new)
+
+
+def test_shows_only_the_changed_line_of_an_overriding_method():
+    override = (
+        "class Edited(Echo):\n"
+        "    def receive(self, sender, message):\n"
+        f"        {APPENDS}\n"
+        "        return Pong(message.text)\n"
+    )
+    notebook = run_cells(ECHO, override)
+    with small(notebook.Edited) as cluster:
+        cluster[0].greet("hi")
+        view = code_view(cluster, original=notebook.Echo)
+
+    assert view._code.story["edit"] == [
+        ["-", "return Pong(loud(message.text))"],
+        ["+", "return Pong(message.text)"],
+    ]
