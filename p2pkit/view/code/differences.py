@@ -17,7 +17,8 @@ MAX_COMPARED_STEPS = 300
 MAX_JOINING_STEPS = 30
 """Maximum steps that are shown of the operation, and of the joining."""
 
-MAX_EDIT_LINES = 6
+MAX_EDIT_LINES = 3
+"""Maximum removed lines that are listed, and as many added ones."""
 
 
 def story_of_example(side: Side) -> Story:
@@ -147,10 +148,11 @@ class Comparison:
         return bool(old.tracer.has_gap or new.tracer.has_gap) and old.end != new.end
 
     def _why_alike(self, joining: Story, operation: Story) -> str:
-        edit = self._edit
-        if not edit.removed and not edit.added:
-            return "" if self._edit_lines() else ": their methods have the same source"
-        if edit.is_cosmetic:
+        if self._edit.kind != "code":
+            if any(self._changed_values()):
+                return ""
+            if self._edit.kind == "none":
+                return ": their methods have the same source"
             return ": in the methods, only comments or the layout differ"
         if joining["focus"] is not None or operation["focus"] is not None:
             return ": the edited lines ran, with the same effects"
@@ -163,17 +165,17 @@ class Comparison:
         return ": the edited lines did not run" if is_whole and are_statements else ""
 
     def _edit_lines(self) -> list[list[str]]:
-        lines = [
-            [sign, narrator.listing.rows[row].text.strip()]
-            for sign, narrator in zip("-+", self._narrators, strict=True)
-            for row in narrator.edited_rows
-        ]
-        lines = [one for one in lines if one[1] and not one[1].startswith('"""')]
-        for name, old, new in self._changed_values():
-            lines += [["-", f"{name} = {old}"], ["+", f"{name} = {new}"]]
-        if len(lines) > MAX_EDIT_LINES:
-            more = len(lines) - MAX_EDIT_LINES + 1
-            return [*lines[: MAX_EDIT_LINES - 1], ["", f"and {more} more lines"]]
+        values = list(self._changed_values())
+        lines = []
+        for side, (sign, narrator) in enumerate(
+            zip("-+", self._narrators, strict=True)
+        ):
+            texts = [x.strip() for x in narrator.listing.text_of(narrator.edited_rows)]
+            texts += [f"{name} = {pair[side]}" for name, *pair in values]
+            if len(texts) > MAX_EDIT_LINES:
+                more = len(texts) - MAX_EDIT_LINES + 1
+                texts[MAX_EDIT_LINES - 1 :] = [f"(and {more} more lines)"]
+            lines += [[sign, text] for text in texts]
         return lines
 
     def _changed_values(self) -> Iterator[tuple[str, str, str]]:
@@ -202,7 +204,7 @@ class Comparison:
                 results.append(label + pair[0].text.removesuffix("."))
         agreed = [f"In both: {'; '.join(results)}."] if results else []
         agreed += [f"Holds in both: {'; '.join(claims)}."] if claims else []
-        rows.sort(key=lambda row: row[1][1] is not False and row[2][1] is not False)
+        rows.sort(key=lambda row: row[0] == "messages")  # the verdicts matter more
         return rows, " ".join(agreed)
 
 

@@ -10,7 +10,6 @@ import ast
 import inspect
 import linecache
 import sys
-import textwrap
 import tokenize
 import warnings
 from collections.abc import Iterable, Iterator
@@ -19,7 +18,7 @@ from difflib import SequenceMatcher
 from functools import lru_cache
 from importlib.machinery import SourceFileLoader
 from types import CodeType, FunctionType
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.task_methods import nested_code
@@ -88,6 +87,21 @@ def require_source(kind: type[Any]) -> None:
             "or in a file"
         )
         raise LocalProtocolError(reason)
+
+
+def require_own_messages(kind: type[Any]) -> None:
+    """Raise `LocalProtocolError` if a later cell has replaced a class's messages."""
+    messages = {one.__name__: one for one in getattr(kind.codec, "types", ())}
+    for method in {one.__name__: one for one in methods_of(kind)}.values():
+        for name in sorted(messages.keys() & method.__code__.co_names):
+            found = method.__globals__.get(name)
+            if isinstance(found, type) and not issubclass(found, messages[name]):
+                reason = (
+                    f"cannot run this {kind.__name__}, as a later cell has defined its "
+                    f"message {name} again: make the edit in a subclass, or import the "
+                    "original from a module such as p2pkit.textbook"
+                )
+                raise LocalProtocolError(reason)
 
 
 def _is_outdated(function: FunctionType) -> bool:
@@ -161,7 +175,7 @@ class Listing:
 
         `wanted` rows are shown too, if their function ran.
         """
-        shown = []
+        shown = list[int]()
         marked = {*ran, *wanted}
         for index in dict.fromkeys(self.rows[row].function for row in ran):
             rows = self.functions[index].rows
@@ -183,9 +197,9 @@ class Listing:
         }
         return set(rows).intersection(self.rows_of(lines))
 
-    def text_of(self, function: Function) -> list[str]:
-        """Return the lines of a function."""
-        return [self.rows[row].text for row in function.rows]
+    def text_of(self, rows: Iterable[int]) -> list[str]:
+        """Return the text of some rows."""
+        return [self.rows[row].text for row in rows]
 
 
 class Edit(NamedTuple):
@@ -193,26 +207,47 @@ class Edit(NamedTuple):
 
     removed: list[int]
     added: list[int]
-    is_cosmetic: bool  # whether only comments, docstrings or the layout differ
+    kind: Literal["none", "cosmetic", "code"]  # cosmetic: comments, docstrings, layout
 
 
 def edit_between(original: Listing, edited: Listing) -> Edit:
     """Compare the functions of the same name in two listings."""
-    removed = list[int]()
-    added = list[int]()
-    is_cosmetic = True
+    edit = Edit([], [], "none")
     for old, new in _pairs(original, edited):
-        before = original.text_of(old) if old else []
-        after = edited.text_of(new) if new else []
+        before = original.text_of(old.rows) if old else []
+        after = edited.text_of(new.rows) if new else []
         if before == after:
             continue
-        is_cosmetic &= _syntax(before) == _syntax(after)
-        matcher = SequenceMatcher(None, before, after, autojunk=False)
+        is_cosmetic = edit.kind != "code" and _syntax(before) == _syntax(after)
+        edit = edit._replace(kind="cosmetic" if is_cosmetic else "code")
+        # An override often leaves out the annotations, which are not the edit.
+        has_same_head = _head(before) == _head(after)
+        old_rows = _code_rows(original, old, has_same_head)
+        new_rows = _code_rows(edited, new, has_same_head)
+        texts = original.text_of(old_rows), edited.text_of(new_rows)
+        matcher = SequenceMatcher(None, *texts, autojunk=False)
         for tag, old_from, old_to, new_from, new_to in matcher.get_opcodes():
             if tag != "equal":
-                removed += old.rows[old_from:old_to] if old else []
-                added += new.rows[new_from:new_to] if new else []
-    return Edit(removed, added, is_cosmetic)
+                edit.removed.extend(old_rows[old_from:old_to])
+                edit.added.extend(new_rows[new_from:new_to])
+    return edit
+
+
+def _code_rows(
+    listing: Listing, function: Function | None, skips_head: bool
+) -> list[int]:
+    """Return the rows of a function but its empty lines and its docstring."""
+    if function is None:
+        return []
+    rows = list(function.rows)
+    if (tree := _parse(listing.text_of(rows))) is not None:
+        first = tree.body[0]
+        has_docstring = ast.get_docstring(tree) is not None
+        head = rows[: first.lineno - 1]
+        body = rows[first.end_lineno if has_docstring else first.lineno - 1 :]
+        is_one_line = first.lineno == tree.lineno
+        rows = body if skips_head and not is_one_line else head + body
+    return [row for row in rows if listing.rows[row].text]
 
 
 def _pairs(
@@ -241,15 +276,28 @@ def _by_name(listing: Listing) -> dict[str, Function]:
     return found
 
 
-def _syntax(lines: list[str]) -> str:
+def _parse(lines: list[str]) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
+    """Return the syntax tree of a function; None for a lambda or for no lines."""
+    with suppress(SyntaxError):
+        match ast.parse("\n".join(lines)).body:
+            case [ast.FunctionDef() | ast.AsyncFunctionDef() as function]:
+                return function
+    return None
+
+
+def _head(lines: list[str]) -> tuple[Any, ...] | None:
+    """Return the decorators and the signature of a function, without annotations."""
+    if (tree := _parse(lines)) is None:
+        return None
+    for node in ast.walk(tree.args):
+        if isinstance(node, ast.arg):
+            node.annotation = None
+    return type(tree), *map(ast.dump, (tree.args, *tree.decorator_list))
+
+
+def _syntax(lines: list[str]) -> object:
     """Return a form of a function that ignores comments, docstrings and layout."""
-    text = textwrap.dedent("\n".join(lines))
-    try:
-        tree = ast.parse(text)
-    except SyntaxError:  # a lambda in the middle of a statement
-        return text
-    for node in ast.walk(tree):
-        match node:
-            case ast.FunctionDef() | ast.AsyncFunctionDef() if ast.get_docstring(node):
-                del node.body[0]
-    return ast.dump(tree)
+    if (tree := _parse(lines)) is None:
+        return lines
+    has_docstring = ast.get_docstring(tree) is not None
+    return _head(lines), [ast.dump(one) for one in tree.body[has_docstring:]]

@@ -86,9 +86,10 @@ def _key_text(key: Any, show: Callable[[Any], str]) -> str:
     return f"[{show(key)}]"
 
 
-def attributes_of(node: object) -> dict[str, Any]:
+def attributes_of(node: Any) -> dict[str, Any]:
     """Return a copy of the attributes that a protocol's own code can change."""
-    shared = {name: getattr(node, name) for name in _class_collections(type(node))}
+    kind: type = type(node)
+    shared = {name: getattr(node, name) for name in _class_collections(kind)}
     return {
         name: plain_copy(value, (id(node),))
         for name, value in (shared | getattr(node, "__dict__", {})).items()

@@ -13,7 +13,7 @@ WIDTH = 220
 HEIGHT = 170
 MARGIN = 16
 MAX_LISTED_STEPS = 40
-MAX_ROWS = 16
+MAX_ROWS = 12
 
 # Translucent, so that they suit light and dark pages; as in ``static/style.css``.
 RAN = "background:rgba(61,155,224,.18)"
@@ -34,7 +34,7 @@ class CodeStill:
         number, index = story["opens"]
         chapter = story["chapters"][number]
         edit = "".join(
-            f'<div style="{CODE};{SIGNS.get(sign, "")}">{sign} {escape(text)}</div>'
+            f'<div style="{CODE};{SIGNS[sign]}">{sign} {escape(text)}</div>'
             for sign, text in story["edit"]
         )
         parts = [f"<p><b>{escape(story['title'])}</b></p>", edit]

@@ -18,7 +18,7 @@ from p2pkit.view.code import clusters
 from p2pkit.view.code.comparison import Experiment
 from p2pkit.view.code.differences import Comparison, story_of_example
 from p2pkit.view.code.session import CodeSession
-from p2pkit.view.code.source import require_source
+from p2pkit.view.code.source import require_own_messages, require_source
 from p2pkit.view.code.still import CodeStill
 from p2pkit.view.code.story import Narrator, Story, story_of
 from p2pkit.view.guides import DEFAULT_SEED
@@ -72,6 +72,7 @@ def _class_of(given: Any) -> type[Any]:
         raise LocalProtocolError(reason)
     kind = require_protocol(given, repr(given))
     require_source(kind)
+    require_own_messages(kind)
     return kind
 
 

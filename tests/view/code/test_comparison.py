@@ -4,6 +4,7 @@ import threading
 
 import pytest
 
+from p2pkit.core import LocalProtocolError
 from p2pkit.textbook.flooding import Flooding
 from p2pkit.view.code import comparison
 from p2pkit.view.code.tracer import Limits
@@ -43,7 +44,7 @@ def test_opens_at_the_first_duplicate_of_a_flood_without_threads(monkeypatch):
     assert [one[:2] for one in old[:index]] == [one[:2] for one in new[:index]]
     assert old[index][1] == ["sends nothing, changes no attribute"]
     assert any(one.startswith("came_from[") and "→" in one for one in new[index][1])
-    assert (len(old[index][2]), len(new[index][2])) == (7, 14)
+    assert (len(old[index][2]), len(new[index][2])) == (7, 13)
     assert f"- {DROPS}\n+ if False:" in repr(view)
     assert "holds (1 of 1) | FAILS (0 of 1)" in repr(view)
 
@@ -117,10 +118,18 @@ def test_stops_an_edit_that_fails_or_never_ends(greeted, monkeypatch, old, new, 
     assert shown in compared(greeted, old, new)
 
 
+def test_refuses_an_original_whose_messages_a_later_cell_replaced():
+    notebook = run_cells(ECHO, "Original = Echo", ECHO.replace("upper", "title"))
+
+    with pytest.raises(LocalProtocolError, match="defined its message Ping again"):
+        code_view(notebook.Echo, original=notebook.Original)
+
+
 def test_shows_only_the_changed_line_of_an_overriding_method():
     override = (
         "class Edited(Echo):\n"
-        "    def receive(self, sender, message):\n"
+        "    def receive(self, sender, message: Ping) -> Pong:\n"
+        "        'Answer softly.'\n"
         f"        {APPENDS}\n"
         "        return Pong(message.text)\n"
     )

@@ -160,7 +160,7 @@ def test_shows_a_counterexample():
 
     steps = steps_of(code_view(found))
 
-    assert [text for text, *_ in steps][:4] == found.counterexample.steps[:4]
+    assert [text for text, *_ in steps][:2] == found.counterexample.steps
     arrivals = [one for one in steps if "receives" in one[0]]
     assert [lines for *_, lines in arrivals] == [["self.value = message.value"]] * 2
     assert {effects[0] for _, effects, _ in arrivals} == {

@@ -8,6 +8,7 @@ const { ResizeObserver } = globalThis;
 
 const STEPS = { ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1, Home: -Infinity, End: Infinity };
 const NO_STEP = "No node has taken a step yet. Press Next, or call a method in a cell.";
+const ROW_PX = 18; // of a line of source, with room for some that wrap
 const DEAD_KEY = ["p2p-key-down", "dead"];
 
 const div = (className, ...children) => make("div", { className }, ...children);
@@ -27,7 +28,9 @@ class Side {
   show(step, earlier, isWhole, absence) {
     const { side, picture } = this;
     picture.replaceChildren(drawStep(side, step, earlier, [picture.clientWidth || 200, picture.clientHeight || 150]));
-    const when = step ? `${step.follows_gap ? "after steps that were not recorded, " : ""}at ${precise(step.at_s)}` : "";
+    const when = step
+      ? `${step.follows_gap ? "after steps that were not recorded, " : ""}at ${precise(step.at_s)}`
+      : "";
     const effects = (step?.effects ?? []).map(([kind, text, differs]) =>
       make("li", { className: `p2p-effect-${kind}${differs ? " p2p-differs" : ""}` }, text)
     );
@@ -39,10 +42,18 @@ class Side {
     this.showSource(step, isWhole || (!step && !side.title));
   }
 
+  // The functions that ran: whole if they fit, else with the lines that did not run folded.
+  rowsOf(step) {
+    const { rows } = this.side, excerpt = step?.shown ?? [];
+    const owners = [...new Set(excerpt.map((row) => rows[row][2]))];
+    const whole = owners.flatMap((owner) => [...rows.keys()].filter((row) => rows[row][2] === owner));
+    return whole.length * ROW_PX <= this.source.clientHeight ? whole : excerpt;
+  }
+
   showSource(step, isWhole) {
     const { side: { rows, functions, edited }, source } = this;
     const ran = new Set(step?.ran), only = new Set(step?.only);
-    const shown = isWhole ? [...rows.keys()] : step?.shown ?? [];
+    const shown = isWhole ? [...rows.keys()] : this.rowsOf(step);
     source.replaceChildren(...shown.map((row, i) => {
       const [number, text, owner] = rows[row], isFirst = rows[shown[i - 1]]?.[2] !== owner;
       const line = div("p2p-line", make("span", {}, String(number)), make("code", {}, text.trimStart()));
@@ -142,16 +153,16 @@ export class CodeView {
     });
     const heading = make(this.port.isPage ? "h1" : "h2", {}, story.title);
     const edit = story.edit.map(([sign, text]) =>
-      make("code", { className: { "-": "p2p-removed", "+": "p2p-added" }[sign] ?? "" }, `${sign} ${text}`)
+      make("code", { className: sign === "-" ? "p2p-removed" : "p2p-added" }, `${sign} ${text}`)
     );
     const body = make(
       "div",
       { className: compares ? "p2p-code p2p-compares" : "p2p-code", tabIndex: -1 },
-      make("header", {}, heading, ...this.tabs, whole, this.slider, this.count, this.back, this.next),
+      make("header", {}, heading, ...this.tabs, this.slider, this.count, this.back, this.next),
       edit.length ? div("p2p-code-edit", ...edit) : null,
       this.note,
       div("p2p-code-sides", ...this.sides.map((side) => side.element)),
-      this.legend(compares),
+      this.legend(compares, whole),
       this.outcomes(),
     );
     body.addEventListener("keydown", (event) => this.onKey(event));
@@ -164,7 +175,7 @@ export class CodeView {
     if (hadFocus || (this.port.isPage && globalThis.top === globalThis.self)) body.focus({ preventScroll: true });
   }
 
-  legend(compares) {
+  legend(compares, control) {
     const entries = [
       ["p2p-key-runs", "runs now"],
       ["p2p-key-changed", "changed since the call"],
@@ -175,7 +186,7 @@ export class CodeView {
       ["p2p-key-ran", "line ran"],
       ...(compares ? [["p2p-key-differs", "only on this side"]] : []),
     ];
-    return div("p2p-code-legend", ...entries.map(([className, text]) => make("span", { className }, text)));
+    return div("p2p-code-legend", ...entries.map(([className, text]) => make("span", { className }, text)), control);
   }
 
   outcomes() {
@@ -198,7 +209,11 @@ export class CodeView {
     if (!this.story) return;
     const { chapter: { first, steps, total = first + steps.length }, index } = this;
     setText(this.note, this.noteText());
-    const absence = this.sides.length > 1 ? "This run has no such step." : this.isLive ? NO_STEP : "No node took a step.";
+    const absence = this.sides.length > 1
+      ? "This run has no such step."
+      : this.isLive
+      ? NO_STEP
+      : "No node took a step.";
     this.sides.forEach((side, i) => {
       const earlier = steps.slice(0, index).map((pair) => pair[i]).filter(Boolean);
       side.show(steps[index]?.[i] ?? null, earlier, this.isWhole, absence);

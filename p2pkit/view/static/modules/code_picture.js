@@ -37,7 +37,12 @@ export function drawStep(side, step, earlier, [width, height]) {
     const before = (px) => [toX - px * Math.cos(turn), toY - px * Math.sin(turn)];
     const shaft = shape("path", { d: `M${x},${y}Q${via} ${before(bend ? radius + 5 : 0)}` });
     const transform = `translate(${before(radius)}) rotate(${turn * 180 / Math.PI})`;
-    return shape("g", { class: className }, shaft, bend ? shape("polygon", { points: "0,0 -8,-4 -8,4", transform }) : "");
+    return shape(
+      "g",
+      { class: className },
+      shaft,
+      bend ? shape("polygon", { points: "0,0 -8,-4 -8,4", transform }) : "",
+    );
   };
 
   const recent = step?.is_call ? [] : earlier.slice(Math.max(0, earlier.findLastIndex((one) => one.is_call)));
@@ -45,7 +50,11 @@ export function drawStep(side, step, earlier, [width, height]) {
   const changed = new Set(recent.filter((one) => one.has_changed).map((one) => one.node));
   const involved = new Set(step ? [step.node, step.sender, ...step.targets] : []);
   const node = (name) => {
-    const marks = { "p2p-runs": name === step?.node, "p2p-down": step?.dead.includes(name), "p2p-changed": changed.has(name) };
+    const marks = {
+      "p2p-runs": name === step?.node,
+      "p2p-down": step?.dead.includes(name),
+      "p2p-changed": changed.has(name),
+    };
     const state = Object.keys(marks).find((one) => marks[one]) ?? "";
     const size = `font-size: ${Math.max(9, Math.min(13, 0.75 * radius))}px`;
     const label = shape("text", { y: isNamed ? 0 : -10, style: size }, isNamed || involved.has(name) ? name : "");
