@@ -70,12 +70,16 @@ class _ForgivingCluster(Cluster):
             self.join_error = str(error)
 
 
-def small_cluster(kind: type[Any], seed: int) -> tuple[Cluster, str]:
+def small_cluster(
+    kind: type[Any], seed: int, defaults: Sequence[str] = ()
+) -> tuple[Cluster, str]:
     """Return a few nodes that have joined, and a sentence if they did not converge.
 
-    The caller closes the cluster.
+    The settings named in `defaults` keep the class's values. The caller closes the
+    cluster.
     """
     nodes, options = _size_and_options(kind)
+    options = {name: x for name, x in options.items() if name not in defaults}
     link = Link(latency=Constant(LATENCY_S))
     options = {"link": link, **options, **_fixed_options(seed)}
     cluster = _ForgivingCluster(kind, nodes, **options)

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import warnings
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import takewhile, zip_longest
 from typing import Any, NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import FieldInfo, fields
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
@@ -65,14 +68,22 @@ class Side:
 
 
 class Experiment:
-    """What each class does: the calls of a `model` cluster, or a typical operation."""
+    """What each class does: the calls of a `model` cluster, or a typical operation.
+
+    The latter does not override the `edited_settings`, whose defaults are the edit.
+    """
 
     def __init__(
-        self, model: Cluster | None, seed: int, layout: clusters.Layout
+        self,
+        model: Cluster | None,
+        seed: int,
+        layout: clusters.Layout,
+        edited_settings: Sequence[str] = (),
     ) -> None:
         self.seed = seed
         self._model = model
         self._layout = layout
+        self._edited_settings = edited_settings
         self._entries = list(model.journal.entries) if model is not None else []
         self._joins = len(list(takewhile(clusters.is_joining, self._entries)))
         if model is not None and (
@@ -99,6 +110,7 @@ class Experiment:
                     cluster, problem = self._join(kind)
                 side.findings["joining"] = Finding(problem or "converged", not problem)
                 self._operate(cluster, side, limits)
+                side.findings["the run"] = Finding("ended", ok=True)
             except (Runaway, ClusterError) as error:
                 subject = "joining" if cluster is None else "the run"
                 side.findings[subject] = Finding(_first_line(error), ok=False)
@@ -112,7 +124,7 @@ class Experiment:
 
     def _join(self, kind: type[Any]) -> tuple[Cluster, str]:
         if self._model is None:
-            return small_cluster(kind, self.seed)
+            return small_cluster(kind, self.seed, self._edited_settings)
         cluster = clusters.cluster_like(self._model, kind, self.seed).start()
         try:
             for entry in self._entries[: self._joins]:
@@ -169,6 +181,8 @@ class Experiment:
                 outcome = part()
                 if outcome.text:
                     yield subject, Finding(outcome.text, None if outcome.ok else False)
+                if not outcome.ok:
+                    break
             return
         handles: dict[journal.Owner, Any] = {None: cluster}
         results = dict[str, Any]()
@@ -187,6 +201,19 @@ class Experiment:
         journal.pass_time(cluster, self._before_s(None), self._model.now())
         for subject, result in results.items():
             yield subject, _result_finding(result, cluster)
+
+
+def changed_defaults(original: type[Any], edited: type[Any]) -> dict[str, list[Any]]:
+    """Return both defaults of each setting whose default was edited."""
+    old, new = (
+        {one.name: plain_copy(one.default) for one in _settings(kind)}
+        for kind in (original, edited)
+    )
+    return {k: [x, new[k]] for k, x in old.items() if new.get(k, x) != x}
+
+
+def _settings(kind: type[Any]) -> Sequence[FieldInfo]:
+    return fields(kind.Config) if issubclass(kind.Config, Struct) else ()
 
 
 def _call_text(entry: journal.Entry, cluster: Cluster, has_failed: bool) -> str:

@@ -7,10 +7,16 @@ from itertools import zip_longest
 from typing import Any
 
 from p2pkit.core.value_text import value_text
-from p2pkit.view.code.comparison import Finding, Phase, Side, first_difference
+from p2pkit.view.code.comparison import (
+    Finding,
+    Phase,
+    Side,
+    changed_defaults,
+    first_difference,
+)
 from p2pkit.view.code.source import Edit, Listing, edit_between, methods_of
 from p2pkit.view.code.state import plain_copy
-from p2pkit.view.code.story import Narrator, Story, story_of
+from p2pkit.view.code.story import Narrator, Story, is_call, story_of
 from p2pkit.view.code.tracer import MAX_STEPS, Step
 
 MAX_COMPARED_STEPS = 300
@@ -25,7 +31,7 @@ def story_of_example(side: Side) -> Story:
     """Return the story of one class's operation, or of its joining if that failed."""
     phase = side.operation if side.operation.tracer.steps else side.joining
     run = side.run._replace(tracer=phase.tracer)
-    calls = [i for i, x in enumerate(phase.tracer.steps) if x.cause.kind == "call"]
+    calls = [i for i, x in enumerate(phase.tracer.steps) if is_call(x, side.kind)]
     failed = [
         [subject, [one.text, one.ok]]
         for subject, one in side.findings.items()
@@ -184,11 +190,16 @@ class Comparison:
         for name in old:
             if name in new and old[name] != new[name]:
                 yield name, value_text(old[name]), value_text(new[name])
+        defaults = changed_defaults(*(side.kind for side in self._sides))
+        for name, (before, after) in defaults.items():
+            if name in old and old[name] == new.get(name):
+                unused = f" (unused: this run sets {name} = {value_text(old[name])})"
+                yield name, value_text(before), value_text(after) + unused
 
     def _outcomes(self) -> tuple[list[list[Any]], str]:
         """Return a row for each finding that differs, and the others as text."""
         old, new = (side.findings for side in self._sides)
-        absent = Finding("not checked")
+        absent = Finding("no result")
         rows: list[list[Any]] = []
         results = []
         claims = []
@@ -197,7 +208,7 @@ class Comparison:
             is_same = pair[0] == pair[1] or (pair[0].ok and pair[1].ok)
             if not is_same and not (absent in pair and any(one.ok for one in pair)):
                 rows.append([subject, *([one.text, one.ok] for one in pair)])
-            elif is_same and pair[0].ok and subject != "joining":
+            elif is_same and pair[0].ok and subject not in ("joining", "the run"):
                 claims.append(subject)
             elif is_same and not pair[0].ok and _is_news(subject, pair[0]):
                 label = "" if subject == "operation" else f"{subject}: "

@@ -60,7 +60,11 @@ def methods_of(kind: type[Any]) -> list[FunctionType]:
             if isinstance(member, property):
                 member = member.fget
             function = getattr(member, "__func__", member)
-            if isinstance(function, FunctionType):
+            # From Python 3.14 on, a class has a function for its annotations.
+            if (
+                isinstance(function, FunctionType)
+                and function.__name__ != "__annotate__"
+            ):
                 found.append(inspect.unwrap(function))
     return [one for one in found if isinstance(one, FunctionType)]
 

@@ -11,6 +11,7 @@ from math import cos, sin, tau
 from typing import Any
 
 from p2pkit.core import Address
+from p2pkit.core.context import is_public_method
 from p2pkit.core.value_text import value_text
 from p2pkit.view.code.source import Listing
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Effect, Step
@@ -63,7 +64,7 @@ class Narrator:
             "sender": step.cause.peer and self._name(step.cause.peer),
             "targets": list(dict.fromkeys(map(self._name, sends))),
             "dead": [self._name(one) for one in step.dead],
-            "is_call": step.cause.kind == "call",
+            "is_call": is_call(step, self.run.tracer.kind),
             "has_changed": any(one.kind == "change" for one in step.effects),
             "text": escape_controls(step.text or self._cause_text(step)),
             "effects": self._effect_lines(step, other),
@@ -141,6 +142,14 @@ class Narrator:
             case "change":
                 return str(value.text(show))
         return str(value)[:DIFFERING_CHARS]
+
+
+def is_call(step: Step, kind: type[Any]) -> bool:
+    """Return whether a step begins an operation, unlike a driver's notification."""
+    if step.cause.kind != "call" or step.cause.value is None:
+        return step.cause.kind == "call"
+    method, _ = step.cause.value
+    return method in ("bootstrap", "maintain") or is_public_method(kind, method)
 
 
 def _shortened(lines: list[list[Any]], step: Step) -> list[list[Any]]:

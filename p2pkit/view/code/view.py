@@ -15,7 +15,7 @@ from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import require_protocol
 from p2pkit.view import recording
 from p2pkit.view.code import clusters
-from p2pkit.view.code.comparison import Experiment
+from p2pkit.view.code.comparison import Experiment, changed_defaults
 from p2pkit.view.code.differences import Comparison, story_of_example
 from p2pkit.view.code.session import CodeSession
 from p2pkit.view.code.source import require_own_messages, require_source
@@ -84,7 +84,7 @@ def _comparison(
     model = next((x for x in (edited, original) if isinstance(x, Cluster)), None)
     if seed is None:
         seed = DEFAULT_SEED if model is None else model.seed
-    experiment = Experiment(model, seed, layout)
+    experiment = Experiment(model, seed, layout, list(changed_defaults(old, new)))
     before = experiment.run(old)
     return Comparison(before, experiment.run(new, before), seed).story()
 

@@ -1,10 +1,12 @@
 """``watch(Edited, original=Original)``: the first difference, and both outcomes."""
 
+import inspect
 import threading
 
 import pytest
 
 from p2pkit.core import LocalProtocolError
+from p2pkit.textbook import rumor
 from p2pkit.textbook.flooding import Flooding
 from p2pkit.view.code import comparison
 from p2pkit.view.code.tracer import Limits
@@ -63,6 +65,15 @@ def test_other_lines_with_the_same_effects_are_no_difference(greeted, old, new, 
 
     assert headline.startswith("No difference in this run")
     assert why in headline
+
+
+def test_runs_with_the_edited_default_of_a_setting():
+    kind = edited(inspect.getsource(rumor), "k: int = 2", "k: int = 1").Rumor
+
+    text = repr(code_view(kind, original=rumor.Rumor))
+
+    assert text.startswith("The runs first differ")
+    assert "- k = 2\n+ k = 1" in text
 
 
 def test_says_that_an_edited_line_did_not_run():
