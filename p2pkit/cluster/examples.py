@@ -16,6 +16,7 @@ from typing import Any
 
 from p2pkit.cluster.cluster import Cluster
 from p2pkit.cluster.director import director
+from p2pkit.cluster.live.plain_story import plain_guide
 from p2pkit.cluster.live.slides import Part
 from p2pkit.cluster.virtual import ChainedTap
 from p2pkit.core import Address, ClusterError, Crashed, Node, P2PError
@@ -103,11 +104,10 @@ def _size_and_options(kind: type[Any]) -> tuple[int, dict[str, Any]]:
     if listing is None or not isinstance(guide := description.guide, Guide):
         nodes = max(NODES, description.scene.min_nodes)
         return nodes, dict(description.scene.options_for(nodes))
-    # A converged start would hide how the class joins, and a copy may lack a setting.
     settings = listing.protocol_class.Config.__struct_fields__
-    lacking = [one for one in settings if not hasattr(kind.Config, one)]
-    omitted = {"converged", *lacking}
-    return guide.nodes, {k: x for k, x in guide.options.items() if k not in omitted}
+    lacking = [one for one in settings if not hasattr(kind.Config, one)]  # in a copy
+    options = plain_guide(guide).options
+    return guide.nodes, {k: x for k, x in options.items() if k not in lacking}
 
 
 def verdicts(cluster: Cluster) -> list[Verdict]:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from p2pkit.cluster.members import NodeRecord, group_by_host
 from p2pkit.cluster.options import NullProgressBar, progress
 from p2pkit.cluster.run import ClusterRun
-from p2pkit.cluster.virtual import STEP_S, VirtualCarrier
+from p2pkit.cluster.virtual import VirtualCarrier
 from p2pkit.core import Address, ClusterError, Protocol, RequestTimeout, topologies
 from p2pkit.core.complete_graph import as_others
 from p2pkit.core.state import id_bits_of, state_of
@@ -39,12 +39,9 @@ MAX_STABILIZE_ROUNDS = 32
 FINGER_ROUNDS = 2
 """Further rounds after a wave, for fingers, which shorten the next wave's lookups."""
 
-MAX_FRUITLESS_ROUNDS = 40
-MAX_FRUITLESS_MESSAGES = 1_000
-"""After so many rounds without progress, and then so many messages for each node,
-the pauses between rounds grow by `PAUSE_GROWTH`."""
-
-PAUSE_GROWTH = 1.5
+FRUITLESS_MESSAGES = 1_500
+"""Per node: after so many messages without progress, rounds of maintenance slow down
+in virtual time, such that as many again use up the timeout. The DHTs need under 50."""
 
 
 def join(
@@ -219,38 +216,31 @@ def settle(
 class _Backoff:
     """Lets virtual time pass between rounds of maintenance that achieve nothing.
 
-    A round takes almost no virtual time, so the timeout alone would allow thousands.
+    A round takes little virtual time, so the timeout alone would allow thousands.
     """
 
     def __init__(self, run: ClusterRun, deadline_s: float) -> None:
         self._run = run
         self._deadline_s = deadline_s
         self._fewest_lacking = inf
-        self._reset()
-
-    def _reset(self) -> None:
-        self._rounds = 0
-        self._message_limit = inf
-        self._pause_s = STEP_S
+        self._progress_s = 0.0
+        self._sent_at_progress = 0
 
     def pause(self, lacking: int) -> None:
         """Pause before a round if that is due; `lacking` nodes have not converged."""
-        run = self._run
+        carrier = self._run.carrier
+        if not isinstance(carrier, VirtualCarrier):
+            return
+        sent = carrier.simulation.messages_sent()
         if lacking < self._fewest_lacking:
             self._fewest_lacking = lacking
-            self._reset()
-        self._rounds += 1
-        if not isinstance(run.carrier, VirtualCarrier):
-            return
-        if self._rounds < MAX_FRUITLESS_ROUNDS:
-            return
-        messages = run.carrier.simulation.messages_sent()
-        if self._rounds == MAX_FRUITLESS_ROUNDS:
-            self._message_limit = messages + MAX_FRUITLESS_MESSAGES * len(run.records)
-        if messages > self._message_limit:
-            self._pause_s *= PAUSE_GROWTH
-            left_s = max(0.0, self._deadline_s - run.carrier.now())
-            run.carrier.advance(min(self._pause_s, left_s))
+            self._progress_s = carrier.now()
+            self._sent_at_progress = sent
+        allowance = FRUITLESS_MESSAGES * len(self._run.records)
+        used_share = min((sent - self._sent_at_progress) / allowance - 1, 1)
+        due_s = self._progress_s + used_share * (self._deadline_s - self._progress_s)
+        if carrier.now() < due_s < inf:
+            carrier.advance(due_s - carrier.now())
 
 
 def _is_complete(run: ClusterRun) -> bool:

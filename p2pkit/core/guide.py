@@ -89,6 +89,7 @@ class _Example(NamedTuple):
     operation: Callable[[Stage], Script]  # returns a sentence on its result
     looks: Callable[[Stage], Script]  # returns a `Look` for each node, by name
     legend: Mapping[str, Hue]
+    options: Mapping[str, Any] = {}  # of its cluster, besides those of the guide
 
 
 class _Listing(NamedTuple):

@@ -288,6 +288,10 @@ def describe(kind: type[Any]) -> Description:
         title = "" if title == published.title else title
         if summary == published.summary:
             summary = f"In the listing, {summary[0].lower()}{summary[1:]}"
+        if found.hints == published.hints:
+            found = replace(
+                found, hints=[f"With the listing: {x}" for x in found.hints]
+            )
     return replace(found, title=title or kind.__name__, summary=summary)
 
 

@@ -52,7 +52,21 @@ def test_each_cell_prints_its_documented_output(page: list[tuple[Any, str]]) -> 
 
 
 def test_watch_renders_the_protocol_as_an_image(page: list[tuple[Any, str]]) -> None:
-    (watched,) = [cell for cell, _ in page if cell.source.startswith("watch(")]
+    (watched,) = [cell for cell, _ in page if cell.source == "watch(cluster)\n"]
     (shown,) = [one.data for one in watched.outputs if "data" in one]
 
-    assert 'alt="6 nodes, 15 links"' in shown["text/html"]
+    assert 'alt="6 nodes, 15 links' in shown["text/html"]
+
+
+def test_the_views_show_the_code_and_the_edit(
+    page: list[tuple[Any, str]],
+) -> None:
+    shown = [
+        "".join(one.data.get("text/html", "") for one in cell.outputs if "data" in one)
+        for cell, _ in page
+        if "watch(" in cell.source
+    ]
+    _, code, difference = shown
+
+    assert "greet" in code
+    assert "HELLO" in difference

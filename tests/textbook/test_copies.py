@@ -108,23 +108,32 @@ def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
     assert any("the rest were dropped" in one for one in sentences(kind))
 
 
-def test_nodes_that_cannot_converge_say_so_after_few_rounds():
-    rounds = []
+def test_nodes_that_cannot_converge_say_so_after_few_messages(monkeypatch):
+    monkeypatch.setattr("p2pkit.cluster.joining.FRUITLESS_MESSAGES", 200)
 
     class Forgetful(textbook.Kademlia):
         def _bucket_index(self, contact):
             return 159
 
-        async def maintain(self):
-            rounds.append(self)
-            await super().maintain()
-
     with Cluster(Forgetful, 10, k=2, alpha=1, seed=7, carrier="virtual") as cluster:
         with pytest.raises(ClusterError, match="still lack something"):
             cluster.wait_ready()
 
-        assert len(rounds) < 300 * len(cluster)
+        assert cluster.run.carrier.simulation.messages_sent() < 1000 * len(cluster)
         assert len(cluster.alive) == 10
+
+
+@pytest.mark.parametrize("name", textbook.__all__)
+def test_every_verdict_on_the_example_of_a_listing_holds(name):
+    cluster, problem = small_cluster(getattr(textbook, name), seed=7)
+    with cluster:
+        assert director(cluster).prepare_example().ok
+        assert director(cluster).run_example().ok
+        found = verdicts(cluster)
+
+    assert problem == ""
+    assert len(found) >= 3
+    assert [one for one in found if not one] == []
 
 
 class Note(Message, frozen=True):

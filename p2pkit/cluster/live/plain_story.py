@@ -25,18 +25,20 @@ MAX_WAVES = 20
 MAX_NAMES = 4
 """A sentence counts more nodes than these."""
 
-RECEIVER = "messages sent to it so far"
+RECEIVER = "N in: messages sent to it"
 MESSAGE = "message"
 REPLY = "reply"
 LEGEND: dict[str, Hue] = {RECEIVER: "blue", MESSAGE: "red", REPLY: "purple"}
 
 
 def plain_guide(guide: Guide) -> Guide:
-    """Return a listing's guide with the legend of a `PlainStory`."""
+    """Return a listing's guide with the legend and the options of a `PlainStory`."""
     assert guide._listing is not None
-    return dataclasses.replace(
-        guide, legend={**guide._listing.example.legend, **LEGEND}
-    )
+    example = guide._listing.example
+    # A converged start would hide how the class joins.
+    options = {**guide.options, **example.options, "converged": False}
+    legend = {**example.legend, **LEGEND}
+    return dataclasses.replace(guide, legend=legend, options=options)
 
 
 class PlainStory:

@@ -393,7 +393,7 @@ GUIDE = Guide(
     action=look_up,
     _listing=_Listing(
         Chord,
-        examples.dht(distance),
+        examples.dht(distance)._replace(options={"replicas": 2}),
         sentences.chord,
         sentences.explain_chord,
         idle_s=60,  # "periodic"

@@ -18,9 +18,9 @@ from p2pkit.textbook.kademlia import ID_BITS, hash_of
 Positions = Sequence[tuple[float, float]]
 
 ACTOR = "calls the operation"
-HOLDS = "holds the value"
+HOLDS = "holds it in the end"
 SHARES = "has the file"
-KNOWS = "knows the rumor"
+KNOWS = "knows it in the end"
 
 FILE = "birch"
 TTL = 3
@@ -36,6 +36,15 @@ def _actor(stage: Stage, role: str) -> Actor:
     return stage[stage.memory[role]]
 
 
+def _runs(stage: Stage) -> int:
+    """Return how many operations have begun, which decides the next one's roles."""
+    return int(stage.memory.get("runs", 0))
+
+
+def _count_run(stage: Stage) -> None:
+    stage.memory["runs"] = _runs(stage) + 1
+
+
 def _ask_all(stage: Stage, test: Callable[..., bool], *args: Any) -> Script:
     """Return the names of the live nodes that pass a test."""
     alive = stage.alive
@@ -47,15 +56,15 @@ def _ask_all(stage: Stage, test: Callable[..., bool], *args: Any) -> Script:
 
 
 def _holds(node: Any, key: int) -> bool:
-    return key in getattr(node, "values", ())
+    return key in getattr(node, "values", ())  # a copy may leave out storage
 
 
 def _choose_far_nodes(distance: Callable[[int, int], int], stage: Stage) -> Script:
-    value = stage.memory["value"] = stage.word().encode()
+    value = stage.memory["value"] = f"value {_runs(stage)}".encode()
     key = stage.memory["key"] = hash_of(value)
     stage.pick()  # raises if no node is running
     ranked = sorted(stage.alive, key=lambda one: -distance(one.id, key))
-    writer = ranked[0]
+    writer = ranked[len(ranked) // 5]
     reader = ranked[len(ranked) // 3]
     stage.memory.update(writer=writer.index, reader=reader.index)
     yield 0
@@ -63,6 +72,7 @@ def _choose_far_nodes(distance: Callable[[int, int], int], stage: Stage) -> Scri
 
 
 def _put_and_get(stage: Stage) -> Script:
+    _count_run(stage)
     writer = _actor(stage, "writer")
     reader = _actor(stage, "reader")
     value = stage.memory["value"]
@@ -114,13 +124,15 @@ def _is_spreading(node: Any, rumor: bytes) -> bool:
 
 
 def _choose_origin(stage: Stage) -> Script:
-    origin = stage.pick()
+    stage.pick()  # raises if no node is running
+    origin = stage.alive[_runs(stage) % len(stage.alive)]
     stage.memory.update(origin=origin.index, rumor=None)
     yield 0
     return f"{origin} will start a rumor."
 
 
 def _spread(stage: Stage) -> Script:
+    _count_run(stage)
     origin = _actor(stage, "origin")
     rumor = stage.memory["rumor"] = yield origin.publish(stage.word().encode())
     for _ in range(MAX_ROUNDS):
@@ -156,11 +168,15 @@ RUMOR = _Example(
 # Flooding and random walks.
 
 
+def _shares(node: Any) -> bool:
+    return FILE in node.files
+
+
 def _share(stage: Stage) -> Script:
     stage.pick()  # raises if no node is running
     searcher = stage.alive[0]
-    holder = stage.alive[min(HOLDER_INDEX, len(stage.alive) - 1)]
-    stage.memory.update(searcher=searcher.index, sharer=holder.index)
+    holder = min(stage.alive, key=lambda one: abs(one.index - HOLDER_INDEX))
+    stage.memory["searcher"] = searcher.index
     yield holder.share(FILE)
     return f"{searcher} will search for a file that {holder} shares."
 
@@ -194,12 +210,12 @@ def _walk(stage: Stage) -> Script:
 
 
 def _search_looks(positions: Positions, stage: Stage) -> Script:
-    yield 0
+    sharers = yield from _ask_all(stage, _shares)
     is_placed = len(stage.seats) == len(positions)
     return {
         one.name: Look(
             ACTOR if one.index == stage.memory["searcher"] else "gray",
-            rings=[SHARES] * (one.index == stage.memory["sharer"]),
+            rings=[SHARES] * (one.name in sharers),
             position=positions[one.index] if is_placed else None,
         )
         for one in stage.seats
