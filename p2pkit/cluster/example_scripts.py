@@ -7,14 +7,13 @@ from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from msgspec.structs import replace
-
 from p2pkit.cluster.actions import REQUIRED, Action
 from p2pkit.cluster.scripts import CALL_TIMEOUT_S
 from p2pkit.cluster.virtual import STEP_S, VirtualCarrier
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.description import Actor, Script, Stage
 from p2pkit.core.guide import _Example
+from p2pkit.faults import Link
 from p2pkit.protocols.registry import describe, listing_of
 
 if TYPE_CHECKING:
@@ -77,14 +76,14 @@ def wait_within_limits(run: ClusterRun, begun: Future[Any]) -> str:
     deadline_s = carrier.now() + limit_s
     link = run.link
     note = ""
-    message_limit = carrier.simulation.messages_sent() + MAX_MESSAGES
+    message_limit = carrier.messages_sent() + MAX_MESSAGES
     while not carrier.wait([begun], STEP_S):
         if carrier.now() > deadline_s:
             note = f"The operation has not ended after {limit_s:g} s."
             break
-        if not note and carrier.simulation.messages_sent() > message_limit:
+        if not note and carrier.messages_sent() > message_limit:
             note = f"After over {MAX_MESSAGES:,} messages, the rest were dropped."
-            run.link = replace(link, loss=1.0)
+            run.link = Link(loss=1.0)
             run.apply_fault_plan()
     if run.link is not link:
         run.link = link

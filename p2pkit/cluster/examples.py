@@ -126,7 +126,7 @@ def verdicts(cluster: Cluster) -> list[Verdict]:
 
 
 def _no_crashes(cluster: Cluster) -> Verdict:
-    crashes = {x.node: x.event for x in cluster.trace.of(Crashed)}
+    crashes: dict[str, Any] = {x.node: x.event for x in cluster.trace.of(Crashed)}
     detail = next((event.sentence(name) for name, event in crashes.items()), "")
     return Verdict("no node crashes", len(cluster) - len(crashes), len(cluster), detail)
 
@@ -197,7 +197,7 @@ def _rehearse(kind: type[Any], seed: int, expected: list[Any] | None) -> list[An
 
 
 @lru_cache(maxsize=8)
-def _published_transcript(kind: type[Any], seed: int) -> list[Any]:
+def _published_transcript(kind: Any, seed: int) -> list[Any]:
     return _rehearse(kind, seed, None)
 
 
@@ -206,7 +206,8 @@ def behaves_as_listing(kind: type[Any], seed: int) -> bool:
     listing = listing_of(kind)
     if listing is None or kind is listing.protocol_class:
         return True
-    expected = _published_transcript(listing.protocol_class, seed)
+    published: Any = listing.protocol_class
+    expected = _published_transcript(published, seed)
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # the run that is shown reports crashes

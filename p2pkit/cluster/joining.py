@@ -231,7 +231,7 @@ class _Backoff:
         carrier = self._run.carrier
         if not isinstance(carrier, VirtualCarrier):
             return
-        sent = carrier.simulation.messages_sent()
+        sent = carrier.messages_sent()
         if lacking < self._fewest_lacking:
             self._fewest_lacking = lacking
             self._progress_s = carrier.now()

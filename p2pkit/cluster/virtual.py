@@ -92,6 +92,11 @@ class VirtualCarrier:
         scheduler = self.simulation.scheduler
         return scheduler.now_s, scheduler.digest
 
+    def messages_sent(self) -> int:
+        """Return how many messages the present nodes have sent."""
+        tallies = (node.counters.sent for node in self.simulation.nodes.values())
+        return sum(one.messages for some in tallies for one in some.values())
+
     def _mark_changed(self) -> None:
         self.changes += 1
         if not self.is_recorded and not self.simulation.is_running:

@@ -109,7 +109,7 @@ def k_closest(
     """
     snapshot = cluster.snapshot()
     alive = [(i, n) for i, n in enumerate(snapshot.nodes) if n.is_alive]
-    chosen = _random_keys(seed, lookups) if keys is None else [int(key) for key in keys]
+    chosen = _random_keys(seed, lookups) if keys is None else list(map(int, keys))
     claim = "lookups find the closest nodes"
     if not alive:
         return Verdict(claim, 0, 0, NO_LIVE_NODES)
@@ -120,26 +120,47 @@ def k_closest(
     exact = 0
     detail = ""
     evidence = dict[str, Any]()
+    answers = []
     for number, key in enumerate(chosen):
         index, node = alive[_digest(f"{seed}/from/{number}") % len(alive)]
         result, error = _lookup(cluster, index, key)
         if (got := _ids_in(result)) is None:
             return Verdict(claim, 0, 0, not_a_contact(result))
-        is_single = hasattr(result, "id")
-        size = 1 if is_single else size
-        # Kademlia leaves the querying node out; other overlays may do either.
-        counts_itself = is_single or (distance not in (xor, None) and node.id in got)
+        answers.append((key, got))
+        size = 1 if hasattr(result, "id") else size
+        counts_itself = _counts_itself(node, result, distance)
         ids = [one.id for _, one in alive if counts_itself or one is not node]
         want = _nearest(ids, key, size, distance or xor)
         if got == want:
             exact += 1
         elif not evidence:
             detail, evidence = _counterexample(node.name, key, got, want, error)
-    claim = f"lookups return the exact {size} closest alive nodes"
-    if size == 1:
-        claim = "lookups return the closest alive node"
-    verdict = Verdict(claim, exact, len(chosen), detail, evidence)
-    return verdict if verdict or distance else Verdict(claim, 0, 0, NO_DISTANCE)
+    found = f"exact {size} closest alive nodes" if size > 1 else "closest alive node"
+    verdict = Verdict(
+        f"lookups return the {found}", exact, len(chosen), detail, evidence
+    )
+    is_known = distance is not None or _fits_xor(answers)
+    return _unless_assumed(verdict, "" if is_known else NO_DISTANCE)
+
+
+def _fits_xor(answers: Sequence[tuple[int, list[int]]]) -> bool:
+    """Return whether lookups sort their results by XOR, or all find nothing."""
+    is_sorted = all(got == closest(got, key, len(got)) for key, got in answers)
+    return is_sorted and max((len(got) for _, got in answers), default=0) != 1
+
+
+def _counts_itself(node: NodeSnapshot, result: Any, distance: Distance | None) -> bool:
+    """Return whether a node is a candidate in its own lookup; in Kademlia it is not."""
+    if hasattr(result, "id"):
+        return True
+    return distance not in (xor, None) and any(one.id == node.id for one in result)
+
+
+def _unless_assumed(verdict: Verdict, unknown: str) -> Verdict:
+    """Withdraw a failure that rests on a default for a fact that is `unknown`."""
+    if verdict or not unknown:
+        return verdict
+    return Verdict(verdict.claim, 0, 0, unknown, verdict.evidence)
 
 
 def _distance_of(cluster: Watched, snapshot: Snapshot) -> Distance | None:
@@ -218,8 +239,6 @@ def table_size(
         return Verdict(claim, 0, 0, NO_LIVE_NODES)
     if len(nodes) == 1:
         return Verdict(claim, 1, 1, "There is one node.")
-    if not _has_buckets(cluster, snapshot):
-        return Verdict(claim, 0, 0, NO_BUCKETS)
     size = k if k is not None else _bucket_size(cluster, snapshot.nodes.index(nodes[0]))
     ids = sorted({node.id for node in nodes})
     known = frozenset(ids)
@@ -232,7 +251,8 @@ def table_size(
     )
     right = abs(mean - ideal) <= tolerance * ideal
     evidence = {"mean": mean, "ideal": ideal, "formula": formula, "k": size}
-    return Verdict(claim, int(right), 1, detail, evidence)
+    unknown = "" if _has_buckets(cluster, snapshot) else NO_BUCKETS
+    return _unless_assumed(Verdict(claim, int(right), 1, detail, evidence), unknown)
 
 
 def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> Verdict:
@@ -264,6 +284,13 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
     nearest = sorted(nodes, key=lambda node: (distance or xor)(node.id, number))
     held = [node.name for node in nearest if number in (stored[node.name] or ())]
     want = [node.name for node in nearest[:size]]
+    unknown = "" if distance else NO_DISTANCE
+    if k is None and "k" not in details:
+        unknown = unknown or NO_COPIES
+    return _unless_assumed(_judge_holders(number, held, want, size), unknown)
+
+
+def _judge_holders(number: int, held: list[str], want: list[str], size: int) -> Verdict:
     missing = [name for name in want if name not in held]
     extra = [name for name in held if name not in want]
     detail = f"Held by {', '.join(held) or 'nobody'}."
@@ -276,12 +303,7 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
         claim += ", and few others do"
         detail = f"{len(held)} copies, where k is {size}. {detail}"
         cases += len(extra)
-    verdict = Verdict(claim, len(want) - len(missing), cases, detail, evidence)
-    if verdict or (distance and (k is not None or "k" in details)):
-        return verdict
-    # It fails only by an assumption: XOR distance, or eight copies.
-    unknown = NO_COPIES if distance else NO_DISTANCE
-    return Verdict("the closest nodes hold it", 0, 0, unknown, {"holders": held})
+    return Verdict(claim, len(want) - len(missing), cases, detail, evidence)
 
 
 def converged(cluster: Watched, k: int | None = None) -> Verdict:

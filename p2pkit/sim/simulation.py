@@ -221,11 +221,6 @@ class Simulation:
             node = to.node if type(to) is StreamEnd else to._node
         return self.nodes.values() if node is None else (self.nodes[node.name],)
 
-    def messages_sent(self) -> int:
-        """Return how many messages the present nodes have sent."""
-        tallies = (node.counters.sent.values() for node in self.nodes.values())
-        return sum(one.messages for some in tallies for one in some)
-
     def kinds_sent(self) -> set[str]:
         """Return the message types that any node has sent, also before a restart."""
         return self._past_kinds.union(*(x.counters.sent for x in self.nodes.values()))

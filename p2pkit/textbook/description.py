@@ -224,7 +224,7 @@ def _others(node: Chord, contacts: list[Contact | None]) -> list[Contact]:
     return [Contact(int(one.id), one.address) for one in peers]
 
 
-_CHORD_STATE = State(
+_CHORD_STATE: State = State(
     links={
         "successor": "successors",
         "predecessor": "predecessor",

@@ -119,7 +119,7 @@ def test_nodes_that_cannot_converge_say_so_after_few_messages(monkeypatch):
         with pytest.raises(ClusterError, match="still lack something"):
             cluster.wait_ready()
 
-        assert cluster.run.carrier.simulation.messages_sent() < 1000 * len(cluster)
+        assert cluster.run.carrier.messages_sent() < 1000 * len(cluster)
         assert len(cluster.alive) == 10
 
 
@@ -160,6 +160,7 @@ def test_an_unrelated_class_with_a_listings_name_runs_its_own_first_action():
         assert cluster[1].inspect() == {"heard": "hello"}
         claims = [one.claim for one in verdicts(cluster)]
         assert check.buckets(cluster).outcome == "inconclusive"
+        assert "no method lookup" in check.k_closest(cluster).detail
 
     assert problem == ""
     assert claims == ["no node crashes", "all nodes are connected"]

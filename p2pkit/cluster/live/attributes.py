@@ -235,7 +235,7 @@ class AttributePicture:
         """Keep the badge while it tells nodes apart; else take what does that best."""
         counts = {
             name: _count_values(column)
-            for name, column in reversed(columns.items())
+            for name, column in reversed(list(columns.items()))
             if _kinds(column) in ({"number"}, {"size"})
         }
 

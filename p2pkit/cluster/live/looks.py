@@ -50,6 +50,7 @@ class LookTracker:
         self._names = names
         self._records: deque[Record] = deque(maxlen=MAX_RECORDS)
         self._upcoming: Sequence[Record] = ()
+        self._picture: AttributePicture | None = None
         self.reset(Drawing())
 
     def begin(self, protocol_class: type[Any], nodes: int) -> None:
@@ -67,7 +68,7 @@ class LookTracker:
     def reset(self, drawing: Drawing) -> None:
         """Forget all looks, but not the events: a view may open at any time."""
         self._drawing = drawing
-        self._picture: AttributePicture | None = None
+        self._picture = None
         self._reported: dict[str, Look] = {}
         self._resolved: dict[str, tuple[tuple[Look, int], NodeLook]] = {}
         self._errors: dict[str, str] = {}  # of the look function, by node

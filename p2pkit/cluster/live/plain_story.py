@@ -81,8 +81,8 @@ class PlainStory:
         crashes: dict[tuple[str, str], list[str]] = {}
         for one in self._run.trace.since(self._first_record):
             event = one.event
-            is_due = isinstance(event, Crashed) and one.at_s <= until_s
-            if is_due and nodes[one.node].state != "dead":
+            is_due = one.at_s <= until_s and nodes[one.node].state != "dead"
+            if is_due and isinstance(event, Crashed):
                 crashes.setdefault((event.error, event.where), []).append(one.node)
         for (error, where), names in crashes.items():
             self._overlay = self._overlay.copy()

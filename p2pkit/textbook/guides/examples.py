@@ -135,15 +135,21 @@ def _spread(stage: Stage) -> Script:
     _count_run(stage)
     origin = _actor(stage, "origin")
     rumor = stage.memory["rumor"] = yield origin.publish(stage.word().encode())
-    for _ in range(MAX_ROUNDS):
+    spreaders = [origin.name]
+    rounds = 0
+    while spreaders and rounds < MAX_ROUNDS:
         yield stage.config.round_s
-        if not (spreaders := (yield from _ask_all(stage, _is_spreading, rumor))):
-            break
+        rounds += 1
+        spreaders = yield from _ask_all(stage, _is_spreading, rumor)
     informed = yield from _ask_all(stage, _knows, rumor)
     alive = len(stage.alive)
     claim = f"every node stops spreading within {MAX_ROUNDS} rounds"
     stage.memory["claims"] = [(claim, alive - len(spreaders), alive)]
-    return f"The rumor has reached {len(informed)} of {counted(alive, 'live node')}."
+    return (
+        f"After {counted(rounds, 'round')}, the rumor has reached {len(informed)} of "
+        f"{counted(alive, 'live node')}, and {listed(spreaders)} still "
+        f"spread{'s' * (len(spreaders) < 2)} it."
+    )
 
 
 def _rumor_looks(stage: Stage) -> Script:
