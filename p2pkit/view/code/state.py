@@ -10,7 +10,9 @@ from collections.abc import Callable, Iterator
 from enum import Enum
 from functools import lru_cache
 from itertools import groupby
+from numbers import Number
 from operator import itemgetter
+from types import SimpleNamespace
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -109,9 +111,18 @@ def plain_copy(value: Any, parents: tuple[int, ...] = ()) -> Any:
     """Return a deep copy in built-in types; `parents` are the ids of its containers."""
     if type(value) in _PLAIN:
         return value
+    try:
+        return _copy(value, parents)
+    except Exception:  # noqa: BLE001  # a user's object must not fail the traced node
+        return _placeholder(type(value).__name__)
+
+
+def _copy(value: Any, parents: tuple[int, ...]) -> Any:
+    if type(value).__module__ == "numpy" and hasattr(value, "tolist"):
+        return plain_copy(value.tolist(), parents)
     if isinstance(value, Enum):
         return value.name
-    if isinstance(value, (int, float, str, bytes)):
+    if isinstance(value, (Number, str, bytes)):
         return value
     if isinstance(value, bytearray):
         return bytes(value)
@@ -165,6 +176,8 @@ def _field_names(value: Any) -> tuple[str, ...] | None:
         return value.__struct_fields__
     if isinstance(value, tuple):
         return getattr(kind, "_fields", None)
+    if isinstance(value, SimpleNamespace):
+        return tuple(vars(value))
     module = kind.__module__
     is_standard = module.partition(".")[0] in sys.stdlib_module_names
     if is_standard or module.startswith(_DRIVER_PACKAGES) or callable(value):

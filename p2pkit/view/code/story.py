@@ -75,9 +75,7 @@ class Narrator:
         }
 
     def _name(self, address: Address | None) -> str:
-        if address is None:
-            return ""
-        return self._names.get(address) or self._show(address)
+        return "" if address is None else self._show(address)
 
     def _show(self, value: Any, max_chars: int = VALUE_CHARS) -> str:
         return value_text(value, self._names.get, max_chars, self.run.id_bits)

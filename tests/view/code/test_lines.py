@@ -4,7 +4,9 @@ import importlib
 import sys
 from collections import OrderedDict
 from dataclasses import dataclass
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
 from p2pkit import Cluster
@@ -181,6 +183,17 @@ def test_source_and_values_stay_text(tmp_path):
     assert markup not in view.save(tmp_path / "run.html").read_text("utf-8")
 
 
+def test_embeds_a_recording_where_a_site_asks_for_one(cluster, tmp_path, monkeypatch):
+    monkeypatch.setenv("P2PKIT_RECORDINGS", str(tmp_path))
+    cluster[0].greet("hi")
+
+    shown = code_view(cluster)._repr_mimebundle_()["text/html"]
+
+    [page] = tmp_path.iterdir()
+    assert f'src="recordings/{page.name}"' in shown
+    assert "return text.upper()" in page.read_text("utf-8")
+
+
 def test_refuses_a_class_without_source():
     namespace = vars(run_cells(""))
     exec(ECHO, namespace)
@@ -220,6 +233,11 @@ def test_refuses_a_cluster_on_sockets():
         code_view(cluster)
 
 
+class Unreadable(list):
+    def __len__(self):
+        raise RuntimeError
+
+
 @dataclass
 class Entry:
     count: int
@@ -236,6 +254,9 @@ class Entry:
         ({"a": 1}, {"b": 1}, ["x['b'] = 1", "x['a'] is deleted"]),
         (OrderedDict(a=1, b=2), OrderedDict(b=2, a=1), ["x is reordered: ['b', 'a']"]),
         (Entry(1, print), Entry(1, print), []),
+        (SimpleNamespace(a=1), SimpleNamespace(a=2), ["x.a: 1 → 2"]),
+        (np.zeros(2), np.ones(2), ["x: [0, 0] → [1, 1]"]),
+        (None, Unreadable(), ["x: None → <Unreadable>"]),
     ],
 )
 def test_names_what_changed_in_an_attribute(old, new, texts):

@@ -12,11 +12,18 @@ function shape(tag, attributes, ...children) {
   return element;
 }
 
+// It leaves room for an arrow between the two closest nodes, as long as a name still fits.
+function radiusFor(places, width, height) {
+  const apart = ([x, y], [otherX, otherY]) => Math.hypot((x - otherX) * width, (y - otherY) * height);
+  const closest = Math.min(...places.flatMap((one, i) => places.slice(0, i).map((other) => apart(one, other))));
+  return Math.max(10, Math.min(20, 0.25 * closest));
+}
+
 // `earlier` are the steps before `step`, which is null if the run has ended.
 export function drawStep(side, step, earlier, [width, height]) {
   const names = Object.keys(side.places), isNamed = names.length <= MAX_NAMED_NODES;
-  const room = Math.min(width, height) * Math.PI / Math.max(names.length, 6);
-  const radius = isNamed ? Math.max(10, Math.min(20, 0.33 * room)) : 5, margin = Math.max(radius + 3, 14);
+  const radius = isNamed ? radiusFor(Object.values(side.places), width, height) : 5;
+  const margin = Math.max(radius + 3, 14);
   const high = Math.min(height, 1.2 * width);
   const at = (name) => {
     const [x, y] = side.places[name];
