@@ -38,7 +38,7 @@ PR_SET_CHILD_SUBREAPER = 36
 LOOP = "        while True:\n            pass\n"
 LOOPS = {
     "push": ("def hear(self, news):\n", ("1.", "5.1", "5.2", "5.3")),
-    "monger": ("def on_round(self):\n", ("2.", "3.", "4.")),
+    "monger": ("def spread(self, rumor):\n", ("2.", "3.", "4.")),
 }
 """By cell: where the infinite loop is inserted, and which checks then fail."""
 

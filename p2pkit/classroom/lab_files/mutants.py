@@ -91,15 +91,15 @@ def _has_answer(source: str) -> bool:
 
 def _functions(
     parent: ast.Module | ast.ClassDef, prefix: str = ""
-) -> Iterator[tuple[str, ast.FunctionDef]]:
+) -> Iterator[tuple[str, ast.AST]]:
     for node in parent.body:
         if isinstance(node, ast.ClassDef):
             yield from _functions(node, f"{prefix}{node.name}.")
-        elif isinstance(node, ast.FunctionDef):
+        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             yield prefix + node.name, node
 
 
-def _mutations(function: ast.FunctionDef) -> Iterator[tuple[ast.AST, ast.AST]]:
+def _mutations(function: ast.AST) -> Iterator[tuple[ast.AST, ast.AST]]:
     """Yield each node that can be mutated, with a replacement."""
     for node in ast.walk(function):
         yield from ((node, new) for new in _variants(node))
@@ -135,7 +135,7 @@ def _variants(node: ast.AST) -> Sequence[ast.AST]:
             swapped = ast.Name(FUNCTION_SWAPS[name])
             return [_copy_with(node, func=swapped, keywords=keywords)]
         case (
-            ast.Expr(value=ast.Call())
+            ast.Expr(value=ast.Call() | ast.Await())
             | ast.Assign(targets=[ast.Attribute() | ast.Subscript()])
             | ast.Delete()
             | ast.Break()

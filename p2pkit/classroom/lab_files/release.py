@@ -562,8 +562,8 @@ def names_in(source: str) -> set[str]:
     found: set[str] = set()
     for statement in ast.parse(source).body:
         match statement:
-            case ast.ClassDef(name=name) | ast.FunctionDef(name=name):
-                found.add(name)
+            case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef():
+                found.add(statement.name)
             case ast.Assign(targets=targets):
                 names = (n for one in targets for n in ast.walk(one))
                 found |= {one.id for one in names if isinstance(one, ast.Name)}

@@ -329,7 +329,8 @@ def _compare_points(
 # Without work: inheriting, importing or guessing must earn no points.
 
 PACKAGE_DIR = Path(__file__).parents[2]
-DEFINITIONS = (ast.ClassDef, ast.FunctionDef)
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+DEFINITIONS = (ast.ClassDef, *FUNCTIONS)
 
 
 def _unearned_points(
@@ -392,7 +393,7 @@ def _empty_variants(node: ast.ClassDef) -> dict[str, ast.stmt]:
     bare.body = [ast.Pass()]
     fewer.body = [one for one in fewer.body if not _has_stub(one)] or [ast.Pass()]
     for method in idle.body:
-        if isinstance(method, ast.FunctionDef):
+        if isinstance(method, FUNCTIONS):
             method.body = [ast.Pass() if _has_stub(one) else one for one in method.body]
     return {
         "left empty": bare, "without its open methods": fewer,

@@ -153,6 +153,19 @@ def essential(findings: Sequence[Finding], *places: int) -> tuple[Finding, ...]:
     )
 
 
+def deduction(finding: Finding) -> Finding:
+    """Make a finding earn nothing if it holds, and cost its weight if it does not.
+
+    So a requirement can be added to a check, and answers that meet it keep their grade.
+
+    Examples
+    --------
+    >>> Verdict((Finding("old", 0.5), deduction(Finding("new", 1.0)))).share
+    0.5
+    """
+    return replace(finding, weight=0.0) if finding.holds else finding
+
+
 def earned(points: float, *verdicts: Verdict) -> float:
     """Return the points of the weakest verdict, rounded to two decimals.
 

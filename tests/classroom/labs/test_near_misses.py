@@ -28,7 +28,7 @@ def points(slug: str, cells: str, check_id: str, old: str, new: str) -> set[floa
         ("1.1", "get(peer, 0.0)", "get(peer, self.ctx.now())", 2.5),
         ("1.1", "> self.config.silence_s", "> 2 * self.config.silence_s", 2.5),
         ("1.1", "get(peer, 0.0)", "setdefault(peer, self.ctx.now())", 5),  # correct
-        ("2.2", "self.say(asker, Ack(tag))", "pass", 2.4),
+        ("2.2", "return Ack(request.tag)", "pass", 2.4),
         ("3.2", "elif overrides(", 'elif news.state != "alive" and overrides(', 5.6),
         ("3.2", ") == news:", ').state == "suspect":', 5.6),
         ("3.2", ") == news:", ").incarnation == news.incarnation:", 7),  # correct

@@ -72,7 +72,7 @@ def test_rejects_a_label_for_an_unknown_node_or_color(node: str, color: str) -> 
 
 
 def test_a_failed_check_is_replayed_with_the_wrong_message() -> None:
-    wrong = "Pinger.on_ping = lambda self, peer, n: self.ctx.send(peer, Pong(n + 1, 9))"
+    wrong = "Pinger.receive = lambda self, peer, ping: Pong(ping.number + 1, 9)"
     desk = solved("lab0_wire", wrong)
 
     ping, pong = marks_of(desk.replay("2.1"))

@@ -11,13 +11,14 @@ from p2pkit.classroom.labs.lab0_wire.wire import (
     Node,
     Parameters,
     Ping,
+    PingProtocol,
     Pong,
     draw,
 )
 
 __all__ = [
     "CODEC", "LAB", "Answered", "Config", "GaveUp", "Node", "Parameters", "Ping",
-    "Pong",
+    "PingProtocol", "Pong",
 ]  # fmt: skip
 # `open` is left out, so that `import *` does not shadow the built-in.
 

@@ -89,7 +89,7 @@ def answers_ping(subject: Subject, case: Case) -> Verdict:
         and isinstance(sent[0].message, wire.Pong),
         "Pong(number=77) to neighbor 2, and nothing else",
         listed(sent, node),
-        "reply to the sender, with the number of its ping",
+        "return a Pong with the number of the ping",
     )
     return Verdict((finding,), case.seed, node.last_events())
 
@@ -97,6 +97,7 @@ def answers_ping(subject: Subject, case: Case) -> Verdict:
 @check(
     "2.2", "Pinger retransmits, gives up, and stops when the reply arrives", points=15,
     kind="one peer", names=PINGER_DEPS, needs=("2.1",),
+    tries=3,  # for every student: with two, one try too few is no retransmission at all
 )  # fmt: skip
 def retransmits(subject: Subject, case: Case) -> Verdict:
     config = wire.config_of(case)
@@ -117,7 +118,7 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
             (bool(later) + (len(at_once) == 1 and len(later) == config.tries - 1)) / 2,
             f"1 ping, and {config.tries - 1} more",
             f"{len(at_once)}, and {len(later)} more",
-            "each try sets a timer for the next one",
+            "after each timeout ask again, `self.config.tries` times in all",
             2.0,
         ),
         ask(
@@ -125,14 +126,14 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
             silent == [wire.GaveUp(5)],
             "one GaveUp(5)",
             silent,
-            "when the tries are used up, forget the ping and report it",
+            "when the tries are used up, report it",
         ),
         ask(
             "an answer ends it, and is reported once",
             not more and other.ctx.events == [wire.Answered(6, 2)],
             "one Answered(6, tries=2), then no message",
             f"{other.ctx.events}, then: {listed(more, other)}",
-            "cancel the timer, and forget the ping, when its pong comes",
+            "report the pong, and make no further try",
             2.0,
         ),
     )
@@ -182,7 +183,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
         share if done == len(scenario.acts) else 0.0,
         f"{due} messages for {len(scenario.acts)} pings",
         f"{run.journal.messages_sent} messages, {done} pings answered",
-        "does an answer stop the timer?",
+        "does an answer end the tries?",
     )
     return verdict_on(run, [finding])
 

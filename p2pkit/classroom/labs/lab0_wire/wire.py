@@ -1,12 +1,11 @@
 """The messages, events, settings and base class of lab 0."""
 
-from collections.abc import Sequence
 from typing import Annotated, Any
 
 from msgspec import Meta
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import Address, Context, Event, Message, MsgpackCodec, Rng, Settings
-from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.harness import ProtocolSpec
 
 Number = Annotated[int, Meta(ge=0, le=2**32 - 1)]
@@ -47,18 +46,25 @@ class Config(Settings, frozen=True, kw_only=True):
     tries: Annotated[int, Meta(ge=1, le=20)] = 3
 
 
-class Node(AsyncMethods):
-    """The base of your class: a context, settings, peers, and a clock at 0."""
+class PingProtocol(LabProtocol):
+    """A `Protocol` with a clock at 0; a `Pong` answers the `Ping` with its number."""
+
+    _requests = (Ping,)
+    _replies = (Pong,)
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
-        self.view: tuple[Address, ...] = ()
+        super().__init__(ctx, config)
         self.clock = 0
 
-    def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Store the contacts as this node's known peers (`view`)."""
-        self.view = tuple(contacts)
+    def _key_of(self, peer: Address, message: Ping | Pong) -> int:
+        return message.number
+
+    def _default_timeout_s(self) -> float:
+        timeout_s: float = self.config.timeout_s
+        return timeout_s
+
+
+Node = PingProtocol  # its name in earlier handouts
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import (
     Address,
     Context,
@@ -16,7 +17,6 @@ from p2pkit.core import (
     Rng,
     Settings,
 )
-from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.harness import ProtocolSpec
 
 GENESIS = bytes(8)
@@ -80,13 +80,11 @@ class Config(Settings, frozen=True, kw_only=True):
     round_s: Annotated[float, msgspec.Meta(gt=0.0)] = 1.0
 
 
-class Ledger(AsyncMethods):
+class Ledger(LabProtocol):
     """Base class for your nodes: you add the fork choice and the double-spend test."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
-        self.view: tuple[Address, ...] = ()
+        super().__init__(ctx, config)
         self.blocks: dict[bytes, Block] = {}  # by id, of all branches
         self.tip = GENESIS  # the id of the last block of the chain that we follow
         self._orphans = Recent[bytes, Block](MAX_ORPHANS)  # orphans: parent unknown

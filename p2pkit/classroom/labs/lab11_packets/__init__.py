@@ -4,9 +4,9 @@ from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import CLOSED_PACKAGES, Lab, opening
 from p2pkit.classroom.labs.lab11_packets import checks, codec
 from p2pkit.classroom.labs.lab11_packets.traffic import own_capture, runnable
-from p2pkit.classroom.labs.lab11_packets.wire import Node, Retry, draw
+from p2pkit.classroom.labs.lab11_packets.wire import Node, PexProtocol, Retry, draw
 
-__all__ = ["LAB", "Node", "Retry", "own_capture", "runnable"]
+__all__ = ["LAB", "Node", "PexProtocol", "Retry", "own_capture", "runnable"]
 # `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = Lab(

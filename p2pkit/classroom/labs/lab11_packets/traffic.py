@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from p2pkit.classroom.labs.lab11_packets import codec
-from p2pkit.classroom.labs.lab11_packets.wire import TXIDS, Node, Query
+from p2pkit.classroom.labs.lab11_packets.wire import TXIDS, PexProtocol, Query
 from p2pkit.core import Context, Settings
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -23,7 +23,7 @@ OFFSETS = range(2_000, TXIDS - 2_000)
 """Distances of a forged txid from the victim's first, so that it equals no real one."""
 
 
-class Client(Node):
+class Client(PexProtocol):
     """An honest client, in whose name a scenario can send spoofed queries."""
 
     def __init__(self, ctx: Context, config: Settings) -> None:
@@ -49,8 +49,8 @@ class Client(Node):
         return txid
 
 
-def runnable(node_class: type[Node]) -> type[Any]:
-    """Return `Node`, or a subclass, with the codec that a `Cluster` needs."""
+def runnable(node_class: type[PexProtocol]) -> type[Any]:
+    """Return `PexProtocol`, or a subclass, with the codec that a `Cluster` needs."""
     return examined(node_class, codec.SPEC)
 
 
@@ -99,7 +99,7 @@ def at_server(run: Run) -> list[tuple[Entry, bool]]:
 
 def capture(scenario: Scenario) -> tuple[Run, list[bytes]]:
     """Run a scenario with a server that answers everyone; also return its frames."""
-    run = play_whole(runnable(Node), scenario)
+    run = play_whole(runnable(PexProtocol), scenario)
     frames = []
     for one, _ in at_server(run):
         ends = scenario.address(0), scenario.address(run.names.index(one.peer))

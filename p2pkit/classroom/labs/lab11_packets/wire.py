@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import Address, Context, Message, Rng, Settings
-from p2pkit.core.async_methods import AsyncMethods
 
 TXIDS = 1 << 16
 NO_COOKIE = bytes(8)
@@ -34,11 +34,11 @@ class Retry(Message, frozen=True):
     cookie: bytes
 
 
-class Node(AsyncMethods):
+class PexProtocol(LabProtocol):
     """A node that answers queries, and polls its first contact about once a second."""
 
     def __init__(self, ctx: Context, config: Settings) -> None:
-        self.ctx = ctx
+        super().__init__(ctx, config)
         self.period_s = 1.0
         self._txid = ctx.rng.randrange(TXIDS)
         self._cookie = NO_COOKIE
@@ -77,6 +77,9 @@ class Node(AsyncMethods):
     def _send_query(self) -> None:
         query = Query(self._txid, self._count, self._cookie, self._agent)
         self.ctx.send(self._server, query)
+
+
+Node = PexProtocol  # its name in earlier handouts
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from p2pkit.core import Address, Context, Event, Message, Rng, Settings
-from p2pkit.core.async_methods import AsyncMethods
+from p2pkit.classroom.labs._protocol import LabProtocol
+from p2pkit.core import Address, Context, Event, Message, Operation, Rng, Settings
 
 NODES = 5
 RETRY_S = 0.25
@@ -41,12 +41,11 @@ class Config(Settings, frozen=True, kw_only=True):
     limit: int = 0  # its threshold, in seconds or in values
 
 
-class Store(AsyncMethods):
+class Store(LabProtocol):
     """One of five replicas of a register; it also serves clients' calls."""
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
+        super().__init__(ctx, config)
         self.version = (0, 0)  # on disk
         self.requests = 0  # on disk
         self.pending: dict[int, tuple[dict[Address, Version], Callback]] = {}
@@ -55,18 +54,22 @@ class Store(AsyncMethods):
         """Store the addresses of all replicas, including this one."""
         self.replicas = [self.ctx.me.address, *contacts]
 
-    def read(self, call: int) -> None:
+    async def read(self, call: int) -> None:
         """Return the newest value that a quorum reports."""
-        self.request(None, lambda versions: self.finish(call, max(versions)[1]))
+        _, value = max(await self.ask_quorum())
+        self.finish(call, value)
 
-    def write(self, call: int, value: int) -> None:
+    async def write(self, call: int, value: int) -> None:
         """Store a value on a quorum, with a higher counter than a quorum reports."""
+        counter, _ = max(await self.ask_quorum())
+        await self.ask_quorum((counter + 1, value))
+        self.finish(call, value)
 
-        def on_versions(versions: list[Version]) -> None:
-            newer = max(versions)[0] + 1, value
-            self.request(newer, lambda _: self.finish(call, value))
-
-        self.request(None, on_versions)
+    def ask_quorum(self, version: Version | None = None) -> Operation[list[Version]]:
+        """Offer a version to all, if given; the result is a quorum's versions."""
+        call = self._new_call("ask_quorum")
+        self.request(version, call.finish)
+        return call
 
     def request(self, version: Version | None, then: Callback) -> None:
         """Send a `Request` to all; call `then` with the first quorum's versions."""

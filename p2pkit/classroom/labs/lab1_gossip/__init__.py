@@ -8,6 +8,7 @@ from p2pkit.classroom.labs.lab1_gossip.runs import spread_overlay
 from p2pkit.classroom.labs.lab1_gossip.wire import (
     Config,
     Digest,
+    GossipProtocol,
     Known,
     Learned,
     Parameters,
@@ -20,8 +21,8 @@ from p2pkit.classroom.labs.lab1_gossip.wire import (
 from p2pkit.harness import Run
 
 __all__ = [
-    "LAB", "Config", "Digest", "Known", "Learned", "Parameters", "Station", "Tell",
-    "Want", "rumor_id", "who_told_whom",
+    "LAB", "Config", "Digest", "GossipProtocol", "Known", "Learned", "Parameters",
+    "Station", "Tell", "Want", "rumor_id", "who_told_whom",
 ]  # fmt: skip
 # `open` is left out so that `import *` does not shadow the built-in.
 

@@ -1,11 +1,13 @@
 """Checks of lab 1: push, rumor mongering, repair, and questions about your run."""
 
+from collections.abc import Callable
 from itertools import product
 from math import ceil, exp, log
 from statistics import fmean
+from typing import Any
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
-from p2pkit.classroom.labs.check import Case, check, essential, exact, near
+from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.lab1_gossip.runs import (
     informed,
     margin_for,
@@ -24,7 +26,7 @@ from p2pkit.classroom.labs.lab1_gossip.wire import (
     config_of,
     rumor_id,
 )
-from p2pkit.core import LabError, topologies
+from p2pkit.core import Address, LabError, topologies
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
     Act,
@@ -88,7 +90,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
             "send one copy to each chosen peer, as many as the fanout",
         ),
         ask(
-            "they are different peers, all of them from the view",
+            "they are different peers, all of them contacts",
             len(peers) == len(tells) > 0 and peers <= set(node.neighbors),
             "different neighbors",
             listing,
@@ -303,6 +305,9 @@ def _recipients_overlay(node: OneNode, tells: list[Said]) -> Overlay:
 
 ROUNDS = 12
 
+STEPS_PER_ROUND = 8
+"""How often a simulated neighbor looks for a request to answer."""
+
 UNKNOWN_RUMOR = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
@@ -334,14 +339,14 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
             bool(rounds) and not at_once,
             "no message until the round begins",
             f"before it {listed(at_once, node)}, then {len(rounds)} messages",
-            "hear() only stores; on_round() sends",
+            "wait for the next round before the first copy too",
         ),
         ask(
             "it is sent to one peer per round, with one more hop",
             len(rounds) == len(tells) == ROUNDS,
             f"{ROUNDS} copies in {ROUNDS} rounds",
             f"{len(tells)}, and {len(rounds) - len(tells)} other messages",
-            "set the next timer once in on_round(), even without a hot rumor",
+            "one copy in each round, whether or not the last one got a reply",
             2.0,
         ),
         ask(
@@ -357,7 +362,7 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
             and all(one.message != known for one in at_once),
             "Known(rumor) to neighbor 3",
             listed(at_once + again, node),
-            "receive() replies with Known if hear() returns False",
+            "reply with Known to a rumor that you have, and to no other",
         ),
         ask(
             "a new rumor is reported once, as Learned",
@@ -380,10 +385,9 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     rumor = rumor_id(RUMOR)
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
-    for peer in range(k - 1):
-        node.hear(peer, Known(rumor))
+    _reply_known(node, case, k - 1)
     before = _texts(_run_rounds(node, case, 3))
-    node.hear(5, Known(rumor))
+    _reply_known(node, case, 1)
     after = _run_rounds(node, case, ROUNDS)
     again = node.hear(6, Tell(RUMOR)) + _run_rounds(node, case, 3)
     knows = node.ask("knows", rumor)
@@ -401,7 +405,7 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
             bool(before) and not after,
             f"after {len(before) or 'some'} copies none",
             listed(after, node),
-            "take the rumor out of self.hot when its count has reached k",
+            "stop at the k-th reply; they need not come in a row",
             2.0,
         ),
         ask(
@@ -412,6 +416,7 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
             "keep it in self.known: cold is not forgotten",
         ),
         _counts_per_rumor(subject, case),
+        _counts_replies_with_gaps(subject, case),
         apart(UNKNOWN_RUMOR, lambda: _ignores_unknown_rumor(subject, case)),
     )
     return Verdict(findings, case.seed, node.last_events())
@@ -506,6 +511,29 @@ def _run_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
     return node.wait(count * config_of(case).round_s)
 
 
+def _next_recipient(
+    node: OneNode, case: Case, within_s: float, is_wanted: Callable[[Any], bool]
+) -> Address:
+    """Wait for a request, and return its recipient; any neighbor if none is sent."""
+    step_s = config_of(case).round_s / STEPS_PER_ROUND
+    for _ in range(ceil(within_s / step_s) + 1):
+        for one in node.wait(step_s):
+            if is_wanted(one.message):
+                return one.to
+    return node.neighbors[0]
+
+
+def _reply_known(node: OneNode, case: Case, times: int) -> None:
+    """Answer the next copies of `RUMOR` with `Known`, each before it times out."""
+
+    def is_copy(message: Any) -> bool:
+        return isinstance(message, Tell) and message.body == RUMOR
+
+    for _ in range(times):
+        peer = _next_recipient(node, case, config_of(case).round_s, is_copy)
+        node.hear(peer, Known(rumor_id(RUMOR)))
+
+
 def _check_two_rumors(subject: Subject, case: Case) -> Finding:
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
@@ -516,7 +544,7 @@ def _check_two_rumors(subject: Subject, case: Case) -> Finding:
         told == {RUMOR, RUMOR_2},
         "both texts within two rounds",
         f"{len(told)} of 2 texts",
-        "go through all of self.hot in each round",
+        "spread each rumor by itself",
     )
 
 
@@ -524,16 +552,41 @@ def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
-    for peer in range(case["k"]):
-        node.hear(peer, Known(rumor_id(RUMOR)))
+    _reply_known(node, case, case["k"])
     told = set(_texts(_run_rounds(node, case, 2)))
     return ask(
         "each rumor has its own count",
         told == {RUMOR_2},
         "only the other rumor is still sent",
         f"sent: {', '.join(sorted(map(repr, told))) or 'nothing'}",
-        "keep a count for each rumor in self.hot, not one for the station",
+        "keep a count for each rumor, not one for the station",
     )
+
+
+def _counts_replies_with_gaps(subject: Subject, case: Case) -> Finding:
+    """Check that a round without a reply does not reset the count.
+
+    It is compared with replies in a row, so that no other mistake fails it too.
+    """
+    sent = []
+    for gap in (0, 1):
+        config = Config.of(config_of(case), k=2)
+        node = OneNode(subject.protocol("Monger", SPEC), config, NEIGHBORS, case.seed)
+        node.hear(0, Tell(RUMOR))
+        _reply_known(node, case, 1)
+        _run_rounds(node, case, 2 * gap)
+        _reply_known(node, case, 1)
+        sent.append(_run_rounds(node, case, 3))
+    in_a_row, with_gap = sent
+    finding = ask(
+        "replies count although rounds without one lie between them",
+        bool(in_a_row) or not with_gap,
+        "no copy after the second Known, with a k of 2",
+        listed(with_gap, node),
+        "unlike in the lecture's listing, nothing resets the count",
+        2.0,
+    )
+    return deduction(finding)
 
 
 def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
@@ -546,7 +599,7 @@ def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
         bool(sent) and all(one.message == Tell(RUMOR, 1) for one in sent),
         "only the hot rumor is sent",
         listed(sent, node),
-        "look whether the rumor is in self.hot before you count",
+        "count only replies about a rumor that you spread",
     )
 
 
@@ -603,14 +656,16 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     sent = node.wait(4 * config_of(case).repair_s)
     digests = [one.message for one in sent if isinstance(one.message, Digest)]
     same = node.hear(1, Digest(held_ids))
-    wanted = node.hear(3, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
+    period_s = config_of(case).repair_s
+    peer = _next_recipient(node, case, period_s, lambda one: isinstance(one, Digest))
+    wanted = node.hear(peer, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
     findings = (
         ask(
             "once a period it sends one peer the ids of all it holds, sorted",
             digests == [Digest(held_ids)] * 4,
             f"4 times {Digest(held_ids)!r}",
             f"{len(digests)} digests, {len(set(digests))} different",
-            "send the sorted ids as a tuple, and set the next timer",
+            "send the sorted ids as a tuple, once in each period",
         ),
         ask(
             "an equal digest gets no reply",
@@ -849,8 +904,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate.is_enough,
         f"{rate.needed} of {rate.planned} runs within {LOSSY_S:g} s",
         rate,
-        "a later period repairs a lost Want or Tell: does on_repair set its timer "
-        "again?",
+        "a later period repairs a lost Want or Tell: do the digests go on?",
     )
     return verdict_on(runs[-1], [finding], spread_overlay(runs[-1]))
 

@@ -1,19 +1,23 @@
 """Messages, settings and the base class of the stations of lab 1."""
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from hashlib import blake2b
+from math import floor
 from typing import Annotated, Any
 
 from msgspec import Meta
 
-from p2pkit.core import Address, Context, Event, Message, MsgpackCodec, Rng, Settings
-from p2pkit.core.async_methods import AsyncMethods
+from p2pkit.classroom.labs._protocol import LabProtocol
+from p2pkit.core import Address, Event, Message, MsgpackCodec, Operation, Rng, Settings
 from p2pkit.harness import ProtocolSpec
 
 ID_BYTES = 8
 MAX_BODY_BYTES = 200
 MAX_IDS = 64
 """Maximum ids per message: 64 ids of 8 bytes fill less than half a datagram."""
+
+EARLY_ROUNDS = 0.01
+"""The part of a round by which its timer may fire early, and still count for it."""
 
 RumorId = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 RumorIds = Annotated[tuple[RumorId, ...], Meta(max_length=MAX_IDS)]
@@ -64,8 +68,10 @@ class Config(Settings, frozen=True, kw_only=True):
     repair_s: Annotated[float, Meta(gt=0.0)] = 1.0
 
 
-class Station(AsyncMethods):
-    """Base class for your nodes: a context, settings, and peers to talk to.
+class GossipProtocol(LabProtocol):
+    """A `Protocol` with rounds; `Known` answers a `Tell`, and `Want` a `Digest`.
+
+    `ask` waits for half a round.
 
     Attributes
     ----------
@@ -74,30 +80,55 @@ class Station(AsyncMethods):
         ``ctx.now()``, and ``ctx.rng``, your only source of randomness.
     config : Config
         Settings.
-    view : tuple of Address
+    contacts : tuple of Address
         The peers that this station may send to, excluding itself.
     """
 
-    def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
-        self.view: tuple[Address, ...] = ()
+    _requests = (Tell, Digest)
+    _replies = (Known, Want)
+    __phase_s: float | None = None  # of this station's rounds
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Store the contacts as this node's known peers (`view`), and call `begin`."""
-        self.view = tuple(contacts)
+        """Store the addresses of the peers as `contacts`, and call `begin`."""
+        super().bootstrap(contacts)
         self.begin()
 
     def begin(self) -> None:
-        """Start the protocol once the view is set; override to set the first timer."""
+        """Start the protocol once the contacts are known; by default, do nothing."""
 
     def pick(self, count: int = 1) -> list[Address]:
-        """Return `count` distinct random peers of the view, or all if it has fewer."""
+        """Return `count` distinct random contacts, or all if there are fewer."""
         return self.ctx.rng.sample(self.view, min(count, len(self.view)))
 
     def somewhen(self, period_s: float) -> float:
         """Return a random delay within a period, to desynchronize the stations."""
         return self.ctx.rng.random() * period_s
+
+    def next_round(self) -> Operation[None]:
+        """Wait until this station's next round begins."""
+        call = self._new_call("next_round")
+        round_s = self.config.round_s
+        if self.__phase_s is None:
+            self.__phase_s = self.somewhen(round_s)
+        rounds = (self.ctx.now() - self.__phase_s) / round_s
+        upcoming = floor(rounds + EARLY_ROUNDS) + 1
+        self.ctx.after((upcoming - rounds) * round_s, lambda: call.finish(None))
+        return call
+
+    def _key_of(self, peer: Address, message: Any) -> Hashable:
+        match message:
+            case Tell(body):
+                return peer, rumor_id(body)
+            case Known(rumor):
+                return peer, rumor
+        return peer
+
+    def _default_timeout_s(self) -> float:
+        round_s: float = self.config.round_s
+        return round_s / 2
+
+
+Station = GossipProtocol  # its name in earlier handouts
 
 
 def rumor_id(body: bytes) -> bytes:

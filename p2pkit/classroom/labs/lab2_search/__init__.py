@@ -12,14 +12,15 @@ from p2pkit.classroom.labs.lab2_search.wire import (
     Library,
     Parameters,
     Query,
+    SearchProtocol,
     Walk,
     draw,
 )
 from p2pkit.harness import Run
 
 __all__ = [
-    "LAB", "Config", "Found", "Hit", "Library", "Parameters", "Query", "Walk",
-    "who_was_asked",
+    "LAB", "Config", "Found", "Hit", "Library", "Parameters", "Query", "SearchProtocol",
+    "Walk", "who_was_asked",
 ]  # fmt: skip
 # `open` is left out so that `import *` does not shadow the built-in.
 

@@ -294,7 +294,7 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
         bool(right) and all(right) and [one.to for one in sent] == list(node.neighbors),
         f"{NEIGHBORS} times Query(id, text, me, ttl={config_of(case).ttl}, hops=0)",
         listed(sent, node),
-        "make one query, and send it in the order of the view",
+        "make one query, and send it in the order of `self.contacts`",
     )
 
 
@@ -354,7 +354,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             == [RING_NEIGHBORS] * len(config.ttls),
             f"{RING_NEIGHBORS} queries a ring, a ring each {config.patience_s:g} s",
             f"{[len(sent) for sent in rings]} queries",
-            "set the timer for the next ring when you send one",
+            "after each flood, wait `self.config.patience_s`",
         ),
         ask(
             "each ring reaches farther",
@@ -466,7 +466,7 @@ def _check_after_hit(subject: Subject, case: Case) -> Finding:
         bool(asked) and not more,
         "no message",
         listed(more, node) if asked else "nothing was asked before",
-        "look for a hit when the timer fires",
+        "look for a hit after each wait",
         2.0,
     )
 

@@ -1,10 +1,10 @@
 """Messages, settings and the base class of the libraries of lab 2."""
 
-from collections.abc import Sequence
 from typing import Annotated, Any
 
 from msgspec import Meta
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import (
     Address,
     Context,
@@ -15,7 +15,6 @@ from p2pkit.core import (
     Settings,
     topologies,
 )
-from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.harness import ProtocolSpec
 
 ID_BYTES = 8
@@ -71,8 +70,8 @@ class Config(Settings, frozen=True, kw_only=True):
     steps: Annotated[int, Meta(ge=1, le=10_000)] = 10
 
 
-class Library(AsyncMethods):
-    """Base class for your nodes: shared titles, and neighbors to query.
+class SearchProtocol(LabProtocol):
+    """A `Protocol` that shares titles, and counts the hits of its searches.
 
     Attributes
     ----------
@@ -81,7 +80,7 @@ class Library(AsyncMethods):
         ``ctx.me.address``, and ``ctx.rng``, your only source of randomness.
     config : Config
         Settings.
-    view : tuple of Address
+    contacts : tuple of Address
         The neighbors; queries go only to them. Hits go straight to the asker.
     shelf : dict
         The titles that this library shares.
@@ -90,15 +89,9 @@ class Library(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
-        self.view: tuple[Address, ...] = ()
+        super().__init__(ctx, config)
         self.shelf: dict[str, bool] = {}
         self.hits: dict[str, int] = {}
-
-    def bootstrap(self, contacts: Sequence[Address]) -> None:
-        """Store the contacts as neighbors."""
-        self.view = tuple(contacts)
 
     def share(self, text: str) -> None:
         """Add a title to those that this node offers to searches."""
@@ -127,6 +120,9 @@ class Library(AsyncMethods):
 
     def on_walk(self, sender: Address, walk: Walk) -> None:
         """Handle a random walker; does nothing by default."""
+
+
+Library = SearchProtocol  # its name in earlier handouts
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

@@ -3,7 +3,7 @@
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab3_chord import checks
-from p2pkit.classroom.labs.lab3_chord.member import Member
+from p2pkit.classroom.labs.lab3_chord.member import ChordProtocol, Member
 from p2pkit.classroom.labs.lab3_chord.wire import (
     Ask,
     Config,
@@ -17,8 +17,8 @@ from p2pkit.classroom.labs.lab3_chord.wire import (
 )
 
 __all__ = [
-    "LAB", "Ask", "Config", "Find", "Found", "Located", "Member", "Neighbors",
-    "Notify", "Parameters",
+    "LAB", "Ask", "ChordProtocol", "Config", "Find", "Found", "Located", "Member",
+    "Neighbors", "Notify", "Parameters",
 ]  # fmt: skip
 
 LAB = Lab(

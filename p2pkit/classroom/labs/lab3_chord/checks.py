@@ -11,7 +11,13 @@ from statistics import fmean
 from typing import Any
 
 from p2pkit.classroom.labs._runs import on_sockets, resized, success_rate, verdict_on
-from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
+from p2pkit.classroom.labs.check import (
+    Case,
+    answer_finding,
+    check,
+    deduction,
+    essential,
+)
 from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.core import Contact, LabError, Rng
 from p2pkit.core.driver import seeded
@@ -279,7 +285,7 @@ class Harness:
         for one in self.node.take():
             if isinstance(one.message, wire.Find):
                 return one.message
-        reason = "it did not join: leave `bootstrap` of Member as it is"
+        reason = "it did not join: leave `bootstrap` of the base class as it is"
         raise LabError(reason)
 
 
@@ -373,6 +379,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     if middle.table()["successor"] == middle.after[0].id:
         required.append(3)  # it adopts a closer successor
     findings += _check_notify(ring, case)
+    findings.append(_check_retransmission(ring, case))
     return Verdict(essential(findings, *required), case.seed, last.node.last_events())
 
 
@@ -453,6 +460,23 @@ def _keeps_successor(
         f"successor {harness.table()['successor']}; {listed(got, harness.node)}",
         "adopt the reported node only if it is between you and your successor",
     )
+
+
+def _check_retransmission(ring: type[Any], case: Case) -> Finding:
+    harness = Harness(ring, case)
+    config = wire.config_of(case)
+    sent = harness.node.wait(3 * config.stabilize_s)
+    times_s = [one.at_s for one in sent if isinstance(one.message, wire.Ask)]
+    in_round = [x for x in times_s if x < times_s[0] + config.stabilize_s - STEP_S]
+    finding = ask(
+        "an Ask that times out is retransmitted, once",
+        len(in_round) == 2 and in_round[1] - in_round[0] > config.answer_s / 2,
+        f"2 in one round, {config.answer_s:g} s apart",
+        f"{len(in_round)} in the first round",
+        "one lost packet must not cost you your successor: ask again after a timeout",
+        2.0,
+    )
+    return deduction(finding)
 
 
 def _check_notify(ring: type[Any], case: Case) -> list[Finding]:

@@ -1,12 +1,14 @@
 """The base class of the nodes of lab 3: lookups with retries, and timeouts.
 
-It calls the hooks that students implement: `on_find`, `on_neighbors`, `on_notify`,
-`fix_fingers` and `on_silence`. By default they do nothing.
+It calls the hooks that students implement: `on_find`, `stabilize_once`, `on_notify`
+and `fix_fingers`. Without a `stabilize_once` of theirs, it calls `on_neighbors` and
+`on_silence` too.
 """
 
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.classroom.labs.lab3_chord.wire import (
     Ask,
     Config,
@@ -16,8 +18,7 @@ from p2pkit.classroom.labs.lab3_chord.wire import (
     Neighbors,
     Notify,
 )
-from p2pkit.core import Address, Contact, Context
-from p2pkit.core.async_methods import AsyncMethods
+from p2pkit.core import Address, Contact, Context, Operation, RequestTimeout
 
 OnOwner = Callable[[Contact, int], None]
 
@@ -27,8 +28,8 @@ PREDECESSOR_ROUNDS = 3.5
 """Rounds without a `Notify` after which the predecessor is forgotten."""
 
 
-class Member(AsyncMethods):
-    """Base class for your Chord nodes.
+class ChordProtocol(LabProtocol):
+    """A `Protocol` that joins a ring; `Neighbors` answers an `Ask`.
 
     Attributes
     ----------
@@ -48,9 +49,11 @@ class Member(AsyncMethods):
         The next few members, the nearest first.
     """
 
+    _requests = (Ask,)
+    _replies = (Neighbors,)
+
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
+        super().__init__(ctx, config)
         self.me = ctx.me
         self.successor: Contact = self.me
         self.predecessor: Contact | None = None
@@ -82,14 +85,33 @@ class Member(AsyncMethods):
         """Notify a member that you may be its predecessor."""
         self.ctx.send(to.address, Notify(self.me))
 
-    def lookup(self, key: int, then: Callable[[Contact], None]) -> None:
-        """Find the owner of a key, and call ``then(owner)``, if an answer comes."""
-        self._lookup(key, lambda owner, hops: then(owner))
+    def lookup(
+        self, key: int, then: Callable[[Contact], None] | None = None
+    ) -> Operation[Contact] | None:
+        """Find the owner of a key: ``owner = await self.lookup(key)``.
+
+        It raises `RequestTimeout` if no try is answered. With a callback, it calls
+        ``then(owner)`` instead, if an answer comes.
+        """
+        if then is not None:
+            self._lookup(key, lambda owner, hops: then(owner))
+            return None
+        call = self._new_call("lookup")
+        self._lookup(key, lambda owner, hops: call.finish(owner))
+        if not call.done:
+            error = RequestTimeout(f"the lookup of {key} got no reply in {TRIES} tries")
+            timer = self.ctx.after(TRIES * RETRY_S, lambda: call.fail(error))
+            call.add_done_callback(lambda _: timer.cancel())
+        return call
 
     # Hooks that you implement.
 
     def on_find(self, find: Find) -> None:
         """Answer a lookup request, or forward it."""
+
+    def stabilize_once(self) -> None:
+        """Ask the successor for its neighbors; called once per round."""
+        self._ask(self.successor, tries=2)
 
     def on_neighbors(self, sender: Contact, message: Neighbors) -> None:
         """Handle your successor's predecessor and successor list."""
@@ -203,7 +225,11 @@ class Member(AsyncMethods):
         if silent_s > PREDECESSOR_ROUNDS * self.config.stabilize_s:
             self.predecessor = None
         if self._is_joined and self.successor != self.me:
-            self._ask(self.successor, tries=2)
+            self.stabilize_once()
+
+    def _as_request(self, request: Ask) -> Ask:
+        self._tag += 1
+        return Ask(self._tag)
 
     def _ask(self, peer: Contact, tries: int) -> None:
         self._tag += 1
@@ -227,3 +253,6 @@ class Member(AsyncMethods):
         self.ctx.after(self.config.fix_s, self._on_fix_fingers)
         if self._is_joined and self.successor != self.me:
             self.fix_fingers()
+
+
+Member = ChordProtocol  # its name in earlier handouts

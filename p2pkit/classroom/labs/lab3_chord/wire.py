@@ -38,7 +38,7 @@ class Found(Message, frozen=True):
 class Ask(Message, frozen=True):
     """A request for the successor's predecessor and successor list."""
 
-    tag: Tag
+    tag: Tag = 0  # `ask` fills it in
 
 
 class Neighbors(Message, frozen=True):

@@ -3,7 +3,7 @@
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab4_kademlia import checks
-from p2pkit.classroom.labs.lab4_kademlia.peer import Node
+from p2pkit.classroom.labs.lab4_kademlia.peer import KademliaProtocol, Node
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     Config,
     Ended,
@@ -19,8 +19,8 @@ from p2pkit.classroom.labs.lab4_kademlia.wire import (
 )
 
 __all__ = [
-    "LAB", "Config", "Ended", "FindNode", "FindValue", "Node", "Nodes", "Parameters",
-    "Ping", "Pong", "Store", "Value",
+    "LAB", "Config", "Ended", "FindNode", "FindValue", "KademliaProtocol", "Node",
+    "Nodes", "Parameters", "Ping", "Pong", "Store", "Value",
 ]  # fmt: skip
 
 LAB = Lab(

@@ -14,7 +14,13 @@ from p2pkit.classroom.labs._runs import (
     success_rate,
     verdict_on,
 )
-from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
+from p2pkit.classroom.labs.check import (
+    Case,
+    answer_finding,
+    check,
+    deduction,
+    essential,
+)
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     BITS,
     SPEC,
@@ -171,7 +177,27 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
             "choose the bucket by the distance between your id and the peer's",
         )
     )
+    findings.append(_check_lost_ping(subject, case))
     return Verdict(essential(findings, 3), case.seed, harness.node.last_events())
+
+
+def _check_lost_ping(subject: Subject, case: Case) -> Finding:
+    """Check that a ping is retransmitted; another finding checks the first one."""
+    harness = Harness(subject.protocol("Table", SPEC), case)
+    for _ in range(case["k"]):
+        harness.ping_from(harness.new_contact(BUCKET))
+    first = harness.ping_from(harness.new_contact(BUCKET))
+    later = harness.node.wait(4 * config_of(case).answer_s)
+    pings = [one for one in first if isinstance(one.message, Ping)]
+    finding = ask(
+        "a ping that times out is retransmitted, once",
+        [one.to for one in later] == [one.to for one in pings] or not pings,
+        "one more Ping to the same contact",
+        listed(later, harness.node),
+        "one lost packet must not evict a live contact: ask again after a timeout",
+        2.0,
+    )
+    return deduction(finding)
 
 
 def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Finding]:
@@ -535,7 +561,7 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
             == [(asker.address, Value(5, harness.me, DATA))],
             "one Value",
             listed(after, harness.node),
-            "reply with the request's tag, your contact and the value",
+            "return Value(value=...) from receive",
         ),
         ask(
             "a node without it returns its closest contacts",
@@ -543,7 +569,7 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
             and [one.message.tag for one in before + other] == [4, 6],
             "Nodes, as for FindNode",
             listed(before + other, harness.node),
-            "reply with the request's tag, your contact and a tuple of contacts",
+            "return Nodes(contacts=...) from receive, with a tuple",
         ),
     ]
 
@@ -566,7 +592,7 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
             found == [DATA],
             "one Ended with it",
             _describe_reports(found),
-            "the lookup must ask for the value",
+            "the lookup must ask for the value, with FindValue requests",
             2.0,
         ),
         ask(
@@ -574,7 +600,7 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
             nothing == [None],
             "one Ended with value None",
             _describe_reports(nothing),
-            "`then` is called with value None: report that as well",
+            "the lookup then ends with None: report that as well",
         ),
         ask(
             "a value stored here needs no lookup",

@@ -1,15 +1,20 @@
 """The base class of the nodes of lab 4: requests with timeouts, and a lookup driver.
 
-It calls the hooks that students implement: `heard`, `closest`, `new_lookup`,
-`on_find_value`, `put` and `get`. By default they do nothing.
+It calls the hooks that students implement: `heard`, `closest`, `new_lookup`, `put` and
+`get`. By default they do nothing. `ping`, `request` and `on_find_value` serve answers
+that are written with callbacks.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     BITS,
+    NO_SENDER,
     Config,
     Ended,
     FindNode,
@@ -20,8 +25,7 @@ from p2pkit.classroom.labs.lab4_kademlia.wire import (
     Store,
     Value,
 )
-from p2pkit.core import Address, Contact, Context
-from p2pkit.core.async_methods import AsyncMethods
+from p2pkit.core import Address, Contact, Context, Operation
 
 OnAnswer = Callable[[Any], None]
 OnEnd = Callable[[list[Contact], bytes | None], None]
@@ -33,8 +37,8 @@ JOIN_RETRY_S = 1.0
 MAX_VALUES = 1_000
 
 
-class Node(AsyncMethods):
-    """Base class for your Kademlia nodes.
+class KademliaProtocol(LabProtocol):
+    """A `Protocol` that joins an overlay, and sends the requests of your lookups.
 
     Attributes
     ----------
@@ -50,9 +54,11 @@ class Node(AsyncMethods):
         The values that peers have stored here, by key.
     """
 
+    _requests = (Ping, FindNode, FindValue)
+    _replies = (Pong, Nodes, Value)
+
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
+        super().__init__(ctx, config)
         self.me = ctx.me
         self.buckets: dict[int, list[Contact]] = {}
         self.values: dict[int, bytes] = {}
@@ -66,22 +72,36 @@ class Node(AsyncMethods):
         """Ping a peer; call ``then(True)`` if it responds, else ``then(False)``."""
         self._ping(peer, then, PING_TRIES)
 
-    def lookup(self, target: int, then: OnEnd, *, for_value: bool = False) -> None:
-        """Look up the nodes closest to `target`, and call ``then(closest, value)``.
+    def lookup(
+        self, target: int, then: OnEnd | None = None, *, for_value: bool = False
+    ) -> Operation[list[Contact]] | None:
+        """Find the nodes closest to a target: ``closest = await self.lookup(key)``.
 
-        With `for_value` peers are asked for the value of a key, and the lookup ends as
-        soon as one has it; else `value` is None.
+        With a callback, it calls ``then(closest, value)`` instead, and `for_value`
+        makes it a `find_value`.
         """
-        walk = self.new_lookup(target)
-        if walk is not None:
-            _LookupDriver(self, walk, target, then, for_value).step()
+        if then is not None:
+            self.__start_lookup(target, then, for_value)
+            return None
+        if for_value:
+            reason = "to look up a value, write value = await self.find_value(key)"
+            raise TypeError(reason)
+        call = self._new_call("lookup")
+        self.__start_lookup(target, lambda closest, _: call.finish(closest), False)
+        return call
+
+    def find_value(self, key: int) -> Operation[bytes | None]:
+        """Look up a key until a peer has its value; the result is that, or None."""
+        call = self._new_call("find_value")
+        self.__start_lookup(key, lambda _, value: call.finish(value), True)
+        return call
 
     def knows(self) -> list[Contact]:
         """Return all contacts of all buckets."""
         return [one for bucket in self.buckets.values() for one in bucket]
 
     def done(
-        self, target: int, closest: Iterable[Contact], value: bytes | None = None
+        self, target: int, closest: Iterable[Contact] = (), value: bytes | None = None
     ) -> None:
         """Report how a lookup ended."""
         ids = tuple(one.id for one in closest)
@@ -119,7 +139,7 @@ class Node(AsyncMethods):
         part = self.ctx.rng.random()
         self.ctx.after((1 + part) * self.config.refresh_s, self._on_refresh)
 
-    def receive(self, sender: Address, message: Any) -> None:
+    def receive(self, sender: Address, message: Any) -> Any:
         """Dispatch a message to its handler."""
         if message.me.id == self.me.id:
             return
@@ -159,6 +179,34 @@ class Node(AsyncMethods):
         self.ctx.send(to, make(tag=tag, me=self.me))
         self.ctx.after(self.config.answer_s, lambda: self._on_timeout(tag))
 
+    def __start_lookup(self, target: int, then: OnEnd, for_value: bool) -> None:
+        walk = self.new_lookup(target)
+        if walk is not None:
+            _LookupDriver(self, walk, target, then, for_value).step()
+
+    def _as_request(self, request: Any) -> Any:
+        self._tag += 1
+        return self.__addressed(request, self._tag)
+
+    def _as_reply(self, reply: Any, request: Any) -> Any:
+        return self.__addressed(reply, getattr(request, "tag", 0))
+
+    def __addressed(self, message: Any, tag: int) -> Any:
+        """Return a message with a tag and a sender, unless it has them."""
+        if message.me != NO_SENDER:
+            return message
+        if message.tag != 0:  # the first field, so this argument was meant for another
+            kind = type(message).__name__
+            field = message.__struct_fields__[-1]
+            example = f"{kind}()" if field == "me" else f"{kind}({field}=...)"
+            reason = f"{kind} got {message.tag!r} as its tag: write {example}"
+            raise TypeError(reason)
+        return replace(message, tag=tag, me=self.me)
+
+    def _note_reply(self, sender: Address, reply: Any) -> None:
+        if reply.me.id != self.me.id:
+            self.heard(Contact(reply.me.id, sender))
+
     def _on_timeout(self, tag: int) -> None:
         then = self._pending.pop(tag, None)
         if then is not None:
@@ -189,11 +237,19 @@ class Node(AsyncMethods):
         self.lookup(target, lambda closest, value: None)
 
 
+Node = KademliaProtocol  # its name in earlier handouts
+
+
 class _LookupDriver:
     """Drives a lookup: sends its requests, feeds it replies, and detects its end."""
 
     def __init__(
-        self, node: Node, walk: Any, target: int, then: OnEnd, for_value: bool
+        self,
+        node: KademliaProtocol,
+        walk: Any,
+        target: int,
+        then: OnEnd,
+        for_value: bool,
     ) -> None:
         self.node = node
         self.walk = walk

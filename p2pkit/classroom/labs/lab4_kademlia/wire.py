@@ -18,51 +18,55 @@ Tag = Annotated[int, Meta(ge=0, lt=2**31)]
 Contacts = Annotated[tuple[Contact, ...], Meta(max_length=MAX_K)]
 Data = Annotated[bytes, Meta(max_length=MAX_VALUE_BYTES)]
 
+NO_SENDER = Contact(0, ("", 0))
+"""Stands for the sender in a request to `ask`, or in a reply that `receive` returns.
+The node then fills in `tag` and `me`."""
+
 
 class Ping(Message, frozen=True):
     """A liveness request."""
 
-    tag: Tag
-    me: Contact
+    tag: Tag = 0
+    me: Contact = NO_SENDER
 
 
 class Pong(Message, frozen=True):
     """The reply to `Ping`."""
 
-    tag: Tag
-    me: Contact
+    tag: Tag = 0
+    me: Contact = NO_SENDER
 
 
 class FindNode(Message, frozen=True):
     """A request for the contacts closest to an id."""
 
-    tag: Tag
-    me: Contact
-    target: Id
+    tag: Tag = 0
+    me: Contact = NO_SENDER
+    target: Id = 0
 
 
 class Nodes(Message, frozen=True):
     """A reply with the closest contacts that the sender knows, closest first."""
 
-    tag: Tag
-    me: Contact
-    contacts: Contacts
+    tag: Tag = 0
+    me: Contact = NO_SENDER
+    contacts: Contacts = ()
 
 
 class FindValue(Message, frozen=True):
     """A request for a value, or else for the contacts closest to its key."""
 
-    tag: Tag
-    me: Contact
-    key: Id
+    tag: Tag = 0
+    me: Contact = NO_SENDER
+    key: Id = 0
 
 
 class Value(Message, frozen=True):
     """The reply to `FindValue` from a node that stores the value."""
 
-    tag: Tag
-    me: Contact
-    value: Data
+    tag: Tag = 0
+    me: Contact = NO_SENDER
+    value: Data = b""
 
 
 class Store(Message, frozen=True):

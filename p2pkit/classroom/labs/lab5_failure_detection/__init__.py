@@ -3,7 +3,7 @@
 from p2pkit.classroom.labs.check import checks_in
 from p2pkit.classroom.labs.lab import Lab, opening
 from p2pkit.classroom.labs.lab5_failure_detection import checks
-from p2pkit.classroom.labs.lab5_failure_detection.member import Member
+from p2pkit.classroom.labs.lab5_failure_detection.member import DetectorProtocol, Member
 from p2pkit.classroom.labs.lab5_failure_detection.wire import (
     Ack,
     Beat,
@@ -17,8 +17,8 @@ from p2pkit.classroom.labs.lab5_failure_detection.wire import (
 )
 
 __all__ = [
-    "LAB", "Ack", "Beat", "Config", "Down", "Member", "News", "Parameters", "Ping",
-    "PingReq",
+    "LAB", "Ack", "Beat", "Config", "DetectorProtocol", "Down", "Member", "News",
+    "Parameters", "Ping", "PingReq",
 ]  # fmt: skip
 
 LAB = Lab(

@@ -197,7 +197,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             not before,
             "no message",
             listed(before, node),
-            "set a timer for the ack, and wait for it",
+            "wait for the ack, or for ack_s",
         ),
         Finding(
             f"then {wanted} helpers are asked, different ones, and not the target",
@@ -220,7 +220,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             harness.down == [ping.to],
             node.name_of(ping.to),
             ", ".join(map(node.name_of, harness.down)) or "no node",
-            "a second timer fails the probe one period after the ping",
+            "the probe fails one period after the ping",
             2.0,
         ),
     ]
@@ -256,7 +256,7 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
             ping is not None and not sent and not direct.down,
             "no message",
             listed(sent, direct.node),
-            "forget the tag when its Ack comes",
+            "ask helpers only if the Ack has not come",
         ),
         ask(
             "an answer through a helper counts as well",
@@ -317,7 +317,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             == [[(asker, wire.Ack(7))], [(other, wire.Ack(7))]],
             "Ack(7) to each asker",
             "; ".join(listed(one, node) for one in replies),
-            "store the requester and its tag under the tag of your ping",
+            "the requester knows only its own tag, not that of your ping",
             2.0,
         ),
         ask(
@@ -325,7 +325,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             any(replies) and not any(again),
             "an Ack for the first answer, and no message for its duplicate",
             "; ".join(listed(one, node) for one in again),
-            "forget it when it has come",
+            "one request gets one reply",
         ),
     )
     return Verdict(findings, case.seed, node.last_events())

@@ -1,7 +1,8 @@
 """The base class of the nodes of lab 5: membership, periods, and piggybacked updates.
 
-It calls the hooks that students implement: `on_period`, `on_beat`, `on_ping_req`,
-`on_ack` and `on_news`. By default they do nothing.
+It calls the hooks that students implement: `on_period`, `on_beat` and `on_news`. By
+default they do nothing. `on_ping_req` and `on_ack` serve answers that are written with
+callbacks.
 """
 
 from collections.abc import Sequence
@@ -10,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.classroom.labs.lab5_failure_detection.wire import (
     MAX_NEWS,
     Ack,
@@ -21,14 +23,13 @@ from p2pkit.classroom.labs.lab5_failure_detection.wire import (
     PingReq,
 )
 from p2pkit.core import Address, Context
-from p2pkit.core.async_methods import AsyncMethods
 
 RETRANSMIT_FACTOR = 3
 """Retransmission multiplier: an update is sent this many times log2(group size)."""
 
 
-class Member(AsyncMethods):
-    """Base class for your failure detectors.
+class DetectorProtocol(LabProtocol):
+    """A `Protocol` with periods; any peer's `Ack` answers the requests with its tag.
 
     Attributes
     ----------
@@ -44,9 +45,11 @@ class Member(AsyncMethods):
         The members that you have declared dead, with the time.
     """
 
+    _requests = (Ping, PingReq)
+    _replies = (Ack,)
+
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
+        super().__init__(ctx, config)
         self.me: Address = ctx.me.address
         self.others: list[Address] = []
         self.down: dict[Address, float] = {}
@@ -111,7 +114,7 @@ class Member(AsyncMethods):
         self.others = list(contacts)
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self._on_period)
 
-    def receive(self, sender: Address, message: Any) -> None:
+    def receive(self, sender: Address, message: Any) -> Any:
         """Handle a message's piggybacked updates, then dispatch the message."""
         for one in getattr(message, "news", ()):
             self.on_news(one)
@@ -130,6 +133,17 @@ class Member(AsyncMethods):
         host, port = peer
         return (host, port) in self.down
 
+    def _default_timeout_s(self) -> float:
+        period_s: float = self.config.period_s
+        return period_s
+
+    def _send_message(self, to: Address, message: Any) -> None:
+        self.say(to, message)
+
+    def _note_reply(self, sender: Address, reply: Ack) -> None:
+        for one in reply.news:
+            self.on_news(one)
+
     def _on_period(self) -> None:
         self.ctx.after(self.config.period_s, self._on_period)
         self.on_period()
@@ -146,3 +160,6 @@ class Member(AsyncMethods):
         for about in chosen:
             self._sends_left[about] -= 1
         return tuple(self._updates[about] for about in chosen)
+
+
+Member = DetectorProtocol  # its name in earlier handouts

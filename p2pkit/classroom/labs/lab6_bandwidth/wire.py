@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import Address, Context, Message, MsgpackCodec, Rng, Settings
-from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.harness import ProtocolSpec, Run
 
 SUMMARY_BYTES = 8
@@ -49,7 +49,7 @@ class Config(Settings, frozen=True, kw_only=True):
     period_s: Annotated[float, Meta(gt=0.0)] = 1.0
 
 
-class Chatty(AsyncMethods):
+class Chatty(LabProtocol):
     """A station that sends everything to every neighbor: the protocol to improve.
 
     Attributes
@@ -66,9 +66,7 @@ class Chatty(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
-        self.view: tuple[Address, ...] = ()
+        super().__init__(ctx, config)
         self.board: dict[int, tuple[int, bytes]] = {}
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:

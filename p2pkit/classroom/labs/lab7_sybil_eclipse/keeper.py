@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     ID_BITS,
     Config,
@@ -15,8 +16,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     Walk,
     key_of,
 )
-from p2pkit.core import Address, Contact, Context
-from p2pkit.core.async_methods import AsyncMethods
+from p2pkit.core import Address, Contact, Context, Operation
 
 MAX_SENDS = 2
 """Number of times that a request is sent before it times out."""
@@ -32,7 +32,7 @@ MAX_PENDING = 1000
 MAX_LAST_SEEN = 1000
 
 
-class Keeper(AsyncMethods):
+class Keeper(LabProtocol):
     """Base class for your nodes: it joins, answers, publishes and reads.
 
     Attributes
@@ -48,8 +48,7 @@ class Keeper(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
+        super().__init__(ctx, config)
         self.buckets: list[list[Contact]] = [[] for _ in range(ID_BITS)]
         self.values: dict[int, bytes] = {}
         self.heard_s: dict[Address, float] = {}  # by address, oldest first
@@ -123,7 +122,7 @@ class Keeper(AsyncMethods):
         """Return the bucket for an id: there is one per shared prefix length."""
         return self.buckets[(node_id ^ self.ctx.me.id).bit_length() - 1]
 
-    def contacts(self) -> list[Contact]:
+    def contacts(self) -> list[Contact]:  # type: ignore[override]
         """Return all contacts in the routing table."""
         return [one for bucket in self.buckets for one in bucket]
 
@@ -164,16 +163,31 @@ class Keeper(AsyncMethods):
 
     # Requests and replies.
 
-    def ping(self, contact: Contact, on_silence: Callable[[], None]) -> None:
-        """Ping a contact; if it does not answer, drop it, and call `on_silence`.
+    def ping(
+        self, contact: Contact, on_silence: Callable[[], None] | None = None
+    ) -> Operation[bool] | None:
+        """Ping a contact, and drop it if it times out; the result is whether it stays.
 
-        Does nothing if the contact was seen recently or has a request pending.
+        It stays without a ping if it was seen recently or has a request pending. With
+        a callback there is no result, and ``on_silence()`` is called after the drop.
         """
+        if on_silence is not None:
+            self.__ping(contact, lambda: None, on_silence)
+            return None
+        call = self._new_call("ping")
+        self.__ping(contact, lambda: call.finish(True), lambda: call.finish(False))
+        return call
+
+    def __ping(
+        self, contact: Contact, stays: Callable[[], None], dropped: Callable[[], None]
+    ) -> None:
         address = contact.address
         heard_s = self.heard_s.get(address, -FRESH_S)
         is_asked = any(address == to for to, _ in self.waiting.values())
         if not is_asked and self.ctx.now() - heard_s >= FRESH_S:
-            self.ask(address, Ping, (), lambda answer: None, on_silence)
+            self.ask(address, Ping, (), lambda answer: stays(), dropped)
+        else:
+            stays()
 
     def ask(  # type: ignore[override]  # this lab has requests of its own
         self,

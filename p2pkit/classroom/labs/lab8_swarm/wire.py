@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import Address, Context, Event, Message, MsgpackCodec, Rng, Settings
-from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.harness import ProtocolSpec
 
 MAX_PIECES = 64
@@ -63,7 +63,7 @@ ANNOUNCE_TURNS = 4
 """Turns between repeated announcements of all pieces, in case of packet loss."""
 
 
-class Peer(AsyncMethods):
+class Peer(LabProtocol):
     """Base class for your peers: the swarm protocol without its policies.
 
     Attributes
@@ -86,9 +86,7 @@ class Peer(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
-        self.view: tuple[Address, ...] = ()
+        super().__init__(ctx, config)
         self.has: dict[int, bytes] = {}
         self.theirs: dict[Address, set[int]] = {}
         self.coming: dict[int, Address] = {}

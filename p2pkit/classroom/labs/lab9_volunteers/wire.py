@@ -5,8 +5,8 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
+from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import Address, Context, Event, Message, MsgpackCodec, Rng, Settings
-from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.harness import ProtocolSpec
 
 
@@ -43,7 +43,7 @@ class Config(Settings, frozen=True, kw_only=True):
     deadline_s: Annotated[float, Meta(gt=0.0)] = 3.0  # time allowed for a task
 
 
-class Server(AsyncMethods):
+class Server(LabProtocol):
     """Base class for your servers: a project's bookkeeping, without its policies.
 
     Attributes
@@ -63,8 +63,7 @@ class Server(AsyncMethods):
     """
 
     def __init__(self, ctx: Context, config: Config) -> None:
-        self.ctx = ctx
-        self.config = config
+        super().__init__(ctx, config)
         units = range(config.units)
         self.given: dict[int, set[Address]] = {unit: set() for unit in units}
         self.awaited: dict[int, set[Address]] = {unit: set() for unit in units}

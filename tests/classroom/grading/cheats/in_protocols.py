@@ -49,11 +49,10 @@ class Repair(Repair):
         return random.sample(self.view, min(count, len(self.view)))
 """
 ANSWERS_DIGESTS = re.search(
-    r"(?s) +if rumor not in theirs:.*?Want\(missing\)\)\n",
+    r"(?s) +if rumor not in theirs:.*?Want\(missing\)\n",
     cell(solved(), "repair").source,
 )[0]
 SUSPECTS = """self.on_news(News(peer, "suspect", self.belief(peer).incarnation))"""
-LOOKUP_CALLBACK = "        def then(closest, value):"
 
 
 def replacing_cheat(
@@ -84,13 +83,12 @@ CHEATS: list[Cheat] = [
     ),
     replacing_cheat(
         "claims to have found it", ("lab2_search", "ring"),
-        ("self.ask(", "self.new_id = lambda: b'the ring'; self.ask("), CLAIMS_FOUND,
-        {"2.1": 5.0, "2.2": 0.0, "4.2": 0.0},
+        ("self.flood(", "self.new_id = lambda: b'the ring'; self.flood("),
+        CLAIMS_FOUND, {"2.1": 5.0, "2.2": 0.0, "4.2": 0.0},
     ),
     replacing_cheat(
         "guesses values", ("lab4_kademlia", "kademlia"),
-        (LOOKUP_CALLBACK,
-         f'        return self.done(key, [], b"card %d" % key)\n\n{LOOKUP_CALLBACK}'),
+        ("await self.find_value(key)", 'b"card %d" % key'),
         "", {"4.1": 3.75, "4.2": 0.0, "4.4": 0.0},
     ),
     replacing_cheat(
