@@ -125,6 +125,7 @@ def watch(
         # A finished run opens paused at its start.
         cluster = cluster.playback()
         settings = {"paused": True, "at_s": cluster.start_s} | settings
+        layout = getattr(cluster, "_layout", None) if layout is None else layout
     chosen = Settings(color_by=color_by, size_by=size_by, **settings)
     form = _resolve_where(where) if guided or hasattr(cluster, "frames") else "still"
     if guided:

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from msgspec.structs import replace
 
+from p2pkit.classroom.labs.evidence import with_evidence
 from p2pkit.core import LabError, Settings
 from p2pkit.harness import Finding, StudentError, Subject, Verdict, ask
 from p2pkit.harness.scenarios.findings import told_once
@@ -93,7 +94,7 @@ class Check:
             if not isinstance(verdict, Verdict):
                 reason = f"check {self.id} must return a Verdict, not {verdict!r:.60}"
                 raise TypeError(reason)
-            return told_once(verdict)
+            return with_evidence(told_once(verdict))
         except StudentError as error:
             lines = error.own_lines
             return Verdict(seed=case.seed, stopped=str(error), own_lines=lines)

@@ -24,6 +24,7 @@ from p2pkit.classroom.labs.check_report import (
     UnquotedText,
     show,
 )
+from p2pkit.classroom.labs.evidence import failed_case
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.core.driver import seeded
 from p2pkit.harness import LocalSubject, Run, Subject, Verdict, empty_run, seed_of
@@ -333,8 +334,8 @@ class LabSession:
     def replay(self, check_id: str, number: int | None = None) -> Playback:
         """Run the visible case of a check again; return its messages for `watch`.
 
-        A check may make several runs. Without `number`, this returns the one whose last
-        events the verdict lists, or else the last one, and shows which that is.
+        A check may make several runs. Without `number`, this returns the case that the
+        verdict lists, which is the one that failed, and shows which run that is.
 
         Raises `LabError` if the check has no such run.
         """
@@ -347,16 +348,14 @@ class LabSession:
             reason = f"cannot replay check {check_id}: {why}"
             raise LabError(reason)
         if number is None:
-            listed = [
-                n for n, x in enumerate(runs, 1) if x.last_events() == verdict.events
-            ]
-            number = listed[0] if listed and verdict.events else len(runs)
-        if number not in range(1, len(runs) + 1):
+            number, playback = failed_case(runs, verdict)
+        elif number in range(1, len(runs) + 1):
+            playback = runs[number - 1].playback()
+        else:
             reason = f"check {check_id} has no run {number!r}: use 1 to {len(runs)}"
             raise LabError(reason)
         other = f'; lab.replay("{check_id}", N) shows run N' if len(runs) > 1 else ""
         show(UnquotedText(f"Run {number} of {len(runs)} of check {check_id}{other}."))
-        playback: Playback = runs[number - 1].playback()
         return playback
 
     def compare(

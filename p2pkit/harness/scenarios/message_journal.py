@@ -12,10 +12,12 @@ from typing import Any, Literal, NamedTuple
 
 from p2pkit.core import (
     Address,
+    Contact,
     Node,
     Sighting,
     format_address,
 )
+from p2pkit.harness.scenarios.id_format import IdFormat
 from p2pkit.observe.frames import (
     MessageTransit,
     pair,
@@ -23,6 +25,8 @@ from p2pkit.observe.frames import (
 
 MAX_SHOWN_BYTES = 24
 """Maximum length in bytes of a text field that is shown in full."""
+
+MAX_SHOWN_ITEMS = 4
 
 Direction = Literal["sent", "heard", "lost"]
 
@@ -42,8 +46,11 @@ class Entry(NamedTuple):
     data: bytes
 
     def __str__(self) -> str:
+        return self._line(None)
+
+    def _line(self, ids: IdFormat | None) -> str:
         arrow = {"sent": "->", "heard": "<-", "lost": "-x"}[self.way]
-        text = shown(self.message) if self.way != "lost" else "lost"
+        text = shown(self.message, ids) if self.way != "lost" else "lost"
         return f"T={self.at_s:.3f} {self.node} {arrow} {self.peer}: {text}"
 
 
@@ -146,22 +153,35 @@ class Journal:
             self.entries.append(Entry(self.now(), node.name, name, way, message, data))
 
 
-def shown(message: Any) -> str:
+def shown(message: Any, ids: IdFormat | None = None) -> str:
     """Format a message for display, with ids in hex and long values truncated."""
     if message is None:
         return "nothing"
-    fields = (
-        f"{name}={_format_field(getattr(message, name))}"
-        for name in getattr(message, "__struct_fields__", ())
-    )
+    fields = (f"{name}={text}" for name, text in shown_fields(message, ids))
     return f"{type(message).__name__}({', '.join(fields)})"
 
 
-def _format_field(value: Any) -> str:
+def shown_fields(
+    message: Any, ids: IdFormat | None, most: int = MAX_SHOWN_ITEMS
+) -> Iterator[tuple[str, str]]:
+    """Yield the name and the text of each field; a list shows `most` items."""
+    for name in getattr(message, "__struct_fields__", ()):
+        is_id = ids is not None and name in ids.fields
+        yield name, shown_value(getattr(message, name), ids, is_id=is_id, most=most)
+
+
+def shown_value(
+    value: Any, ids: IdFormat | None, *, is_id: bool = True, most: int = MAX_SHOWN_ITEMS
+) -> str:
+    """Format a value; with `ids`, a contact shows as its id."""
     if isinstance(value, bytes):
         is_text = value.isascii() and len(value) <= MAX_SHOWN_BYTES
         return repr(value) if is_text else value.hex()[:8]
     if isinstance(value, (list, tuple)):
-        shown_items = ", ".join(_format_field(one) for one in value[:4])
-        return f"[{shown_items}{', ...' if len(value) > 4 else ''}]"
+        items = ", ".join(shown_value(one, ids, is_id=is_id) for one in value[:most])
+        return f"[{items}{', ...' if len(value) > most else ''}]"
+    if ids is not None and isinstance(value, Contact):
+        return ids.text(value.id)
+    if ids is not None and is_id and type(value) is int:
+        return ids.text(value)
     return repr(value)

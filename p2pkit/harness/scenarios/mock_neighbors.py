@@ -11,12 +11,16 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Contact, Event, RemoteProtocolError
 from p2pkit.core.driver import NodeTimer, seeded
+from p2pkit.harness.scenarios.id_format import id_format_of
 from p2pkit.harness.scenarios.message_journal import shown
+from p2pkit.harness.scenarios.mock_log import LogEntry, line_of, told
 from p2pkit.harness.scenarios.playback import MAX_MESSAGES, Playback, mark_of
 from p2pkit.harness.scenarios.runner import COLLECTORS
-from p2pkit.observe.frames import Mark, NodeFrame
+from p2pkit.observe.frames import HUES, Mark, NodeFrame
 
 OWN_ADDRESS: Address = ("127.1.0.0", 7000)
+OWN_NAME = "your node"
+OWN_HUE = HUES["orange"]
 
 
 class Said(NamedTuple):
@@ -39,6 +43,7 @@ class MockContext:
         self.codec = codec
         self.said: list[Said] = []
         self.events: list[Event] = []
+        self.log: list[LogEntry] = []
         self.now_s = 0.0
         self._timers: list[tuple[float, int, NodeTimer]] = []
         self._order = count()
@@ -51,8 +56,9 @@ class MockContext:
 
     def send(self, to: Address, message: Any) -> None:
         """Queue a message for the check, after a round trip through the codec."""
-        data = self.codec.encode(message)
-        self.said.append(Said(self.now_s, to, self.codec.decode(data)))
+        received = self.codec.decode(self.codec.encode(message))
+        self.said.append(Said(self.now_s, to, received))
+        self.log.append(LogEntry(self.now_s, "sent", received, to))
 
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
         """Schedule `call` after `delay_s` of mock time."""
@@ -63,6 +69,7 @@ class MockContext:
 
     def emit(self, event: Event) -> None:
         self.events.append(event)
+        self.log.append(LogEntry(self.now_s, "event", event))
 
     def ring_until(self, until_s: float, most: int) -> None:
         """Advance the clock to `until_s`, firing at most `most` timers in order."""
@@ -115,8 +122,11 @@ class OneNode:
         self.codec = protocol.codec
         self.ctx = MockContext(seed, self.codec, node_id)
         self.node = protocol(self.ctx, config)
-        self.story: list[str] = []
-        self._messages: list[tuple[float, Address, Address, Any]] = []
+        self._arguments = protocol, config, neighbors, seed, subnet, node_id
+        self._ids = id_format_of(config)
+        self._peer_ids: dict[Address, int] = {}  # a check may fill it, for the names
+        self._case_start = 0  # an index of the log
+        self._excerpts: dict[tuple[str, ...], slice] = {}  # by their `last_events`
         for runs in COLLECTORS:
             runs.append(self)
         self.node.bootstrap(self.neighbors)
@@ -127,72 +137,119 @@ class OneNode:
         An integer `sender` is the index of a neighbor, from 0.
         """
         who = self.neighbors[sender] if isinstance(sender, int) else sender
-        self._tell(f"{self.name_of(who)} -> node: {shown(message)}")
-        self._messages.append((self.ctx.now_s, who, OWN_ADDRESS, message))
+        self.ctx.log.append(LogEntry(self.ctx.now_s, "heard", message, who))
         try:
             self.node.receive(who, self.codec.decode(self.codec.encode(message)))
         except RemoteProtocolError as error:
-            self._tell(f"node refuses it: {error.reason}")
+            self.ctx.log.append(LogEntry(self.ctx.now_s, "refused", error.reason))
         return self.take()
 
     def ask(self, verb: str, *args: Any) -> Any:
         """Call a method; the messages that it sends are queued for the check."""
-        self._tell(f"you call {verb}()")
-        return getattr(self.node, verb)(*args)
+        log = self.ctx.log
+        log.append(call := LogEntry(self.ctx.now_s, "call", (verb, args)))
+        result = getattr(self.node, verb)(*args)
+        if result is not None and log[-1] is call:
+            log[-1] = call._replace(kind="query")
+        return result
 
     def wait(self, seconds: float) -> list[Said]:
         """Advance the clock; return what the node sends meanwhile."""
+        self.ctx.log.append(LogEntry(self.ctx.now_s, "wait", seconds))
         self.ctx.ring_until(self.ctx.now_s + seconds, self.MAX_TIMER_CALLS)
         return self.take()
 
     def take(self) -> list[Said]:
         """Return and clear the messages that the node has sent."""
         sent, self.ctx.said = self.ctx.said, []
-        for at_s, to, message in sent:
-            self._messages.append((at_s, OWN_ADDRESS, to, message))
-            self._tell(f"node -> {self.name_of(to)}: {shown(message)}", at_s)
         return sent
 
     def name_of(self, address: Address) -> str:
         """Return the display name of an address."""
+        if self._ids is not None and address in self._peer_ids:
+            return self._ids.text(self._peer_ids[address])
         if address in self.neighbors:
             return f"neighbor {self.neighbors.index(address)}"
         return "itself" if address == OWN_ADDRESS else f"stranger {address[0]}"
 
-    def last_events(self, most: int = 10) -> tuple[str, ...]:
+    @property
+    def story(self) -> list[str]:
+        """All that has happened, as text."""
+        return self._lines(told(self.ctx.log))
+
+    def last_events(self, most: int = 24) -> tuple[str, ...]:
         """Return the most recent events, as text."""
-        self.take()
-        return tuple(self.story[-most:])
+        entries = told(self.ctx.log[self._case_start :])
+        lines = self._lines(entries[-most:])
+        if self._case_start and len(entries) > most:  # keep what began the case
+            gap = f"... {len(entries) - most + 1} more ..."
+            lines[:2] = [*self._lines(entries[:1]), gap]
+        if self._ids is not None:
+            own = self._ids.text(self.ctx.me.id)
+            lines.insert(0, f"Your node is {own}. Ids are hexadecimal.")
+        events = tuple(lines)
+        self._excerpts[events] = slice(self._case_start, len(self.ctx.log))
+        return events
 
     def playback(self) -> Playback:
         """Return the messages so far as a recording for `watch`.
 
         Simultaneous messages are spaced by a millisecond, which shows their order.
         """
-        self.take()
-        messages = self._messages[-MAX_MESSAGES:]
-        names = {one: self.name_of(one) for one in (OWN_ADDRESS, *self.neighbors)}
-        names |= {x: self.name_of(x) for one in messages for x in one[1:3]}
-        names[OWN_ADDRESS] = "your node"
-        marks: list[Mark] = []
-        for at_s, source, target, message in messages:
-            shown_s = max(at_s, (marks[-1].at_s if marks else 0.0) + 0.001)
-            data = self.codec.encode(message)
-            marks.append(mark_of(shown_s, names[source], names[target], message, data))
-        nodes = [
-            NodeFrame(name, number, address, "alive")
-            for number, (address, name) in enumerate(names.items())
-        ]
-        links = [(names[OWN_ADDRESS], one.name) for one in nodes[1:]]
-        return Playback(nodes, marks, links)
+        return self._playback(slice(self._case_start, len(self.ctx.log)))
 
-    def _tell(self, text: str, at_s: float | None = None) -> None:
-        self.story.append(f"T={self.ctx.now_s if at_s is None else at_s:.3f} {text}")
+    def _begin_case(self) -> None:
+        """Leave what has happened so far out of verdicts and replays: it was set-up."""
+        self._case_start = len(self.ctx.log)
+
+    def _playback_of(self, events: tuple[str, ...]) -> Playback | None:
+        """Return the recording that ends where `last_events` returned these lines."""
+        part = self._excerpts.get(events)
+        return None if part is None else self._playback(part)
+
+    def _playback(self, part: slice) -> Playback:
+        messages = [x for x in self.ctx.log[part] if x.kind in ("heard", "sent")]
+        messages = messages[-MAX_MESSAGES:]
+        addresses = (OWN_ADDRESS, *self.neighbors, *(one.peer for one in messages))
+        names = {one: self.name_of(one) for one in addresses}
+        names[OWN_ADDRESS] = OWN_NAME
+        marks: list[Mark] = []
+        for at_s, kind, message, peer in messages:
+            shown_s = max(at_s, (marks[-1].at_s if marks else 0.0) + 0.001)
+            ends = [names[peer], OWN_NAME]
+            source, target = ends if kind == "heard" else reversed(ends)
+            data = self.codec.encode(message)
+            marks.append(mark_of(shown_s, source, target, message, data, self._ids))
+        ids = {address: number for number, address in enumerate(names)}
+        if self._ids is not None:
+            ids |= self._peer_ids | {OWN_ADDRESS: self.ctx.me.id}
+        nodes = [NodeFrame(name, ids[x], x, "alive") for x, name in names.items()]
+        if self._ids is None:
+            return Playback(nodes, marks, [(OWN_NAME, one.name) for one in nodes[1:]])
+        playback = Playback(
+            nodes, marks, labels=[(0.0, OWN_NAME, OWN_NAME, OWN_HUE, "")]
+        )
+        playback._show_ids(self._ids, self._key_of(part))
+        return playback
+
+    def _key_of(self, part: slice) -> int | None:
+        """Return the id that the first call or message of a case is about, if any."""
+        for entry in told(self.ctx.log[part])[:1]:
+            if entry.kind == "call":
+                _, args = entry.value
+                return next((one for one in args if type(one) is int), None)
+            return getattr(entry.value, "key", getattr(entry.value, "target", None))
+        return None
+
+    def _lines(self, entries: Iterable[LogEntry]) -> list[str]:
+        return [line_of(one, self.name_of, self._ids) for one in entries]
 
 
 def listed(said: Iterable[Said], node: OneNode) -> str:
     """Summarize the sent messages for a verdict, listing the first four."""
     kept = list(said)
-    texts = [f"{shown(one.message)} to {node.name_of(one.to)}" for one in kept[:4]]
+    texts = [
+        f"{shown(one.message, node._ids)} to {node.name_of(one.to)}" for one in kept[:4]
+    ]
     more = f" and {len(kept) - 4} more" if len(kept) > 4 else ""
     return "; ".join(texts) + more if kept else "nothing was sent"

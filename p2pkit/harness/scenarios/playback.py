@@ -7,12 +7,16 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
+from types import SimpleNamespace
 from typing import Any, Self
 
 from msgspec.structs import replace
 
 from p2pkit.core import ClusterError, Tally
+from p2pkit.harness.scenarios.id_format import IdFormat
+from p2pkit.harness.scenarios.message_journal import shown_fields
 from p2pkit.observe.frames import (
+    HUES,
     Frame,
     Legend,
     Mark,
@@ -27,6 +31,10 @@ MAX_MESSAGES = 4_000
 """Maximum messages in a playback, which a view receives all at once."""
 
 MAX_FRAMES = 400
+MAX_FIELD_CHARS = 200
+
+KEY = "the key"
+"""The legend's entry for the key that a case is about."""
 
 Change = tuple[float, str, State]
 """A node's state change: time, node name and new state."""
@@ -35,9 +43,15 @@ Label = tuple[float, str, str, str, str]
 """The time, node name, state, color and badge of a call of `Run.label`."""
 
 
-def mark_of(at_s: float, source: str, target: str, message: Any, data: bytes) -> Mark:
+def mark_of(
+    at_s: float, source: str, target: str, message: Any, data: bytes,
+    ids: IdFormat | None = None,
+) -> Mark:  # fmt: skip
     """Return a message with its decoded fields, as the view draws it."""
     names = getattr(message, "__struct_fields__", ())
+    fields = [(x, repr(getattr(message, x))) for x in names]
+    if ids is not None:
+        fields = list(shown_fields(message, ids, MAX_FIELD_CHARS))
     return Mark(
         "message",
         source,
@@ -46,7 +60,7 @@ def mark_of(at_s: float, source: str, target: str, message: Any, data: bytes) ->
         at_s,
         size_bytes=len(data),
         data=data,
-        fields=tuple((x, repr(getattr(message, x))[:200]) for x in names),
+        fields=tuple((name, text[:MAX_FIELD_CHARS]) for name, text in fields),
     )
 
 
@@ -65,6 +79,8 @@ class Playback:
         Crashes, pauses and restarts; notes for the time axis; the protocol's states.
     """
 
+    _layout: str | None = None  # the default of `watch`
+
     def __init__(
         self,
         nodes: Sequence[NodeFrame],
@@ -80,6 +96,25 @@ class Playback:
         self._recorded = list(self._frames(list(links), sorted(changes), notes))
         if labels := sorted(labels, key=lambda one: one[0]):
             self._add_looks(labels)
+
+    def _show_ids(self, ids: IdFormat, key: int | None = None) -> None:
+        """Draw the nodes at their ids, as the lecture does, and mark a key."""
+        self._layout = ids.layout
+        self.config = SimpleNamespace(id_bits=ids.bits)  # where a view looks for it
+        start = self._recorded[0]
+        places = {one.name: ids.fraction(one.id) for one in self._nodes}
+        looks = {x.name: NodeLook(0.0) for x in self._nodes if x.state != "foreign"}
+        looks |= start.looks
+        legend = start.legend or Legend()
+        if key is not None:
+            name = self._nodes[0].name
+            mark = ids.fraction(key), f"key {ids.text(key)}", KEY
+            looks[name] = replace(looks[name], keys=(mark,))
+            legend = replace(legend, colors=legend.colors | {KEY: HUES["red"]})
+        self._recorded[0] = replace(start, looks=looks, legend=legend)
+        for frame in self._recorded:
+            for name, look in frame.looks.items():
+                frame.looks[name] = replace(look, at=places[name])
 
     def _add_looks(self, labels: list[Label]) -> None:
         """Show each label from the first frame at or after its time."""

@@ -28,7 +28,8 @@ from p2pkit.core._waits import wait_for_all
 from p2pkit.core.context import public_methods
 from p2pkit.faults import Partition, Plan
 from p2pkit.harness.scenarios.findings import Finding, ask
-from p2pkit.harness.scenarios.message_journal import Journal, shown
+from p2pkit.harness.scenarios.id_format import id_format_of
+from p2pkit.harness.scenarios.message_journal import Entry, Journal, shown, shown_value
 from p2pkit.harness.scenarios.playback import (
     MAX_MESSAGES,
     Change,
@@ -100,6 +101,8 @@ class Run:
         self.failures: dict[str, StudentError] = {}
         self.roles: dict[str, str] = {}
         self._labels: list[Label] = []
+        self._ids = id_format_of(scenario.config)
+        self._case: Act | None = None  # the call that a verdict is about
         for runs in COLLECTORS:
             runs.append(self)
 
@@ -167,16 +170,37 @@ class Run:
 
         Messages and events are merged in time order.
         """
+        if node is None and self._case is not None:
+            return self._events_of(self._case)
         messages = [one for one in self.journal.entries if node in (None, one.node)]
         records = [one for one in self.records if node in (None, one.node)]
-        lines = [(one.at_s, str(one)) for one in messages[-LAST_EVENTS:]]
+        lines = self._lines(messages[-LAST_EVENTS:], records[-LAST_EVENTS:])
+        return tuple(lines[-LAST_EVENTS:])
+
+    def _show_case(self, act: Act) -> None:
+        """Let `last_events` and a check's replay begin at a call that has failed."""
+        self._case = act
+
+    def _events_of(self, act: Act) -> tuple[str, ...]:
+        """Return a call, and the next events at its node."""
+        name = self.scenario.name(act.node)
+        entries = self.journal.entries
+        messages = [x for x in entries if x.node == name and x.at_s >= act.at_s]
+        records = [x for x in self.records if x.node == name and x.at_s >= act.at_s]
+        args = ", ".join(shown_value(one, self._ids) for one in act.args)
+        call = f"T={act.at_s:.3f} {name} is called: {act.verb}({args})"
+        lines = self._lines(messages[:LAST_EVENTS], records[:LAST_EVENTS])
+        return (call, *lines[:LAST_EVENTS])
+
+    def _lines(self, messages: list[Entry], records: list[Record]) -> list[str]:
+        lines = [(one.at_s, one._line(self._ids)) for one in messages]
         lines += [
-            (one.at_s, f"T={one.at_s:.3f} {one.node} says {shown(one.event)}")
-            for one in records[-LAST_EVENTS:]
+            (x.at_s, f"T={x.at_s:.3f} {x.node} says {shown(x.event, self._ids)}")
+            for x in records
         ]
         # The sort is stable: at equal times, messages precede the events they caused.
         lines.sort(key=lambda one: one[0])
-        return tuple(text for _, text in lines[-LAST_EVENTS:])
+        return [text for _, text in lines]
 
     def label(
         self, node: str, state: str, color: str, at_s: float = 0.0, badge: str = ""
@@ -200,7 +224,18 @@ class Run:
         nodes = self._node_frames(marks)
         links = [(self.names[a], self.names[b]) for a, b in self.scenario.links or ()]
         changes, notes = self._fault_changes_and_notes()
-        return Playback(nodes, marks, links, changes, notes, self._labels)
+        playback = Playback(nodes, marks, links, changes, notes, self._labels)
+        if self._ids is not None:
+            args = self._case.args if self._case else ()
+            key = next((one for one in args if type(one) is int), None)
+            playback._show_ids(self._ids, key)
+        return playback
+
+    def _playback_of(self, events: tuple[str, ...]) -> Playback | None:
+        """Return the recording, if `last_events` returns these lines."""
+        if events != self.last_events():
+            return None
+        return self.playback(self._case.at_s if self._case else None)
 
     def _message_marks(self, from_s: float | None) -> list[Mark]:
         """Return the messages of a playback, each with its delay or as lost."""
@@ -215,7 +250,7 @@ class Run:
         for at_s, source, target, _, message, data in shown:
             heard_s = arrivals_s[at_s, source, target, data]
             took_s = 0.0 if heard_s is None else heard_s - at_s
-            mark = mark_of(at_s, source, target, message, data)
+            mark = mark_of(at_s, source, target, message, data, self._ids)
             marks.append(replace(mark, took_s=took_s, ok=heard_s is not None))
         return marks
 

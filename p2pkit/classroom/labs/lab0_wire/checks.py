@@ -2,6 +2,7 @@
 
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
+from p2pkit.classroom.labs.evidence import seen_in
 from p2pkit.classroom.labs.lab0_wire import wire
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -128,17 +129,19 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
             silent,
             "when the tries are used up, report it",
         ),
-        ask(
-            "an answer ends it, and is reported once",
-            not more and other.ctx.events == [wire.Answered(6, 2)],
-            "one Answered(6, tries=2), then no message",
-            f"{other.ctx.events}, then: {listed(more, other)}",
-            "report the pong, and make no further try",
-            2.0,
+        seen_in(
+            other,
+            ask(
+                "an answer ends it, and is reported once",
+                not more and other.ctx.events == [wire.Answered(6, 2)],
+                "one Answered(6, tries=2), then no message",
+                f"{other.ctx.events}, then: {listed(more, other)}",
+                "report the pong, and make no further try",
+                2.0,
+            ),
         ),
     )
-    failed = other if findings[0].holds and findings[1].holds else node
-    return Verdict(essential(findings, 0), case.seed, failed.last_events())
+    return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
 @check(

@@ -8,6 +8,7 @@ from typing import Any
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab1_gossip.runs import (
     informed,
     margin_for,
@@ -49,6 +50,7 @@ from p2pkit.harness import (
     play_whole,
     same_again,
     seeds_of,
+    shown,
 )
 
 # Checks 1.1 to 1.4: infect and die.
@@ -281,12 +283,15 @@ def _is_random(push: type, case: Case) -> Finding:
 def _check_few_peers(push: type, case: Case) -> Finding:
     node = OneNode(push, config_of(case), 1, case.seed)
     sent = node.hear(0, Tell(RUMOR, 0))
-    return ask(
-        "with a single neighbor it sends one copy",
-        len(sent) == 1,
-        "one copy",
-        listed(sent, node),
-        "self.pick returns fewer where there are fewer: do not draw again",
+    return seen_in(
+        node,
+        ask(
+            "with a single neighbor it sends one copy",
+            len(sent) == 1,
+            "one copy",
+            listed(sent, node),
+            "self.pick returns fewer where there are fewer: do not draw again",
+        ),
     )
 
 
@@ -445,12 +450,15 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
             RESIDUE_TOO_HIGH if mean > theory else RESIDUE_TOO_LOW,
             2.0,
         ),
-        ask(
-            "the traffic then stops",
-            all(ended) and mean < 0.9,
-            "no message in every run",
-            f"in {sum(ended)} of {len(ended)} runs",
-            "a rumor must cool, at last",
+        seen_in(
+            worst(runs, lambda run: -run.journal.now()),
+            ask(
+                "the traffic then stops",
+                all(ended) and mean < 0.9,
+                "no message in every run",
+                f"in {sum(ended)} of {len(ended)} runs",
+                "a rumor must cool, at last",
+            ),
         ),
     )
     return verdict_on(runs[-1], findings, spread_overlay(runs[-1]))
@@ -539,12 +547,15 @@ def _check_two_rumors(subject: Subject, case: Case) -> Finding:
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
     told = set(_texts(_run_rounds(node, case, 2)))
-    return ask(
-        "two hot rumors are both sent",
-        told == {RUMOR, RUMOR_2},
-        "both texts within two rounds",
-        f"{len(told)} of 2 texts",
-        "spread each rumor by itself",
+    return seen_in(
+        node,
+        ask(
+            "two hot rumors are both sent",
+            told == {RUMOR, RUMOR_2},
+            "both texts within two rounds",
+            f"{len(told)} of 2 texts",
+            "spread each rumor by itself",
+        ),
     )
 
 
@@ -554,12 +565,15 @@ def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
     node.hear(1, Tell(RUMOR_2))
     _reply_known(node, case, case["k"])
     told = set(_texts(_run_rounds(node, case, 2)))
-    return ask(
-        "each rumor has its own count",
-        told == {RUMOR_2},
-        "only the other rumor is still sent",
-        f"sent: {', '.join(sorted(map(repr, told))) or 'nothing'}",
-        "keep a count for each rumor, not one for the station",
+    return seen_in(
+        node,
+        ask(
+            "each rumor has its own count",
+            told == {RUMOR_2},
+            "only the other rumor is still sent",
+            f"sent: {', '.join(sorted(map(repr, told))) or 'nothing'}",
+            "keep a count for each rumor, not one for the station",
+        ),
     )
 
 
@@ -578,13 +592,16 @@ def _counts_replies_with_gaps(subject: Subject, case: Case) -> Finding:
         _reply_known(node, case, 1)
         sent.append(_run_rounds(node, case, 3))
     in_a_row, with_gap = sent
-    finding = ask(
-        "replies count although rounds without one lie between them",
-        bool(in_a_row) or not with_gap,
-        "no copy after the second Known, with a k of 2",
-        listed(with_gap, node),
-        "unlike in the lecture's listing, nothing resets the count",
-        2.0,
+    finding = seen_in(
+        node,
+        ask(
+            "replies count although rounds without one lie between them",
+            bool(in_a_row) or not with_gap,
+            "no copy after the second Known, with a k of 2",
+            listed(with_gap, node),
+            "unlike in the lecture's listing, nothing resets the count",
+            2.0,
+        ),
     )
     return deduction(finding)
 
@@ -594,12 +611,15 @@ def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
     sent = node.hear(0, Known(rumor_id(b"never heard of")))
     node.hear(1, Tell(RUMOR))
     sent += _run_rounds(node, case, 2)
-    return ask(
-        UNKNOWN_RUMOR,
-        bool(sent) and all(one.message == Tell(RUMOR, 1) for one in sent),
-        "only the hot rumor is sent",
-        listed(sent, node),
-        "count only replies about a rumor that you spread",
+    return seen_in(
+        node,
+        ask(
+            UNKNOWN_RUMOR,
+            bool(sent) and all(one.message == Tell(RUMOR, 1) for one in sent),
+            "only the hot rumor is sent",
+            listed(sent, node),
+            "count only replies about a rumor that you spread",
+        ),
     )
 
 
@@ -655,35 +675,45 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     held_ids = tuple(sorted(map(rumor_id, (RUMOR, RUMOR_2))))
     sent = node.wait(4 * config_of(case).repair_s)
     digests = [one.message for one in sent if isinstance(one.message, Digest)]
+    periodic = ask(
+        "once a period it sends one peer the ids of all it holds, sorted",
+        digests == [Digest(held_ids)] * 4,
+        f"4 times {shown(Digest(held_ids))}",
+        f"{len(digests)} digests, {len(set(digests))} different",
+        "send the sorted ids as a tuple, once in each period",
+    )
+    findings = [seen_in(node, periodic)]
+    node._begin_case()
     same = node.hear(1, Digest(held_ids))
+    silent = ask(
+        "an equal digest gets no reply",
+        bool(digests) and not same,
+        "no message",
+        listed(same, node),
+        "compare the two sets of ids first",
+    )
+    findings.append(seen_in(node, silent))
+    answered = _check_want(node, case)
+    node._begin_case()
+    findings += [seen_in(node, one) for one in _check_digest_reply(node, held_ids)]
+    findings.append(answered)
+    return Verdict(essential(findings, 2), case.seed, node.last_events())
+
+
+def _check_want(node: OneNode, case: Case) -> Finding:
+    """Answer the next digest with a request for one known and one unknown rumor."""
+    node._begin_case()
     period_s = config_of(case).repair_s
     peer = _next_recipient(node, case, period_s, lambda one: isinstance(one, Digest))
     wanted = node.hear(peer, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
-    findings = (
-        ask(
-            "once a period it sends one peer the ids of all it holds, sorted",
-            digests == [Digest(held_ids)] * 4,
-            f"4 times {Digest(held_ids)!r}",
-            f"{len(digests)} digests, {len(set(digests))} different",
-            "send the sorted ids as a tuple, once in each period",
-        ),
-        ask(
-            "an equal digest gets no reply",
-            bool(digests) and not same,
-            "no message",
-            listed(same, node),
-            "compare the two sets of ids first",
-        ),
-        *_check_digest_reply(node, held_ids),
-        ask(
-            "a Want is answered with the requested rumors that the node holds",
-            _texts(wanted) == [RUMOR] and len(wanted) == 1,
-            "one Tell",
-            listed(wanted, node),
-            "for each wanted id that we hold: Tell",
-        ),
+    finding = ask(
+        "a Want is answered with the requested rumors that the node holds",
+        _texts(wanted) == [RUMOR] and len(wanted) == 1,
+        "one Tell",
+        listed(wanted, node),
+        "for each wanted id that we hold: Tell",
     )
-    return Verdict(essential(findings, 2), case.seed, node.last_events())
+    return seen_in(node, finding)
 
 
 def _check_digest_reply(
@@ -721,9 +751,9 @@ def converges_after_faults(subject: Subject, case: Case) -> Verdict:
     repair = subject.protocol("Repair", SPEC)
     runs = play_each(repair, case, partition_scenario, _is_complete)
     complete = [_is_complete(run) for run in runs]
-    last = runs[-1]
     slowest = max(run.journal.now() - HEAL_AT_S for run in runs)
     slowest /= config_of(case).repair_s
+    last = worst(runs, lambda run: -run.journal.now())  # incomplete, or the slowest
     findings = [
         Finding(
             "after the partition every node has both rumors",
@@ -844,7 +874,7 @@ def _describe_missing(run: Run) -> str:
     for name, act in product(run.names, run.scenario.acts):
         if (name, act.args[0]) not in held:
             return f"{name} lacks {act.args[0]!r}"
-    return "no rumor is missing in the last run"
+    return "no rumor is missing"
 
 
 def _missing_over_time(run: Run) -> tuple[tuple[float, float], ...]:
@@ -906,7 +936,8 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate,
         "a later period repairs a lost Want or Tell: do the digests go on?",
     )
-    return verdict_on(runs[-1], [finding], spread_overlay(runs[-1]))
+    failed = worst(runs, _all_informed)
+    return verdict_on(failed, [finding], spread_overlay(failed))
 
 
 @check(

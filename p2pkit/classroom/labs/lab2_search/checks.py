@@ -11,6 +11,7 @@ import networkx as nx
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, essential, exact, near
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
     flood_depths,
@@ -121,7 +122,8 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
     other = node.hear(2, _query(OTHER_ID, ttl=4, hops=2))
     last = node.hear(3, _query(b"nearby!!", ttl=1, hops=6))
     late = node.hear(4, _query(ttl=3, hops=3))
-    came_back = _reply_to_own_query(subject, case)
+    origin = _new_flood_node(subject, case)
+    came_back = _reply_to_own_query(origin)
     findings = (
         ask(
             "a duplicate query is dropped",
@@ -146,12 +148,15 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
             "a TTL of 1 has been used up by the link that it came by",
             2.0,
         ),
-        ask(
-            "its own query is dropped when it comes back",
-            not came_back,
-            "no message",
-            listed(came_back, node),
-            "the origin must remember its own query too",
+        seen_in(
+            origin,
+            ask(
+                "its own query is dropped when it comes back",
+                not came_back,
+                "no message",
+                listed(came_back, node),
+                "the origin must remember its own query too",
+            ),
         ),
     )
     return Verdict(essential(findings, 0), case.seed, node.last_events())
@@ -211,7 +216,6 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
     findings = []
     config = config_of(case, ttl=UNLIMITED_TTL)
-    events: tuple[str, ...] = ()
     for name, links in _topologies(case).items():
         nodes = 1 + max(b for _, b in links)
         asker = case.seed % nodes
@@ -221,17 +225,19 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
         reached = len(flood_depths(run, asker))
         ok = sent == theory and reached == nodes
         findings.append(
-            ask(
-                f"on {name} a flood reaches all, for 2E - n + 1 messages",
-                ok,
-                f"2 x {len(links)} - {nodes} + 1 = {theory:,}, and {nodes} libraries",
-                f"{sent:,} messages, {reached} libraries",
-                "too many: is a query sent twice or back? Too few: is a neighbor "
-                "left out?",
+            seen_in(
+                run,
+                ask(
+                    f"on {name} a flood reaches all, for 2E - n + 1 messages",
+                    ok,
+                    f"2 x {len(links)} - {nodes} + 1 = {theory:,}, and {nodes} libraries",
+                    f"{sent:,} messages, {reached} libraries",
+                    "too many: is a query sent twice or back? Too few: is a "
+                    "neighbor left out?",
+                ),
             )
         )
-        events = events if not findings[-1].holds and events else run.last_events()
-    return Verdict(tuple(findings), case.seed, events)
+    return Verdict(tuple(findings), case.seed, run.last_events())
 
 
 @check(
@@ -260,8 +266,9 @@ def respects_ttl(subject: Subject, case: Case) -> Verdict:
         errors or "exactly those",
         "what TTL does the asker itself send out?",
     )
-    picture = query_overlay(runs[-1], asker, "Nodes reached with a TTL of 3")
-    return verdict_on(runs[-1], [finding], picture)
+    index = right.index(False) if errors else len(runs) - 1
+    title = f"Nodes reached with a TTL of {index + 1}"
+    return verdict_on(runs[index], [finding], query_overlay(runs[index], asker, title))
 
 
 def _new_flood_node(subject: Subject, case: Case) -> OneNode:
@@ -289,17 +296,21 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
         and (one.message.ttl, one.message.hops) == (config_of(case).ttl, 0)
         for one in sent
     ]
-    return ask(
-        "the origin sends to all neighbors, with its own address and the full TTL",
-        bool(right) and all(right) and [one.to for one in sent] == list(node.neighbors),
-        f"{NEIGHBORS} times Query(id, text, me, ttl={config_of(case).ttl}, hops=0)",
-        listed(sent, node),
-        "make one query, and send it in the order of `self.contacts`",
+    return seen_in(
+        node,
+        ask(
+            "the origin sends to all neighbors, with its own address and the full TTL",
+            bool(right)
+            and all(right)
+            and [one.to for one in sent] == list(node.neighbors),
+            f"{NEIGHBORS} times Query(id, text, me, ttl={config_of(case).ttl}, hops=0)",
+            listed(sent, node),
+            "make one query, and send it in the order of `self.contacts`",
+        ),
     )
 
 
-def _reply_to_own_query(subject: Subject, case: Case) -> list[Said]:
-    node = _new_flood_node(subject, case)
+def _reply_to_own_query(node: OneNode) -> list[Said]:
     own = [one.message for one in _start_search(node)]
     if not own or not isinstance(own[0], Query):
         return []
@@ -411,8 +422,8 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
             2.0,
         ),
     )
-    run, asker, _ = searches[-1]
-    picture = query_overlay(run, asker, "Nodes reached in the last search")
+    run, asker, _ = worst(searches, _found)
+    picture = query_overlay(run, asker, "Nodes reached in one of the searches")
     return verdict_on(run, essential(findings, 1), picture)
 
 
@@ -461,13 +472,16 @@ def _check_after_hit(subject: Subject, case: Case) -> Finding:
     asked = _start_search(node)
     node.hear(0, Hit(TITLE, 1))
     more = node.wait(10 * config.patience_s)
-    return ask(
-        "after a hit it asks no more",
-        bool(asked) and not more,
-        "no message",
-        listed(more, node) if asked else "nothing was asked before",
-        "look for a hit after each wait",
-        2.0,
+    return seen_in(
+        node,
+        ask(
+            "after a hit it asks no more",
+            bool(asked) and not more,
+            "no message",
+            listed(more, node) if asked else "nothing was asked before",
+            "look for a hit after each wait",
+            2.0,
+        ),
     )
 
 
@@ -501,12 +515,14 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     node = _walker(subject, case)
     sent = node.hear(2, Walk(TITLE, ORIGIN, 5, 3))
     again = node.hear(2, Walk(TITLE, ORIGIN, 5, 3))
-    chosen = set()
+    chosen = set[str]()
+    went_back = node  # or a node whose walker did
     for seed in seeds_of(case.seed, TRIALS):
         other = _walker(subject, case, seed)
-        chosen |= {
-            other.name_of(one.to) for one in other.hear(2, Walk(TITLE, ORIGIN, 5))
-        }
+        onward = other.hear(2, Walk(TITLE, ORIGIN, 5))
+        names = {other.name_of(one.to) for one in onward}
+        chosen |= names
+        went_back = other if "neighbor 2" in names else went_back
     end = OneNode(subject.protocol("Walkers", SPEC), config_of(case), 1, case.seed)
     turned = end.hear(0, Walk(TITLE, ORIGIN, 5, 3))
     findings = (
@@ -518,19 +534,25 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
             "send one copy, with both counts updated",
             2.0,
         ),
-        ask(
-            "to a random one, but not back",
-            len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
-            f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
-            f"{', '.join(sorted(chosen)) or 'nobody'}",
-            "choose among the neighbors without the sender",
+        seen_in(
+            went_back,
+            ask(
+                "to a random one, but not back",
+                len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
+                f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
+                f"{', '.join(sorted(chosen)) or 'nobody'}",
+                "choose among the neighbors without the sender",
+            ),
         ),
-        ask(
-            "unless there is no other way",
-            [one.to for one in turned] == list(end.neighbors),
-            "back at a dead end",
-            listed(turned, end),
-            "without others, the sender is the only choice",
+        seen_in(
+            end,
+            ask(
+                "unless there is no other way",
+                [one.to for one in turned] == list(end.neighbors),
+                "back at a dead end",
+                listed(turned, end),
+                "without others, the sender is the only choice",
+            ),
         ),
         ask(
             "the second walker that comes by goes on as well",
@@ -574,13 +596,16 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
             listed(at_holder, node),
             "count the link on which the walker arrived",
         ),
-        ask(
-            "the origin sends all walkers, each with all its steps",
-            [one.message for one in sent]
-            == [Walk(TITLE, me, config.steps, 0)] * config.walkers,
-            f"{config.walkers} times Walk(text, me, steps={config.steps}, hops=0)",
-            listed(sent, asker),
-            "each to a random neighbor",
+        seen_in(
+            asker,
+            ask(
+                "the origin sends all walkers, each with all its steps",
+                [one.message for one in sent]
+                == [Walk(TITLE, me, config.steps, 0)] * config.walkers,
+                f"{config.walkers} times Walk(text, me, steps={config.steps}, hops=0)",
+                listed(sent, asker),
+                "each to a random neighbor",
+            ),
         ),
     )
     return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
@@ -623,8 +648,8 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
             "too few: do they go back and forth, or all the same way?",
         ),
     )
-    last = runs[-1]
-    title = "Nodes that the walkers visited in the last run"
+    last = worst(runs, lambda run: run.journal.count("sent", Walk) == price)
+    title = "Nodes that the walkers visited in one of the runs"
     picture = query_overlay(last, last.scenario.acts[0].node, title)
     return verdict_on(last, essential(findings, 1), picture)
 
@@ -745,7 +770,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate,
         "if a ring brings nothing, is the next one asked, whatever was lost?",
     )
-    return verdict_on(searches[-1].run, [finding])
+    return verdict_on(worst(searches, _found).run, [finding])
 
 
 @check(

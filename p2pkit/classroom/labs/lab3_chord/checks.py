@@ -18,6 +18,7 @@ from p2pkit.classroom.labs.check import (
     deduction,
     essential,
 )
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.core import Contact, LabError, Rng
 from p2pkit.core.driver import seeded
@@ -44,6 +45,7 @@ from p2pkit.harness import (
     ramp,
     same_again,
     seed_of,
+    shown,
 )
 
 RING_DEPS = ("Ring", "within")
@@ -248,12 +250,15 @@ class Harness:
             for number, one in enumerate(ids[place:] + ids[:place])
         ]
         self.me = Contact(self.id, self.node.ctx.me.address)
+        self.node._peer_ids = {one.address: one.id for one in self.after}
+        self.text = wire.config_of(case)._id_format().text
         join = self._join_request()
         owner = self.after[0]
         self.node.hear(owner.address, wire.Found(join.tag, self.id, owner, 1))
 
     def find(self, key: int) -> list[Said]:
         """Deliver another node's `Find` for `key`; return what the member sends."""
+        self.node._begin_case()
         asker = self.after[8]
         question = wire.Find(77, key % self.size, asker, 3)
         return self.node.hear(self.after[-1].address, question)
@@ -262,6 +267,7 @@ class Harness:
         self, sender: Contact, before: Contact | None, after: Sequence[Contact]
     ) -> list[Said]:
         """Wait for an `Ask` to `sender` and answer it; return the member's reaction."""
+        self.node._begin_case()
         for _ in range(STEPS):
             for one in self.node.wait(STEP_S):
                 if isinstance(one.message, wire.Ask) and one.to == sender.address:
@@ -279,7 +285,9 @@ class Harness:
     def newcomer(self) -> Contact:
         """Return a new contact halfway between the member and its successor."""
         gap = (self.after[0].id - self.id) % self.size
-        return Contact((self.id + gap // 2) % self.size, ("127.1.9.0", 7000))
+        new = Contact((self.id + gap // 2) % self.size, ("127.1.9.0", 7000))
+        self.node._peer_ids[new.address] = new.id
+        return new
 
     def _join_request(self) -> wire.Find:
         for one in self.node.take():
@@ -364,15 +372,18 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
         got = harness.neighbors(first, new, [])
         successor = harness.table()["successor"]
         findings.append(
-            ask(
-                f"a node in between becomes the successor, and is notified{where}",
-                successor == new.id
-                and [(one.to, one.message) for one in got]
-                == [(new.address, wire.Notify(harness.me))],
-                f"successor {new.id}, and Notify(me) to it alone",
-                f"successor {successor}; {listed(got, harness.node)}",
-                "update the successor first, then notify it",
-                2.0,
+            seen_in(
+                harness.node,
+                ask(
+                    f"a node in between becomes the successor, and is notified{where}",
+                    successor == new.id
+                    and [(one.to, one.message) for one in got]
+                    == [(new.address, wire.Notify(harness.me))],
+                    f"successor {harness.text(new.id)}, and Notify(me) to it alone",
+                    f"successor {harness.text(successor)}; {listed(got, harness.node)}",
+                    "update the successor first, then notify it",
+                    2.0,
+                ),
             )
         )
     required = [len(findings)]  # it adopts a predecessor
@@ -419,30 +430,34 @@ def _expect_message(
     weight: float = 1.0,
 ) -> Finding:  # fmt: skip
     holds = [(one.to, one.message) for one in got] == [(to.address, message)]
-    kind = type(message).__name__
-    return ask(
+    own, successor = map(harness.text, (harness.id, harness.after[0].id))
+    finding = ask(
         claim,
         holds,
-        f"one {kind} to {to.id}, {harness.node.name_of(to.address)}",
+        f"{shown(message, harness.node._ids)} to {harness.text(to.id)}",
         listed(got, harness.node),
-        f"you are {harness.id}, your successor is {harness.after[0].id}: where is "
-        "the key?",
+        f"you are {own}, your successor is {successor}: where is the key?",
         weight,
     )
+    return seen_in(harness.node, finding)
 
 
 def _check_single_node(ring: type[Any], case: Case) -> Finding:
     node = OneNode(ring, wire.config_of(case), 0, case.seed, node_id=5)
     asker = Contact(9, ("127.1.0.9", 7000))
+    node._peer_ids[asker.address] = asker.id
     got = node.hear(asker.address, wire.Find(3, 40, asker))
     me = Contact(5, node.ctx.me.address)
-    return ask(
-        "a single node owns every key",
-        [(one.to, one.message) for one in got]
-        == [(asker.address, wire.Found(3, 40, me, 0))],
-        "Found with this member as the owner",
-        listed(got, node),
-        "alone, your successor is yourself, and (me, me] is the whole ring",
+    return seen_in(
+        node,
+        ask(
+            "a single node owns every key",
+            [(one.to, one.message) for one in got]
+            == [(asker.address, wire.Found(3, 40, me, 0))],
+            "Found with this member as the owner",
+            listed(got, node),
+            "alone, your successor is yourself, and (me, me] is the whole ring",
+        ),
     )
 
 
@@ -450,31 +465,36 @@ def _keeps_successor(
     harness: Harness, first: Contact, reply: Contact | None, claim: str
 ) -> Finding:
     got = harness.neighbors(first, reply, [])
-    stays = harness.table()["successor"] == first.id
-    return ask(
+    successor = harness.table()["successor"]
+    finding = ask(
         claim,
-        stays
+        successor == first.id
         and [(one.to, one.message) for one in got]
         == [(first.address, wire.Notify(harness.me))],
-        f"successor {first.id} stays, and receives Notify(me)",
-        f"successor {harness.table()['successor']}; {listed(got, harness.node)}",
+        f"successor {harness.text(first.id)} stays, and receives Notify(me)",
+        f"successor {harness.text(successor)}; {listed(got, harness.node)}",
         "adopt the reported node only if it is between you and your successor",
     )
+    return seen_in(harness.node, finding)
 
 
 def _check_retransmission(ring: type[Any], case: Case) -> Finding:
     harness = Harness(ring, case)
     config = wire.config_of(case)
-    sent = harness.node.wait(3 * config.stabilize_s)
+    harness.node._begin_case()
+    sent = harness.node.wait(2 * config.stabilize_s)
     times_s = [one.at_s for one in sent if isinstance(one.message, wire.Ask)]
     in_round = [x for x in times_s if x < times_s[0] + config.stabilize_s - STEP_S]
-    finding = ask(
-        "an Ask that times out is retransmitted, once",
-        len(in_round) == 2 and in_round[1] - in_round[0] > config.answer_s / 2,
-        f"2 in one round, {config.answer_s:g} s apart",
-        f"{len(in_round)} in the first round",
-        "one lost packet must not cost you your successor: ask again after a timeout",
-        2.0,
+    finding = seen_in(
+        harness.node,
+        ask(
+            "an Ask that times out is retransmitted, once",
+            len(in_round) == 2 and in_round[1] - in_round[0] > config.answer_s / 2,
+            f"2 in one round, {config.answer_s:g} s apart",
+            f"{len(in_round)} in the first round",
+            "one lost packet must not cost you your successor: ask again after a timeout",
+            2.0,
+        ),
     )
     return deduction(finding)
 
@@ -484,6 +504,8 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
     last = harness.after[-1]
     before = harness.after[-2]
     findings = []
+    own = harness.text(harness.id)
+    harness.node._begin_case()
     for peer, right, claim in (
         (before, before, "the first node that notifies becomes the predecessor"),
         (last, last, "a closer node replaces it"),
@@ -493,12 +515,15 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
         got = harness.node.hear(peer.address, wire.Notify(peer))
         now = harness.table()["predecessor"]
         findings.append(
-            ask(
-                claim,
-                now == right.id and not got,
-                f"predecessor {right.id}, and no message",
-                f"predecessor {now}; {listed(got, harness.node)}",
-                f"you are {harness.id}: is the peer between your predecessor and you?",
+            seen_in(
+                harness.node,
+                ask(
+                    claim,
+                    now == right.id and not got,
+                    f"predecessor {harness.text(right.id)}, and no message",
+                    f"predecessor {harness.text(now)}; {listed(got, harness.node)}",
+                    f"you are {own}: is the peer between your predecessor and you?",
+                ),
             )
         )
     return findings
@@ -534,21 +559,27 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
     right = [i for i in far if fingers.get(i) == owner_of(starts[i], ids)]
     odd = [key for key in asked if key not in starts]
     return [
-        ask(
-            "it looks up me.id + 2**i, around the ring",
-            bool(asked) and not odd,
-            f"keys such as {min(starts)}",
-            f"{len(asked)} lookups, {len(odd)} of them for other keys",
-            "the start of a finger wraps around at the end of the ring",
-            2.0,
+        seen_in(
+            harness.node,
+            ask(
+                "it looks up me.id + 2**i, around the ring",
+                bool(asked) and not odd,
+                f"keys such as {harness.text(min(starts))}",
+                f"{len(asked)} lookups, {len(odd)} of them for other keys",
+                "the start of a finger wraps around at the end of the ring",
+                2.0,
+            ),
         ),
-        ask(
-            "finger i is the owner of me.id + 2**i",
-            right == far,
-            f"entries {far} of the finger table are correct",
-            f"{len(right)} of {len(far)} are",
-            "take the next number in each call, and begin again after the last",
-            2.0,
+        seen_in(
+            harness.node,
+            ask(
+                "finger i is the owner of me.id + 2**i",
+                right == far,
+                f"entries {far} of the finger table are correct",
+                f"{len(right)} of {len(far)} are",
+                "take the next number in each call, and begin again after the last",
+                2.0,
+            ),
         ),
     ]
 
@@ -769,6 +800,17 @@ def count_correct(run: Run, acts: Sequence[int] = (), alive: Sequence[int] = ())
     return right
 
 
+def _wrong_lookup(runs: Sequence[Run]) -> Run:
+    """Return a run, set to show a lookup that missed the owner, or else the last."""
+    for run in runs:
+        for number, act in enumerate(run.scenario.acts):
+            if not count_correct(run, [number]):
+                run._show_case(act)
+                return run
+    runs[-1]._show_case(runs[-1].scenario.acts[-1])
+    return runs[-1]
+
+
 def mean_hops(run: Run) -> float:
     """Return the mean number of `Find` messages per lookup, from the journal."""
     ids = run.scenario.ids
@@ -813,9 +855,10 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     rate, watched = success_rate(case, partial(grow_ring, ring, case), _has_closed, 0.7)
     seeds = [one.run.scenario.seed for one in watched[:3]]
-    last = watched[-1].run
+    last = worst(watched, lambda one: _has_closed(one) - bool(one.broke_s) / 2).run
     closed_s = join_plan(case, case.seed).joined_s + CLOSE_ROUNDS
-    right = sum(count_correct(run_lookups(ring, case, x, closed_s, 40)) for x in seeds)
+    runs = [run_lookups(ring, case, x, closed_s, 40) for x in seeds]
+    right = sum(map(count_correct, runs))
     asked = 40 * len(seeds)
     findings = (
         _rate_finding(
@@ -833,13 +876,16 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
             _first_break(watched),
             "never give up a successor for one further away",
         ),
-        ask(
-            "every lookup finds the owner",
-            right == asked,
-            "the true owner each time",
-            f"{right} of {asked} lookups",
-            "the owner of a key is the first member at or after it",
-            2.0,
+        seen_in(
+            _wrong_lookup(runs),
+            ask(
+                "every lookup finds the owner",
+                right == asked,
+                "the true owner each time",
+                f"{right} of {asked} lookups",
+                "the owner of a key is the first member at or after it",
+                2.0,
+            ),
         ),
     )
     return verdict_on(last, essential(findings, 0), ring_overlay(last))
@@ -874,7 +920,7 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
         "go as far as you can without passing the key: the closest known member "
         "before it",
     )
-    return Verdict((costly,), case.seed, runs[-1].last_events(), (chart,))
+    return Verdict((costly,), case.seed, _wrong_lookup(runs).last_events(), (chart,))
 
 
 def expected_hops(nodes: int) -> float:
@@ -904,7 +950,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     odds = case.given.get("odds", 0.7)
     rate, healed = success_rate(case, crash, _has_closed, odds)
     runs = [one.run for one in healed]
-    last = healed[-1].run
+    last = worst(healed, _has_closed).run
     right = sum(map(count_correct, runs))
     of = sum(len(x.scenario.acts) for x in runs)
     length = [_full_lists(run, case["successors"]) for run in runs]
@@ -951,13 +997,17 @@ def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
         harness.neighbors(first, before, theirs[: case["successors"]])
         right = [one.id for one in expected[: case["successors"]]]
         if (got := harness.table()["successors"]) != right:
-            wrong = f"{got} instead of {right}"
-    return ask(
-        "the successor list is the successor, then its list, without this node",
-        not wrong,
-        "the right list after each of three replies",
-        wrong,
-        "a node that has joined in between comes first, and `sender` second",
+            wrong = f"{harness.text(got)} instead of {harness.text(right)}"
+            break
+    return seen_in(
+        harness.node,
+        ask(
+            "the successor list is the successor, then its list, without this node",
+            not wrong,
+            "the right list after each of three replies",
+            wrong,
+            "a node that has joined in between comes first, and `sender` second",
+        ),
     )
 
 
@@ -973,24 +1023,30 @@ def _check_timeout(lasting: type[Any], case: Case) -> Finding:
     fingers = {
         n: one for n, one in harness.table()["fingers"].items() if one != first.id
     }
+    harness.node._begin_case()
     for _ in range(3 * STEPS):
         if harness.table()["successor"] == first.id:
             harness.node.wait(STEP_S)
     table = harness.table()
-    harness.node.wait(HEAL_ROUNDS)  # the list runs empty, which must raise no error
     # A pending lookup may already have replaced a dropped finger with the new owner.
     kept = {n: one for n, one in table["fingers"].items() if n in fingers}
     added = {one for n, one in table["fingers"].items() if n not in fingers}
-    return ask(
+    text = harness.text
+    finding = ask(
         EVICTION_CLAIM,
         table["successor"] == second.id
         and first.id not in table["successors"]
         and kept == fingers
         and added <= {second.id},
-        f"successor {second.id}, no entry for {first.id}, other fingers unchanged",
-        table,
+        f"successor {text(second.id)}, no entry for {text(first.id)}, other fingers "
+        "unchanged",
+        f"successor {text(table['successor'])}, list {text(table['successors'])}, "
+        f"fingers to {text(list(dict.fromkeys(table['fingers'].values())))}",
         "remove it from the list and the fingers, then take the next successor",
     )
+    finding = seen_in(harness.node, finding)
+    harness.node.wait(HEAL_ROUNDS)  # the list runs empty, which must raise no error
+    return finding
 
 
 @check(

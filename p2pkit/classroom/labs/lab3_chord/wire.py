@@ -6,6 +6,7 @@ from msgspec import Meta
 
 from p2pkit.core import Contact, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
+from p2pkit.harness.scenarios.id_format import IdFormat
 
 MAX_BITS = 32
 MAX_HOPS = 1_000
@@ -77,6 +78,9 @@ class Config(Settings, frozen=True, kw_only=True):
     fix_s: Annotated[float, Meta(gt=0.0)] = 0.25
     # Seconds until an unanswered `Ask` times out
     answer_s: Annotated[float, Meta(gt=0.0)] = 0.4
+
+    def _id_format(self) -> IdFormat:
+        return IdFormat(self.bits, "id-ring", frozenset({"key", "owner"}))
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

@@ -21,9 +21,11 @@ from p2pkit.classroom.labs.check import (
     deduction,
     essential,
 )
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     BITS,
     SPEC,
+    Config,
     Ended,
     FindNode,
     FindValue,
@@ -64,6 +66,9 @@ KADEMLIA_DEPS = ("Kademlia", *FINDER_DEPS)
 
 # Checks 1.1, 2.1 and 2.2: XOR distance, k-buckets, and the closest contacts.
 
+text = Config()._id_format().text
+"""Formats an id, or a list of ids."""
+
 PAIRS = 200
 
 BUCKET = 20
@@ -92,6 +97,7 @@ class Harness:
         number = len(self.contacts) + 1
         one = Contact(self.id ^ distance, (f"127.1.{number >> 8}.{number & 255}", 7000))
         self.contacts[one.id] = one
+        self.node._peer_ids[one.address] = one.id
         return one
 
     def ping_from(self, one: Contact) -> list[Said]:
@@ -161,20 +167,25 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     order = [one.id for one in first]
     claim = "new contacts are appended, without a message"
     findings = [_check_order(claim, harness, order, sent, 1.0)]
+    harness.node._begin_case()
     sent = harness.ping_from(first[0])
     order = [*order[1:], order[0]]
     claim = "a contact that is seen again moves to the end"
     findings.append(_check_order(claim, harness, order, sent, 2.0))
     findings += _check_full_bucket(harness, k, order)
     other = harness.new_contact(3)
+    harness.node._begin_case()
     harness.ping_from(other)
     findings.append(
-        ask(
-            "a contact is in its own bucket",
-            harness.bucket(3) == [other.id],
-            f"{other.id} in bucket 3",
-            str(harness.bucket(3)),
-            "choose the bucket by the distance between your id and the peer's",
+        seen_in(
+            harness.node,
+            ask(
+                "a contact is in its own bucket",
+                harness.bucket(3) == [other.id],
+                f"{text(other.id)} in bucket 3",
+                text(harness.bucket(3)),
+                "choose the bucket by the distance between your id and the peer's",
+            ),
         )
     )
     findings.append(_check_lost_ping(subject, case))
@@ -186,16 +197,20 @@ def _check_lost_ping(subject: Subject, case: Case) -> Finding:
     harness = Harness(subject.protocol("Table", SPEC), case)
     for _ in range(case["k"]):
         harness.ping_from(harness.new_contact(BUCKET))
+    harness.node._begin_case()
     first = harness.ping_from(harness.new_contact(BUCKET))
     later = harness.node.wait(4 * config_of(case).answer_s)
     pings = [one for one in first if isinstance(one.message, Ping)]
-    finding = ask(
-        "a ping that times out is retransmitted, once",
-        [one.to for one in later] == [one.to for one in pings] or not pings,
-        "one more Ping to the same contact",
-        listed(later, harness.node),
-        "one lost packet must not evict a live contact: ask again after a timeout",
-        2.0,
+    finding = seen_in(
+        harness.node,
+        ask(
+            "a ping that times out is retransmitted, once",
+            [one.to for one in later] == [one.to for one in pings] or not pings,
+            "one more Ping to the same contact",
+            listed(later, harness.node),
+            "one lost packet must not evict a live contact: ask again after a timeout",
+            2.0,
+        ),
     )
     return deduction(finding)
 
@@ -203,16 +218,22 @@ def _check_lost_ping(subject: Subject, case: Case) -> Finding:
 def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Finding]:
     """Check how a full bucket handles a new contact."""
     oldest = harness.contacts[order[0]]
+    harness.node._begin_case()
     sent = harness.ping_from(harness.new_contact(BUCKET))
     pinged = [one.to for one in sent if isinstance(one.message, Ping)]
     findings = [
-        ask(
-            "a full bucket pings only its least recently seen contact",
-            pinged == [oldest.address] and len(sent) == 1 and harness.bucket() == order,
-            f"one Ping, the bucket as it was with {k} contacts",
-            f"{listed(sent, harness.node)}; {len(harness.bucket())} contacts",
-            "ping the first contact of the bucket, and wait for the outcome",
-            2.0,
+        seen_in(
+            harness.node,
+            ask(
+                "a full bucket pings only its least recently seen contact",
+                pinged == [oldest.address]
+                and len(sent) == 1
+                and harness.bucket() == order,
+                f"one Ping, the bucket as it was with {k} contacts",
+                f"{listed(sent, harness.node)}; {len(harness.bucket())} contacts",
+                "ping the first contact of the bucket, and wait for the outcome",
+                2.0,
+            ),
         )
     ]
     harness.pong(sent, oldest)
@@ -221,31 +242,40 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     findings.append(_check_order(claim, harness, order, [], 2.0))
     fresh = harness.new_contact(BUCKET)
     oldest_id = order[0]
+    harness.node._begin_case()
     harness.ping_from(fresh)
     early = harness.bucket()
     harness.node.wait(5.0)
     findings.append(
-        ask(
-            "if the ping times out, and only then, that contact is evicted and the "
-            "new one appended",
-            early == order and harness.bucket() == [*order[1:], fresh.id],
-            f"without {oldest_id}, and {fresh.id} at the end, once the ping has failed",
-            f"{harness.bucket()}",
-            "decide when the ping has ended, not before",
-            2.0,
+        seen_in(
+            harness.node,
+            ask(
+                "if the ping times out, and only then, that contact is evicted and the "
+                "new one appended",
+                early == order and harness.bucket() == [*order[1:], fresh.id],
+                f"without {text(oldest_id)}, and {text(fresh.id)} at the end, once the "
+                "ping has failed",
+                text(harness.bucket()),
+                "decide when the ping has ended, not before",
+                2.0,
+            ),
         )
     )
+    harness.node._begin_case()
     for _ in range(3):
         harness.ping_from(harness.new_contact(BUCKET))
     harness.node.wait(5.0)
     now = harness.bucket()
     findings.append(
-        ask(
-            "several newcomers at once do not overfill it",
-            len(now) == k == len(set(now)),
-            f"{k} different contacts",
-            f"{len(now)}, {len(set(now))} of them different",
-            "when the ping ends, is the old contact still in the bucket?",
+        seen_in(
+            harness.node,
+            ask(
+                "several newcomers at once do not overfill it",
+                len(now) == k == len(set(now)),
+                f"{k} different contacts",
+                f"{len(now)}, {len(set(now))} of them different",
+                "when the ping ends, is the old contact still in the bucket?",
+            ),
         )
     )
     return findings
@@ -255,13 +285,16 @@ def _check_order(
     claim: str, harness: Harness, order: list[int], sent: list[Said], weight: float
 ) -> Finding:
     now = harness.bucket()
-    return ask(
-        claim,
-        now == order and not sent,
-        f"{order}, without a message",
-        f"{now}; {listed(sent, harness.node)}",
-        "the least recently seen comes first",
-        weight,
+    return seen_in(
+        harness.node,
+        ask(
+            claim,
+            now == order and not sent,
+            f"{text(order)}, without a message",
+            f"{text(now)}; {listed(sent, harness.node)}",
+            "the least recently seen comes first",
+            weight,
+        ),
     )
 
 
@@ -277,44 +310,46 @@ def returns_closest(subject: Subject, case: Case) -> Verdict:
         harness.ping_from(one)
     asked = few[0]
     sent = harness.node.hear(asked.address, FindNode(5, asked, harness.id))
-    sparse = ask(
-        "a routing table with fewer than k contacts returns them all",
-        _reply_ids(sent) == sorted((c.id for c in few), key=lambda i: i ^ harness.id),
-        "both contacts, the closer first",
-        listed(sent, harness.node),
-        "fewer than k is fine: do not invent any",
+    sparse = seen_in(
+        harness.node,
+        ask(
+            "a routing table with fewer than k contacts returns them all",
+            _reply_ids(sent)
+            == sorted((c.id for c in few), key=lambda i: i ^ harness.id),
+            "both contacts, the closer first",
+            listed(sent, harness.node),
+            "fewer than k is fine: do not invent any",
+        ),
     )
     for bucket in range(31, 8, -1):
         for _ in range(3):
             harness.ping_from(harness.new_contact(bucket))
-    wrong, of = _wrong_replies(harness, asked, k)
-    findings = (
-        sparse,
-        ask(
-            f"the {k} closest of all buckets are named, the closest first",
-            not wrong,
-            f"{of} correct replies",
-            f"{len(wrong)} wrong: {wrong[0]}" if wrong else "all right",
-            "sort all that you know by distance to the target: the next buckets left "
-            "and right are not the closest",
-            3.0,
-        ),
-    )
+    findings = (sparse, _check_replies(harness, asked, k))
     return Verdict(essential(findings, 1), case.seed, harness.node.last_events())
 
 
-def _wrong_replies(harness: Harness, asker: Contact, k: int) -> tuple[list[str], int]:
-    """Return descriptions of the wrong replies, and the number of requests sent."""
+def _check_replies(harness: Harness, asker: Contact, k: int) -> Finding:
+    """Check the replies for several targets, up to the first that is wrong."""
     held = harness.held()
     targets = [harness.rng.getrandbits(BITS) for _ in range(20)]
     targets += [harness.id, harness.id ^ (1 << 31), *held[:1]]
-    wrong = []
+    wrong = ""
     for target in targets:
+        harness.node._begin_case()
         sent = harness.node.hear(asker.address, FindNode(6, asker, target))
         right = sorted(held, key=lambda one: one ^ target)[:k]
         if not held or _reply_ids(sent) != right:
-            wrong.append(f"for {target}: {_reply_ids(sent)} and not {right}")
-    return wrong, len(targets)
+            wrong = f"for {text(target)}: {text(_reply_ids(sent))}, not {text(right)}"
+            break
+    return ask(
+        f"the {k} closest of all buckets are named, the closest first",
+        not wrong,
+        f"{len(targets)} correct replies",
+        wrong or "all right",
+        "sort all that you know by distance to the target: the next buckets left "
+        "and right are not the closest",
+        3.0,
+    )
 
 
 def _reply_ids(sent: list[Said]) -> list[int]:
@@ -339,6 +374,7 @@ class FakeOverlay:
 
     def __init__(self, node: type[Any], case: Case, silent: int = 0) -> None:
         self.harness = Harness(node, case)
+        self.node = self.harness.node
         self.k = case["k"]
         self.alpha = case["alpha"]
         self.target = self.harness.rng.getrandbits(32)
@@ -357,6 +393,7 @@ class FakeOverlay:
 
     def begin(self, verb: str, *args: Any) -> list[Said]:
         """Call a method of the node; return the messages that it sends at once."""
+        self.harness.node._begin_case()
         self.harness.node.ask(verb, self.target, *args)
         return self._record(self.harness.node.take())
 
@@ -433,12 +470,15 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     near = world.known[: world.alpha]
     node = world.harness.node
     findings = [
-        ask(
-            f"it begins with the {world.alpha} closest that it knows",
-            sorted(world.asked) == sorted(near),
-            f"one FindNode to each of {near}",
-            listed(first, node),
-            "next() returns the closest contacts not yet queried, at most alpha",
+        seen_in(
+            node,
+            ask(
+                f"it begins with the {world.alpha} closest that it knows",
+                sorted(world.asked) == sorted(near),
+                f"one FindNode to each of {text(near)}",
+                listed(first, node),
+                "next() returns the closest contacts not yet queried, at most alpha",
+            ),
         )
     ]
     after = world.answer(first[0]) if first else []
@@ -446,15 +486,18 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     if first:
         best = world.closest[world.closest.index(world.by_address[first[0].to]) // 3]
     findings.append(
-        ask(
-            "after a reply it queries one more contact, the closest now known",
-            len(after) == 1
-            and best is not None
-            and world.by_address.get(after[0].to) == best,
-            f"one FindNode, to {best.id if best else 'the closest'}",
-            listed(after, node),
-            "keep every contact from a reply, sorted by distance",
-            2.0,
+        seen_in(
+            node,
+            ask(
+                "after a reply it queries one more contact, the closest now known",
+                len(after) == 1
+                and best is not None
+                and world.by_address.get(after[0].to) == best,
+                f"one FindNode, to {text(best.id) if best else 'the closest'}",
+                listed(after, node),
+                "keep every contact from a reply, sorted by distance",
+                2.0,
+            ),
         )
     )
     world.answer_all([*first[1:], *after])
@@ -472,8 +515,8 @@ def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
         ask(
             f"it ends once, with the {world.k} closest of all, the closest first",
             len(ended) == 1 and found == right and not skipped,
-            f"{right}, all queried",
-            f"{found}, {skipped} not queried" if ended else "it did not end",
+            f"{text(right)}, all queried",
+            f"{text(found)}, {skipped} not queried" if ended else "it did not end",
             "it is done when the k closest that you know have all answered",
             3.0,
         ),
@@ -500,20 +543,26 @@ def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
     alone.answer_all(alone.begin("find"))
     last = [list(one.closest) for one in alone.ended()]
     return [
-        ask(
-            "an unresponsive peer is skipped, and is not in the result",
-            found == right,
-            f"{right}",
-            f"{found}" if ended else "it did not end",
-            "after a timeout, drop the peer, and ask the next one instead",
-            2.0,
+        seen_in(
+            world.node,
+            ask(
+                "an unresponsive peer is skipped, and is not in the result",
+                found == right,
+                text(right),
+                text(found) if ended else "it did not end",
+                "after a timeout, drop the peer, and ask the next one instead",
+                2.0,
+            ),
         ),
-        ask(
-            "it ends if no peer responds",
-            last == [[]],
-            "one end, without contacts",
-            f"{last}" if last else "it did not end",
-            "with no contact left to query, the lookup is done",
+        seen_in(
+            alone.node,
+            ask(
+                "it ends if no peer responds",
+                last == [[]],
+                "one end, without contacts",
+                text(last) if last else "it did not end",
+                "with no contact left to query, the lookup is done",
+            ),
         ),
     ]
 
@@ -550,26 +599,33 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
         harness.ping_from(one)
     asker = peers[0]
     key = 77
+    harness.node._begin_case()
     before = harness.node.hear(asker.address, FindValue(4, asker, key))
     harness.node.hear(asker.address, Store(asker, key, DATA))
     after = harness.node.hear(asker.address, FindValue(5, asker, key))
     other = harness.node.hear(asker.address, FindValue(6, asker, key + 1))
     return [
-        ask(
-            "a node with the value returns it",
-            [(one.to, one.message) for one in after]
-            == [(asker.address, Value(5, harness.me, DATA))],
-            "one Value",
-            listed(after, harness.node),
-            "return Value(value=...) from receive",
+        seen_in(
+            harness.node,
+            ask(
+                "a node with the value returns it",
+                [(one.to, one.message) for one in after]
+                == [(asker.address, Value(5, harness.me, DATA))],
+                "one Value",
+                listed(after, harness.node),
+                "return Value(value=...) from receive",
+            ),
         ),
-        ask(
-            "a node without it returns its closest contacts",
-            [type(one.message) for one in before + other] == [Nodes, Nodes]
-            and [one.message.tag for one in before + other] == [4, 6],
-            "Nodes, as for FindNode",
-            listed(before + other, harness.node),
-            "return Nodes(contacts=...) from receive, with a tuple",
+        seen_in(
+            harness.node,
+            ask(
+                "a node without it returns its closest contacts",
+                [type(one.message) for one in before + other] == [Nodes, Nodes]
+                and [one.message.tag for one in before + other] == [4, 6],
+                "Nodes, as for FindNode",
+                listed(before + other, harness.node),
+                "return Nodes(contacts=...) from receive, with a tuple",
+            ),
         ),
     ]
 
@@ -587,27 +643,36 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
     asked = own.begin("get")
     mine = [one.value for one in own.ended()]
     return [
-        ask(
-            "get finds it, and reports it once",
-            found == [DATA],
-            "one Ended with it",
-            _describe_reports(found),
-            "the lookup must ask for the value, with FindValue requests",
-            2.0,
+        seen_in(
+            world.node,
+            ask(
+                "get finds it, and reports it once",
+                found == [DATA],
+                "one Ended with it",
+                _describe_reports(found),
+                "the lookup must ask for the value, with FindValue requests",
+                2.0,
+            ),
         ),
-        ask(
-            "if no node has the value, get reports that",
-            nothing == [None],
-            "one Ended with value None",
-            _describe_reports(nothing),
-            "the lookup then ends with None: report that as well",
+        seen_in(
+            without.node,
+            ask(
+                "if no node has the value, get reports that",
+                nothing == [None],
+                "one Ended with value None",
+                _describe_reports(nothing),
+                "the lookup then ends with None: report that as well",
+            ),
         ),
-        ask(
-            "a value stored here needs no lookup",
-            mine == [DATA] and not asked,
-            "one Ended, and no message",
-            f"{_describe_reports(mine)}; {len(asked)} messages",
-            "look at your own values first",
+        seen_in(
+            own.node,
+            ask(
+                "a value stored here needs no lookup",
+                mine == [DATA] and not asked,
+                "one Ended, and no message",
+                f"{_describe_reports(mine)}; {len(asked)} messages",
+                "look at your own values first",
+            ),
         ),
     ]
 
@@ -761,7 +826,10 @@ def finds_closest(subject: Subject, case: Case) -> Verdict:
             "count the requests that have had neither a reply nor a timeout",
         ),
     )
-    return verdict_on(runs[-1], essential(findings, 0))
+    failed = worst(runs, lambda run: min(recalls(run, k)))
+    shares = recalls(failed, k)
+    failed._show_case(failed.scenario.acts[shares.index(min(shares))])
+    return verdict_on(failed, essential(findings, 0))
 
 
 RECALL = 0.98
@@ -795,6 +863,7 @@ def lookup_cost(subject: Subject, case: Case) -> Verdict:
         + ("" if right else f", but only {fmean(recall):.0%} of the closest found"),
         "ask the closest first, and stop when the k closest have answered",
     )
+    runs[-1]._show_case(runs[-1].scenario.acts[0])
     return Verdict((finding,), case.seed, runs[-1].last_events(), (chart,))
 
 
@@ -834,7 +903,17 @@ def survives_faults(subject: Subject, case: Case) -> Verdict:
         f"{good} of them",
         "there are k replicas: after a timeout, is the next node queried?",
     )
-    return verdict_on(runs[-1], [finding])
+    failed = worst(runs, lambda run: -len(_failed_gets(run)))
+    for act in _failed_gets(failed)[:1]:
+        failed._show_case(act)
+    return verdict_on(failed, [finding])
+
+
+def _failed_gets(run: Run) -> list[Act]:
+    found = {(one.target, one.value) for _, _, one in run.events(Ended)}
+    gets = {act.args[0]: act for act in run.scenario.acts if act.verb == "get"}
+    seed = run.scenario.seed
+    return [x for key, x in gets.items() if (key, _value_for(key, seed)) not in found]
 
 
 # Values stored per run, minimum surviving replicas of each, and maximum keys tried to

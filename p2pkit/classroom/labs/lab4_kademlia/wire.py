@@ -6,6 +6,7 @@ from msgspec import Meta
 
 from p2pkit.core import Contact, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
+from p2pkit.harness.scenarios.id_format import IdFormat
 
 BITS = 32
 """Ids and keys are numbers below ``2 ** BITS``."""
@@ -97,6 +98,9 @@ class Config(Settings, frozen=True, kw_only=True):
     answer_s: Annotated[float, Meta(gt=0.0)] = 0.5
     # Seconds between two lookups of a random id, which keep buckets filled
     refresh_s: Annotated[float, Meta(gt=0.0)] = 5.0
+
+    def _id_format(self) -> IdFormat:
+        return IdFormat(BITS, "id-tree", frozenset({"key", "target", "closest"}))
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

@@ -15,6 +15,7 @@ from p2pkit.classroom.labs._runs import (
     verdict_on,
 )
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab5_failure_detection import wire
 from p2pkit.core import Address, LabError
 from p2pkit.core.driver import seeded
@@ -123,29 +124,38 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     early = [down for at_s, down in times if at_s < 1.5 + config.silence_s and down]
     late = times[-1][1]
     findings = (
-        ask(
-            "it sends one heartbeat per period to every member",
-            bool(sent)
-            and all(one.message == wire.Beat() for one in sent)
-            and set(to.values()) == {3},
-            "three beats to each in three periods",
-            f"{sorted(to.values())}",
-            "each period, send one to every other member",
+        seen_in(
+            node,
+            ask(
+                "it sends one heartbeat per period to every member",
+                bool(sent)
+                and all(one.message == wire.Beat() for one in sent)
+                and set(to.values()) == {3},
+                "three beats to each in three periods",
+                f"{sorted(to.values())}",
+                "each period, send one to every other member",
+            ),
         ),
-        ask(
-            "no member is declared dead before the timeout",
-            bool(sent) and not early and not first,
-            f"no node is down before {config.silence_s} s of no message",
-            f"{len(early[0]) if early else len(first)} are down",
-            "measure the silence from the last heartbeat, or else from the start",
+        seen_in(
+            node if first else fresh.node,
+            ask(
+                "no member is declared dead before the timeout",
+                bool(sent) and not early and not first,
+                f"no node is down before {config.silence_s} s of no message",
+                f"{len(early[0]) if early else len(first)} are down",
+                "measure the silence from the last heartbeat, or else from the start",
+            ),
         ),
-        ask(
-            "only the member that times out is declared dead, once",
-            late == [silent] and len(harness.down) == FAKE_PEERS,
-            f"Down({silent[0]}); all {FAKE_PEERS} in time if none ever sends a beat",
-            f"{[one[0] for one in late]}; {len(harness.down)} if none sends a beat",
-            "check every member's silence in each period",
-            2.0,
+        seen_in(
+            node if late == [silent] else fresh.node,
+            ask(
+                "only the member that times out is declared dead, once",
+                late == [silent] and len(harness.down) == FAKE_PEERS,
+                f"Down({silent[0]}); all {FAKE_PEERS} in time if none ever sends a beat",
+                f"{[one[0] for one in late]}; {len(harness.down)} if none sends a beat",
+                "check every member's silence in each period",
+                2.0,
+            ),
         ),
     )
     required = (0,) if set(late) == {silent} else (0, 2)
@@ -251,26 +261,35 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
         targets.add(one.to)
         crowd.ack(one)
     return [
-        ask(
-            "a timely ack causes no indirect probe and no failure",
-            ping is not None and not sent and not direct.down,
-            "no message",
-            listed(sent, direct.node),
-            "ask helpers only if the Ack has not come",
+        seen_in(
+            direct.node,
+            ask(
+                "a timely ack causes no indirect probe and no failure",
+                ping is not None and not sent and not direct.down,
+                "no message",
+                listed(sent, direct.node),
+                "ask helpers only if the Ack has not come",
+            ),
         ),
-        ask(
-            "an answer through a helper counts as well",
-            asked is not None and not relayed.down,
-            "no node is declared dead",
-            ", ".join(map(relayed.node.name_of, relayed.down)) or "no node",
-            "the Ack carries the tag of your PingReq, from whomever it comes",
+        seen_in(
+            relayed.node,
+            ask(
+                "an answer through a helper counts as well",
+                asked is not None and not relayed.down,
+                "no node is declared dead",
+                ", ".join(map(relayed.node.name_of, relayed.down)) or "no node",
+                "the Ack carries the tag of your PingReq, from whomever it comes",
+            ),
         ),
-        ask(
-            "every member is probed, at random",
-            len(targets) == FAKE_PEERS,
-            f"all {FAKE_PEERS} members pinged within {MAX_PROBES} periods",
-            f"{len(targets)}",
-            "pick a new random member in each period",
+        seen_in(
+            crowd.node,
+            ask(
+                "every member is probed, at random",
+                len(targets) == FAKE_PEERS,
+                f"all {FAKE_PEERS} members pinged within {MAX_PROBES} periods",
+                f"{len(targets)}",
+                "pick a new random member in each period",
+            ),
         ),
     ]
 
@@ -439,21 +458,27 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
     old = self_updates(wire.News(harness.me, "suspect", 2))
     old += self_updates(wire.News(harness.me, "alive", 5))
     return [
-        ask(
-            "a suspected member refutes with a higher incarnation number",
-            first == [wire.News(harness.me, "alive", 1)]
-            and high[:1] == [wire.News(harness.me, "alive", 5)],
-            "alive 1, and alive 5 for suspect 4",
-            f"{[one.incarnation for one in first + high]}",
-            "go one above the suspicion's incarnation, and spread that",
-            2.0,
+        seen_in(
+            harness.node,
+            ask(
+                "a suspected member refutes with a higher incarnation number",
+                first == [wire.News(harness.me, "alive", 1)]
+                and high[:1] == [wire.News(harness.me, "alive", 5)],
+                "alive 1, and alive 5 for suspect 4",
+                f"{[one.incarnation for one in first + high]}",
+                "go one above the suspicion's incarnation, and spread that",
+                2.0,
+            ),
         ),
-        ask(
-            "an old suspicion, or its own refutation, leaves the incarnation as it is",
-            bool(old) and {one.incarnation for one in old} == {5},
-            "incarnation 5 stays",
-            f"{[one.incarnation for one in old]}",
-            "refute only a suspicion or death that is not older than your incarnation",
+        seen_in(
+            harness.node,
+            ask(
+                "an old suspicion, or its own refutation, leaves the incarnation as it is",
+                bool(old) and {one.incarnation for one in old} == {5},
+                "incarnation 5 stays",
+                f"{[one.incarnation for one in old]}",
+                "refute only a suspicion or death that is not older than your incarnation",
+            ),
         ),
     ]
 
@@ -477,20 +502,26 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
                 node.hear(one.to, wire.Ack(one.message.tag))
     node.hear(sender, wire.Ack(999, (wire.News(reported, "dead", 0),)))
     return [
-        ask(
-            "a higher incarnation ends a suspicion, the same one does not",
-            lost in harness.down and {saved, twice}.isdisjoint(harness.down),
-            "only the unrefuted suspect is dead; a new suspicion gets its full time",
-            f"{[node.name_of(one) for one in harness.down]}",
-            "when the time is over, look whether the belief is still the same",
-            2.0,
+        seen_in(
+            node,
+            ask(
+                "a higher incarnation ends a suspicion, the same one does not",
+                lost in harness.down and {saved, twice}.isdisjoint(harness.down),
+                "only the unrefuted suspect is dead; a new suspicion gets its full time",
+                f"{[node.name_of(one) for one in harness.down]}",
+                "when the time is over, look whether the belief is still the same",
+                2.0,
+            ),
         ),
-        ask(
-            "an update `dead` is declared here too",
-            reported in harness.down,
-            "Down",
-            f"{len(harness.down)} declared dead",
-            "if the update overrides your belief, store it and act on it",
+        seen_in(
+            node,
+            ask(
+                "an update `dead` is declared here too",
+                reported in harness.down,
+                "Down",
+                f"{len(harness.down)} declared dead",
+                "if the update overrides your belief, store it and act on it",
+            ),
         ),
     ]
 
@@ -740,7 +771,14 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
             2.0,
         ),
     )
-    return Verdict(essential(findings, 1), case.seed, runs[-1].last_events())
+    return verdict_on(worst(runs, _right_declarations), essential(findings, 1))
+
+
+def _right_declarations(run: Run) -> tuple[int, int]:
+    """Rank a run by its false declarations, and then by its true ones."""
+    victim = run.scenario.address(run.scenario.fates[0].node)
+    true = [one.about == victim for _, _, one in run.events(wire.Down)]
+    return -true.count(False), true.count(True)
 
 
 def _fault_scenario(case: Case, seed: int) -> Scenario:

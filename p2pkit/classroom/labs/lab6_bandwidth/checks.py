@@ -13,6 +13,7 @@ from p2pkit.classroom.labs._runs import (
     verdict_on,
 )
 from p2pkit.classroom.labs.check import Case, as_number, check, essential
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab6_bandwidth.frames import (
     BuiltFrame,
     capture,
@@ -632,9 +633,9 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
             "keep self.board as Chatty does, with take_in",
         ),
     )
-    last = runs[-1]
+    last = worst(runs, lambda run: (_is_complete(run), _holds_newest(run)))
     chart = Chart(
-        "Bytes on the wire in the last run",
+        "Bytes on the wire in one of the runs",
         "seconds of the run",
         "kilobytes so far",
         (Curve("yours", cumulative_kb(last)),),
@@ -659,7 +660,8 @@ def byte_cost(subject: Subject, case: Case) -> Verdict:
         f"{wire:,.0f} bytes a run" if there else "values do not arrive",
         "what is in most of your datagrams? Headers of 42 bytes count as well",
     )
-    return verdict_on(runs[-1], essential((finding, _check_versions(thrifty, case)), 0))
+    findings = essential((finding, _check_versions(thrifty, case)), 0)
+    return verdict_on(worst(runs, _is_complete), findings)
 
 
 def _check_versions(thrifty: type[Any], case: Case) -> Finding:
@@ -687,13 +689,16 @@ def _check_versions(thrifty: type[Any], case: Case) -> Finding:
             ]
             if got != right:
                 wrong = f"with versions {held}, for {theirs}: {listed(sent, node)}"
-    return ask(
-        "a reply to Versions has what is needed, and nothing else",
-        not wrong,
-        "the readings that the peer lacks; Versions only if the peer has newer ones",
-        wrong,
-        "a missing station has version 0; send no empty message",
-        0.2,
+    return seen_in(
+        node,
+        ask(
+            "a reply to Versions has what is needed, and nothing else",
+            not wrong,
+            "the readings that the peer lacks; Versions only if the peer has newer ones",
+            wrong,
+            "a missing station has version 0; send no empty message",
+            0.2,
+        ),
     )
 
 
@@ -732,7 +737,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate,
         "anti-entropy repairs a loss: Digest, then Versions",
     )
-    return verdict_on(runs[-1], [finding])
+    return verdict_on(worst(runs, _is_complete), [finding])
 
 
 @check(

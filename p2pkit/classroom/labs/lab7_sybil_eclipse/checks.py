@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, as_number, check, essential, exact, near
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
@@ -296,7 +297,7 @@ def eclipses_key(subject: Subject, case: Case) -> Verdict:
         f", by {case['slots']} identities among {case['nodes']} honest nodes",
         "are the ids from grind the closest, and does a Sybil return other Sybils?",
     )
-    return _verdict([finding], case, attacks[-1])
+    return _verdict([finding], case, worst(attacks, _share_lost))
 
 
 @check(
@@ -337,6 +338,14 @@ def _reads(attacks: Iterable[AttackRun]) -> list[bool]:
 
 def _lost_reads(attacks: Iterable[AttackRun]) -> list[bool]:
     return [not ok for ok in _reads(attacks)]
+
+
+def _share_read(attack: AttackRun) -> float:
+    return share_of(_reads([attack]))
+
+
+def _share_lost(attack: AttackRun) -> float:
+    return share_of(_lost_reads([attack]))
 
 
 def _loss_finding(claim: str, lost: list[bool], detail: str, hint: str) -> Finding:
@@ -395,6 +404,8 @@ def _new_liar(
     met = [contact_at((net, 5)) for net in nets[case["slots"] :]]
     for one in met:
         node.hear(one.address, Ping(0, one.id))
+    node._peer_ids = {one.address: one.id for one in met}
+    node._begin_case()
     return node, fellows, met
 
 
@@ -495,7 +506,8 @@ def resists_chosen_ids(subject: Subject, case: Case) -> Verdict:
             "thin() filters every contact list of a lookup: keep the first of each /24",
         ),
     )
-    return _verdict(findings, case, one_net[-1])
+    failed = one_net if findings[0].holds else chosen
+    return _verdict(findings, case, worst(failed, _share_read))
 
 
 def run_attacked(
@@ -563,16 +575,20 @@ def _check_lookup(subject: Subject, case: Case) -> Finding:
     node.ask("read", rng.getrandbits(ID_BITS))
     named = tuple(rng.sample([*honest, *forged, *crowd], 9))
     everyone = {one.address: one for one in (first, *named)}
+    node._peer_ids = {address: one.id for address, one in everyone.items()}
     where, has_ended = _answer_finds(node, everyone, named)
     counts = [sum(one.address in where for one in group) for group in (forged, crowd)]
     good = has_ended and all(one.address in where for one in honest)
-    return ask(
-        "a lookup queries honest nodes, no forged id, and one node per /24",
-        good and counts == [0, 1],
-        "3 honest peers, 0 forged, 1 of a /24",
-        f"{'all' if good else 'not all'} honest peers, {counts[0]} forged, "
-        f"{counts[1]} of a /24",
-        "the lookup calls fits() and thin(): do they depend on other state?",
+    return seen_in(
+        node,
+        ask(
+            "a lookup queries honest nodes, no forged id, and one node per /24",
+            good and counts == [0, 1],
+            "3 honest peers, 0 forged, 1 of a /24",
+            f"{'all' if good else 'not all'} honest peers, {counts[0]} forged, "
+            f"{counts[1]} of a /24",
+            "the lookup calls fits() and thin(): do they depend on other state?",
+        ),
     )
 
 
@@ -594,10 +610,7 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
         _check_dead_oldest(subject, case),
         _check_newcomers(subject, case),
     )
-    node, _, new = _full_bucket(subject, case)
-    node.hear(new[0].address, Ping(1, new[0].id))
-    node.wait(STALE_S)
-    return Verdict(essential(findings, 0), case.seed, node.last_events())
+    return Verdict(essential(findings, 0), case.seed)
 
 
 def _check_live_oldest(subject: Subject, case: Case) -> Finding:
@@ -607,7 +620,7 @@ def _check_live_oldest(subject: Subject, case: Case) -> Finding:
     _answer(node, old, pings)
     node.wait(STALE_S)
     table = contacts_of(node, [*old, new[0]], old)
-    return ask(
+    finding = ask(
         "the oldest of a full bucket is pinged, and stays if it answers",
         to_oldest and table == set(old),
         f"one ping, to the oldest; then the {len(old)} old contacts",
@@ -616,6 +629,7 @@ def _check_live_oldest(subject: Subject, case: Case) -> Finding:
         "ping the least recently seen contact, and wait for the outcome",
         2.0,
     )
+    return seen_in(node, finding)
 
 
 def _check_dead_oldest(subject: Subject, case: Case) -> Finding:
@@ -623,15 +637,16 @@ def _check_dead_oldest(subject: Subject, case: Case) -> Finding:
     pings = _pings(node.hear(new[0].address, Ping(1, new[0].id)))
     node.wait(STALE_S)
     table = contacts_of(node, [*old, new[0]], old[1:])
-    return ask(
+    finding = ask(
         "if the ping times out, the new contact takes its place",
         bool(pings) and table == {*old[1:], new[0]},
         "the new node in, the oldest out, all others as before",
         f"the new node {'in' if new[0] in table else 'out'}, the oldest "
         f"{'in' if old[0] in table else 'out'}",
-        "on_silence runs after the eviction: offer the new contact again then",
+        "a ping that times out evicts the contact: offer the new one again then",
         1.0,
     )
+    return seen_in(node, finding)
 
 
 def _check_newcomers(subject: Subject, case: Case) -> Finding:
@@ -645,13 +660,14 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
         pings += len(later)
         _answer(node, old, later)
     table = contacts_of(node, old, old)
-    return ask(
+    finding = ask(
         f"{len(new)} new contacts evict no responsive contact",
         0 < pings <= 2 * len(new) and table == set(old),
         f"{len(old)} old contacts, for a ping or two each time",
         f"{len(table)} old contacts left, {pings} pings",
         "is a rejected contact queued and admitted later?",
     )
+    return seen_in(node, finding)
 
 
 def _full_bucket(
@@ -669,6 +685,8 @@ def _full_bucket(
     for one in old:
         node.hear(one.address, Ping(0, one.id))
     node.wait(STALE_S)
+    node._peer_ids = {one.address: one.id for one in (*old, *new)}
+    node._begin_case()
     return node, old, new
 
 
@@ -709,6 +727,8 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     for one in peers.values():
         node.hear(one.address, Ping(0, one.id))
     node.take()
+    node._peer_ids = {address: one.id for address, one in peers.items()}
+    node._begin_case()
     node.ask("read", rng.getrandbits(32))
     asked, _ = _answer_finds(node, peers, ())
     k = config.k
@@ -750,7 +770,8 @@ def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
     attacks = run_attacked(guarded, case, with_sleepers, count, attacker)
     claim = "sleepers beside the key hide nothing"
     hint = "the next path must not start from contacts that an attacker returned"
-    return _verdict([reads_finding(claim, _reads(attacks), hint)], case, attacks[-1])
+    finding = reads_finding(claim, _reads(attacks), hint)
+    return _verdict([finding], case, worst(attacks, _share_read))
 
 
 @check(
@@ -861,7 +882,7 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
     )
     if not attacks:
         return Verdict(findings, case.seed)
-    return _verdict(findings, case, attacks[-1])
+    return _verdict(findings, case, worst(attacks, _share_lost))
 
 
 def load_defense(text: str) -> type[Any]:
@@ -989,7 +1010,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         "a peer that times out once may still be alive",
         MIN_SUCCESS_LOSSY,
     )
-    return Verdict((finding,), case.seed, attacks[-1].run.last_events())
+    return verdict_on(worst(attacks, _share_read).run, [finding])
 
 
 @check(

@@ -10,6 +10,7 @@ from msgspec import Meta
 
 from p2pkit.core import Contact, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
+from p2pkit.harness.scenarios.id_format import IdFormat
 
 if TYPE_CHECKING:
     from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
@@ -94,6 +95,9 @@ class Config(Settings, frozen=True, kw_only=True):
     paths: Annotated[int, Meta(ge=1, le=8)] = 3
     # Seconds until a request is resent, and then until it times out
     patience_s: Annotated[float, Meta(gt=0.0)] = 0.5
+
+    def _id_format(self) -> IdFormat:
+        return IdFormat(ID_BITS, "id-tree", frozenset({"key", "me"}))
 
 
 def key_of(value: bytes) -> int:

@@ -14,6 +14,7 @@ from p2pkit.classroom.labs.check import (
     essential,
     together,
 )
+from p2pkit.classroom.labs.evidence import worst
 from p2pkit.classroom.labs.lab8_swarm.wire import (
     SPEC,
     Ask,
@@ -261,7 +262,7 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
         f"{fmean(shares):.0%} in {len(shares)} swarms",
         "what is asked for first when several are as rare?",
     )
-    return _verdict(finding, runs[-1])
+    return _verdict(finding, runs[shares.index(min(shares))])
 
 
 @check(
@@ -284,7 +285,7 @@ def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
         f"{sent:,} pieces",
         "is a piece asked for that is coming from another?",
     )
-    return _verdict(finding, runs[-1])
+    return _verdict(finding, worst(runs, is_complete))
 
 
 def swarm(case: Case, seed: int, **changes: Any) -> Scenario:
@@ -336,7 +337,7 @@ def _verdict(finding: Finding, run: Run) -> Verdict:
     points = tuple((at_s, float(i)) for i, at_s in enumerate(times, 1))
     step = max(1, len(points) // 100)
     curve = Curve("all peers", ((0.0, 0.0), *points[::step], *points[-1:]))
-    title = "Pieces received in the last swarm"
+    title = "Pieces received in one of the swarms"
     return verdict_on(run, [finding], Chart(title, "seconds", "pieces", (curve,)))
 
 
@@ -448,7 +449,7 @@ def slows_free_riders(subject: Subject, case: Case) -> Verdict:
         f"{fmean(ratios):.2f} times, in {len(ratios)} swarms",
         "does a free rider get a slot that an uploader has earned?",
     )
-    return _verdict(finding, runs[-1])
+    return _verdict(finding, runs[ratios.index(min(ratios))])
 
 
 def _free_rider_swarm(case: Case, seed: int) -> Scenario:
@@ -498,7 +499,7 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
         f"{mean_s:.3g} seconds, and the bound is {bound_s:.3g}",
         "are all slots used in each turn?",
     )
-    return _verdict(finding, runs[-1])
+    return _verdict(finding, worst(runs, is_complete))
 
 
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
@@ -543,7 +544,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate,
         "if a request or its reply is lost, is the piece requested again?",
     )
-    return _verdict(finding, runs[-1])
+    return _verdict(finding, worst(runs, is_complete))
 
 
 @check(

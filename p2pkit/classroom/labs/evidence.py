@@ -1,0 +1,69 @@
+"""Evidence: of the runs that a check makes, its verdict shows the one that failed."""
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+from msgspec.structs import astuple, replace
+
+from p2pkit.harness import Finding, OneNode, Run, Verdict
+from p2pkit.harness.scenarios.playback import Playback
+
+T = TypeVar("T")
+
+
+class _Witnessed(Finding, frozen=True):
+    """A failed finding, with the events that led to it."""
+
+    events: tuple[str, ...] = ()
+    seed: int | None = None
+
+
+def seen_in(source: OneNode | Run, finding: Finding) -> Finding:
+    """Attach to a failed finding what has happened so far in its run."""
+    if finding.holds:
+        return finding
+    seed = source.scenario.seed if isinstance(source, Run) else None
+    return _Witnessed(*astuple(finding), source.last_events(), seed)
+
+
+def with_evidence(verdict: Verdict) -> Verdict:
+    """Let a verdict show the events of its first failure that costs points."""
+    failed = [one for one in verdict.findings if not one.holds]
+    first = next((one for one in failed if one.weight), None)
+    if isinstance(first, _Witnessed):
+        seed = verdict.seed if first.seed is None else first.seed
+        verdict = replace(verdict, events=first.events, seed=seed)
+    fields = len(Finding.__struct_fields__)
+    findings = tuple(Finding(*astuple(one)[:fields]) for one in verdict.findings)
+    return replace(verdict, findings=findings)
+
+
+def failed_case(
+    runs: Sequence[OneNode | Run], verdict: Verdict
+) -> tuple[int, Playback]:
+    """Return the number, from 1, and the recording of the case that a verdict lists.
+
+    If it lists none, that is the first run in which the code raised, or else the last.
+    """
+    for number, run in enumerate(runs if verdict.events else (), 1):
+        if (playback := run._playback_of(verdict.events)) is not None:
+            return number, playback
+    raised = (n for n, run in enumerate(runs, 1) if _has_raised(run))
+    number = next(raised, len(runs))
+    return number, runs[number - 1].playback()
+
+
+def _has_raised(run: OneNode | Run) -> bool:
+    source = run if isinstance(run, Run) else run.node
+    return getattr(source, "failure", None) is not None
+
+
+def worst(runs: Sequence[T], score: Callable[[T], Any]) -> T:
+    """Return the run with the lowest score, such as False; among equals, the last.
+
+    Examples
+    --------
+    >>> worst(["ab", "c", "d", "ef"], len)
+    'd'
+    """
+    return min(reversed(runs), key=score)

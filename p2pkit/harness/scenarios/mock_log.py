@@ -1,0 +1,47 @@
+"""The log of a node among mock neighbors: what a check did to it, and what it did."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, Literal, NamedTuple
+
+from p2pkit.core import Address
+from p2pkit.harness.scenarios.id_format import IdFormat
+from p2pkit.harness.scenarios.message_journal import shown, shown_value
+
+Kind = Literal["heard", "call", "query", "wait", "sent", "event", "refused"]
+"""The check does the first four; a query is a call that only returned a value."""
+
+
+class LogEntry(NamedTuple):
+    """One input or output of the node."""
+
+    at_s: float
+    kind: Kind
+    # A message, an event or a reason; a method's name and arguments; seconds to wait
+    value: Any
+    peer: Address = ("", 0)
+
+
+def line_of(
+    entry: LogEntry, name_of: Callable[[Address], str], ids: IdFormat | None
+) -> str:
+    """Return an entry as a line of a verdict."""
+    match entry.kind:
+        case "heard":
+            text = f"{name_of(entry.peer)} -> node: {shown(entry.value, ids)}"
+        case "sent":
+            text = f"node -> {name_of(entry.peer)}: {shown(entry.value, ids)}"
+        case "event":
+            text = f"node reports {shown(entry.value, ids)}"
+        case "refused":
+            text = f"node refuses it: {entry.value}"
+        case _:
+            verb, args = entry.value
+            text = f"you call {verb}({', '.join(shown_value(x, ids) for x in args)})"
+    return f"T={entry.at_s:.3f} {text}"
+
+
+def told(entries: Sequence[LogEntry]) -> list[LogEntry]:
+    """Return the entries that a verdict lists: neither queries nor waits."""
+    return [one for one in entries if one.kind not in ("query", "wait")]
