@@ -178,7 +178,11 @@ def names_in(prose: str, code: list[str]) -> tuple[set[str], set[str]]:
     bound = {"p2pkit": "p2pkit"}
     for node in nodes:
         if isinstance(node, ast.ImportFrom) and node.module.startswith("p2pkit"):
-            bound |= {n.asname or n.name: f"{node.module}.{n.name}" for n in node.names}
+            taken = {n.asname or n.name: n.name for n in node.names}
+            if taken.pop("*", None):
+                used = {one.id for one in nodes if isinstance(one, ast.Name)}
+                taken = {x: x for x in find(node.module).__all__ if x in used}
+            bound |= {name: f"{node.module}.{x}" for name, x in taken.items()}
     attributes = [node for node in nodes if isinstance(node, ast.Attribute)]
     for node in attributes:
         if isinstance(node.value, ast.Name) and node.value.id in bound:

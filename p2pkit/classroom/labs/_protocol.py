@@ -31,6 +31,9 @@ class LabProtocol(Protocol):
     _requests: ClassVar[tuple[type[Message], ...]] = ()  # what `ask` can send
     _replies: ClassVar[tuple[type[Message], ...]] = ()  # and what ends it
 
+    # A code view leaves out the lines of these, and the node's private attributes.
+    _given_packages = ("p2pkit.classroom.labs.",)
+
     contacts: Sequence[Address] = ()
     view: tuple[Address, ...] = ()  # the name of `contacts` in earlier handouts
 

@@ -136,8 +136,10 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
     if verdict.share < 1 and verdict.events:
         title = f"The last that happened (seed {verdict.seed})"
         parts.append(_details_html(title, list(verdict.events)))
+        lines = text_html(". Add `code=True` to see which of your lines ran.")
+        lines = "" if check.kind == "sockets" else lines
         code = f'`from p2pkit import watch; watch(lab.replay("{check.id}"))`'
-        parts.append(f"<p>To step through this check's messages: {text_html(code)}</p>")
+        parts.append(f"<p>To step through this case: {text_html(code)}{lines}</p>")
     parts += [picture_html(one) for one in verdict.pictures]
     return "\n".join([*parts, "</div>"])
 

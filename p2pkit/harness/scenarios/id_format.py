@@ -18,7 +18,12 @@ class IdFormat(NamedTuple):
 
     bits: int
     layout: str  # that of the lecture's picture
-    fields: frozenset[str]  # of messages and events; each holds an id, or several
+    fields: frozenset[str]  # of messages, events and nodes; each holds one or more ids
+
+    @property
+    def shown_bits(self) -> int:
+        """The bits of an id, rounded up to whole hexadecimal digits."""
+        return 4 * ceil(self.bits / 4)
 
     def text(self, ids: int | Iterable[int] | None) -> str:
         """Return an id, or a list of them, with digits that show a shared prefix.
@@ -29,7 +34,7 @@ class IdFormat(NamedTuple):
         '[3f00a, 0f00a]'
         """
         if isinstance(ids, int):
-            return short(ids, 4 * ceil(self.bits / 4))
+            return short(ids, self.shown_bits)
         if isinstance(ids, (list, tuple)):
             return f"[{', '.join(map(self.text, ids))}]"
         return repr(ids)  # whatever a student's code has stored in place of an id

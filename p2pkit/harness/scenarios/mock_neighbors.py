@@ -20,7 +20,6 @@ from p2pkit.observe.frames import HUES, Mark, NodeFrame
 
 OWN_ADDRESS: Address = ("127.1.0.0", 7000)
 OWN_NAME = "your node"
-OWN_HUE = HUES["orange"]
 
 
 class Said(NamedTuple):
@@ -225,11 +224,13 @@ class OneNode:
             ids |= self._peer_ids | {OWN_ADDRESS: self.ctx.me.id}
         nodes = [NodeFrame(name, ids[x], x, "alive") for x, name in names.items()]
         if self._ids is None:
-            return Playback(nodes, marks, [(OWN_NAME, one.name) for one in nodes[1:]])
-        playback = Playback(
-            nodes, marks, labels=[(0.0, OWN_NAME, OWN_NAME, OWN_HUE, "")]
-        )
-        playback._show_ids(self._ids, self._key_of(part))
+            links = [(OWN_NAME, one.name) for one in nodes[1:]]
+            playback = Playback(nodes, marks, links)
+        else:
+            own = 0.0, OWN_NAME, OWN_NAME, HUES["orange"], ""
+            playback = Playback(nodes, marks, labels=[own])
+            playback._show_ids(self._ids, self._key_of(part))
+        playback._source = self, part
         return playback
 
     def _key_of(self, part: slice) -> int | None:

@@ -6,6 +6,7 @@ import threading
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from importlib import import_module
 from itertools import groupby
 from types import SimpleNamespace
 from typing import Any, Self
@@ -80,6 +81,7 @@ class Playback:
     """
 
     _layout: str | None = None  # the default of `watch`
+    _source: Any = None  # the `Run`; or the `OneNode`, and the part of its log
 
     def __init__(
         self,
@@ -92,15 +94,18 @@ class Playback:
     ) -> None:
         self._nodes = list(nodes)
         self._marks = marks
+        self._links = list(links)
         self.start_s = max(0.0, marks[0].at_s - 0.001) if marks else 0.0
-        self._recorded = list(self._frames(list(links), sorted(changes), notes))
+        self._recorded = list(self._frames(self._links, sorted(changes), notes))
         if labels := sorted(labels, key=lambda one: one[0]):
             self._add_looks(labels)
 
     def _show_ids(self, ids: IdFormat, key: int | None = None) -> None:
         """Draw the nodes at their ids, as the lecture does, and mark a key."""
         self._layout = ids.layout
-        self.config = SimpleNamespace(id_bits=ids.bits)  # where a view looks for it
+        self.config = SimpleNamespace(
+            id_bits=ids.shown_bits
+        )  # where a view looks for it
         start = self._recorded[0]
         places = {one.name: ids.fraction(one.id) for one in self._nodes}
         looks = {x.name: NodeLook(0.0) for x in self._nodes if x.state != "foreign"}
@@ -164,6 +169,12 @@ class Playback:
                 linked=tuple(new),
                 nodes=tuple(nodes[name] for name in changed),
             )
+
+    def _code_run(self) -> Any:
+        """Return the lines that ran, for ``watch(..., code=True)``."""
+        # By name, since that module needs those that make a playback.
+        tracing = import_module("p2pkit.harness.scenarios.code_lines")
+        return tracing.trace(self._source, self)
 
     def playback(self) -> Self:
         """Return self, for the same interface as `Run.playback`."""

@@ -103,6 +103,7 @@ class Run:
         self._labels: list[Label] = []
         self._ids = id_format_of(scenario.config)
         self._case: Act | None = None  # the call that a verdict is about
+        self._protocol: type[Any] | None = None  # if the run can be made again
         for runs in COLLECTORS:
             runs.append(self)
 
@@ -229,6 +230,7 @@ class Run:
             args = self._case.args if self._case else ()
             key = next((one for one in args if type(one) is int), None)
             playback._show_ids(self._ids, key)
+        playback._source = self
         return playback
 
     def _playback_of(self, events: tuple[str, ...]) -> Playback | None:
@@ -366,20 +368,28 @@ def play(
         The recorded run. It may have been aborted, and nodes may have failed: see
         `require_whole`.
     """
-    sim = Simulation(seed=scenario.seed, faults=Plan(link=scenario.link))
-    run = Run(scenario, Journal({}, sim.now, scenario.most_messages))
-    sim.on_record = run.records.append
-    sim.tap = run.journal
-    sim.between_batches = partial(_abort_if_runaway, run, count(1))
-    with one_run(protocol), suppress(_RunAborted):
-        for at_s, call in Stage(sim, run, protocol, scenario.address).calendar():
-            sim.scheduler.call_at(at_s, call)
+    with staged(protocol, scenario) as (sim, run):
         while (left_s := scenario.lasts_s - sim.now()) > 0:
             if until is not None and until(run):
                 break
             sim.advance(left_s if until is None else min(STEP_S, left_s))
     run.note_failures()
     return run
+
+
+@contextmanager
+def staged(protocol: type[Any], scenario: Scenario) -> Iterator[tuple[Simulation, Run]]:
+    """Set up a scenario in virtual time; a run that gets out of hand ends the block."""
+    sim = Simulation(seed=scenario.seed, faults=Plan(link=scenario.link))
+    run = Run(scenario, Journal({}, sim.now, scenario.most_messages))
+    run._protocol = protocol
+    sim.on_record = run.records.append
+    sim.tap = run.journal
+    sim.between_batches = partial(_abort_if_runaway, run, count(1))
+    with one_run(protocol), suppress(_RunAborted):
+        for at_s, call in Stage(sim, run, protocol, scenario.address).calendar():
+            sim.scheduler.call_at(at_s, call)
+        yield sim, run
 
 
 def play_whole(

@@ -50,11 +50,10 @@ class Function(NamedTuple):
 def methods_of(kind: type[Any]) -> list[FunctionType]:
     """Return the methods of a protocol's classes, those of the base class first."""
     found = []
+    left_out = ("p2pkit.core.", *getattr(kind, "_given_packages", ()))  # a lab's bases
     for base in reversed(kind.__mro__):
         package = base.__module__.partition(".")[0]
-        if base.__module__.startswith("p2pkit.core.") or (
-            package in sys.stdlib_module_names
-        ):
+        if base.__module__.startswith(left_out) or (package in sys.stdlib_module_names):
             continue
         for member in vars(base).values():
             if isinstance(member, property):

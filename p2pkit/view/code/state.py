@@ -92,10 +92,11 @@ def attributes_of(node: Any) -> dict[str, Any]:
     """Return a copy of the attributes that a protocol's own code can change."""
     kind: type = type(node)
     shared = {name: getattr(node, name) for name in _class_collections(kind)}
+    private = "_" if hasattr(node, "_given_packages") else "_AsyncMethods__"
     return {
         name: plain_copy(value, (id(node),))
         for name, value in (shared | getattr(node, "__dict__", {})).items()
-        if name not in _NOT_STATE and not name.startswith("_AsyncMethods__")
+        if name not in _NOT_STATE and not name.startswith(private)
     }
 
 

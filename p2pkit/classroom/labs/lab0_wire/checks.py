@@ -1,7 +1,7 @@
 """The checks of lab 0: one of each kind."""
 
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
-from p2pkit.classroom.labs.check import Case, check, essential, exact, near
+from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in
 from p2pkit.classroom.labs.lab0_wire import wire
 from p2pkit.core.driver import seeded
@@ -26,6 +26,7 @@ PINGER_DEPS = ("Pinger", "tick")
 
 COST_BANDS = Bands(((1.0, 1.0), (1.5, 0.5), (3.0, 0.2)), floor=1.0)
 OWN_RUN_LOSS = 0.3
+LATE_CLOCK = 40
 ANSWERED_MARGIN = 0.25
 """Allowed shortfall from the expected share of answered pings: four standard deviations
 at sixty pings."""
@@ -168,7 +169,28 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
         detail or f"correct in {len(right)} messages",
         "tick with the received clock, and tick again before sending",
     )
-    return verdict_on(run, [finding], _picture(run))
+    return verdict_on(run, [finding, _check_pong_clock(subject, case)], _picture(run))
+
+
+def _check_pong_clock(subject: Subject, case: Case) -> Finding:
+    """Check that a pong moves the clock on, if a ping does."""
+    clocks = []
+    for heard in (wire.Ping(5, LATE_CLOCK), wire.Pong(5, LATE_CLOCK)):
+        node = _single_node(subject, case)
+        node.ask("ping", 1, 5)
+        node.hear(1, heard)
+        node.ask("ping", 1, 6)
+        sent = node.take()
+        clocks.append(max((one.message.clock for one in sent), default=0))
+    after_ping, after_pong = clocks
+    finding = ask(
+        "the clock of a pong counts too",
+        after_pong > LATE_CLOCK or after_ping <= LATE_CLOCK,
+        f"a clock above {LATE_CLOCK} on the next ping",
+        listed(sent, node),
+        "a pong is the result of ask: tick with its clock there",
+    )
+    return seen_in(node, deduction(finding))
 
 
 @check(

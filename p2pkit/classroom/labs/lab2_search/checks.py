@@ -230,7 +230,7 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
                 ask(
                     f"on {name} a flood reaches all, for 2E - n + 1 messages",
                     ok,
-                    f"2 x {len(links)} - {nodes} + 1 = {theory:,}, and {nodes} libraries",
+                    f"2 x {len(links)} - {nodes} + 1 = {theory:,}; {nodes} libraries",
                     f"{sent:,} messages, {reached} libraries",
                     "too many: is a query sent twice or back? Too few: is a "
                     "neighbor left out?",

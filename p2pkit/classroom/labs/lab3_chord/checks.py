@@ -492,7 +492,7 @@ def _check_retransmission(ring: type[Any], case: Case) -> Finding:
             len(in_round) == 2 and in_round[1] - in_round[0] > config.answer_s / 2,
             f"2 in one round, {config.answer_s:g} s apart",
             f"{len(in_round)} in the first round",
-            "one lost packet must not cost you your successor: ask again after a timeout",
+            "one lost packet must not evict the successor: ask again after a timeout",
             2.0,
         ),
     )

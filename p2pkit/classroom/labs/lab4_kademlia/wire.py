@@ -100,7 +100,9 @@ class Config(Settings, frozen=True, kw_only=True):
     refresh_s: Annotated[float, Meta(gt=0.0)] = 5.0
 
     def _id_format(self) -> IdFormat:
-        return IdFormat(BITS, "id-tree", frozenset({"key", "target", "closest"}))
+        return IdFormat(
+            BITS, "id-tree", frozenset({"key", "target", "closest", "values"})
+        )
 
 
 class Parameters(Settings, frozen=True, kw_only=True):

@@ -151,7 +151,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
             ask(
                 "only the member that times out is declared dead, once",
                 late == [silent] and len(harness.down) == FAKE_PEERS,
-                f"Down({silent[0]}); all {FAKE_PEERS} in time if none ever sends a beat",
+                f"Down({silent[0]}); all {FAKE_PEERS} in time if none sends a beat",
                 f"{[one[0] for one in late]}; {len(harness.down)} if none sends a beat",
                 "check every member's silence in each period",
                 2.0,
@@ -473,11 +473,11 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
         seen_in(
             harness.node,
             ask(
-                "an old suspicion, or its own refutation, leaves the incarnation as it is",
+                "an old suspicion, or its own refutation, keeps the incarnation",
                 bool(old) and {one.incarnation for one in old} == {5},
                 "incarnation 5 stays",
                 f"{[one.incarnation for one in old]}",
-                "refute only a suspicion or death that is not older than your incarnation",
+                "refute only a suspicion or death as new as your incarnation",
             ),
         ),
     ]
@@ -507,7 +507,7 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
             ask(
                 "a higher incarnation ends a suspicion, the same one does not",
                 lost in harness.down and {saved, twice}.isdisjoint(harness.down),
-                "only the unrefuted suspect is dead; a new suspicion gets its full time",
+                "only the unrefuted suspect is dead; a new suspicion gets its time",
                 f"{[node.name_of(one) for one in harness.down]}",
                 "when the time is over, look whether the belief is still the same",
                 2.0,

@@ -694,7 +694,7 @@ def _check_versions(thrifty: type[Any], case: Case) -> Finding:
         ask(
             "a reply to Versions has what is needed, and nothing else",
             not wrong,
-            "the readings that the peer lacks; Versions only if the peer has newer ones",
+            "the readings that the peer lacks; Versions only if it has newer ones",
             wrong,
             "a missing station has version 0; send no empty message",
             0.2,

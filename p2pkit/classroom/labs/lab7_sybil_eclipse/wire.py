@@ -97,7 +97,7 @@ class Config(Settings, frozen=True, kw_only=True):
     patience_s: Annotated[float, Meta(gt=0.0)] = 0.5
 
     def _id_format(self) -> IdFormat:
-        return IdFormat(ID_BITS, "id-tree", frozenset({"key", "me"}))
+        return IdFormat(ID_BITS, "id-tree", frozenset({"key", "me", "values"}))
 
 
 def key_of(value: bytes) -> int:
