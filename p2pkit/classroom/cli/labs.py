@@ -212,7 +212,10 @@ def verify(
     students: Annotated[
         int,
         typer.Option(
-            min=0, max=10_000, help="Extra students to try the solution with."
+            min=0,
+            max=10_000,
+            help="Extra students to try the solution with; if any, wrong answers are "
+            "also tried with the lowest and the highest parameters.",
         ),
     ] = 0,
     mutants: Annotated[

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import closing
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import filterfalse
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.classroom.lab_files.cutting import changes, require_complete
+from p2pkit.classroom.lab_files.fairness import extreme_students, unfair
 from p2pkit.classroom.lab_files.mutants import (
     EQUIVALENT_FILE,
     mutants_of,
@@ -65,6 +66,9 @@ STUB = "stub"
 NO_WORK = "without work"
 MUTANTS = "mutants"
 
+EXTREMES = "the lowest and the highest parameters"
+"""In place of a student: a wrong answer is tried with both, and the grades compared."""
+
 STUDENTS = ("", "ada", "grace")
 """Students with whose parameters and seeds the solution must pass."""
 
@@ -81,6 +85,8 @@ class Trial:
 
     def __str__(self) -> str:
         whose = f", as {self.student}" if self.student else ""
+        if self.student == EXTREMES:
+            whose = f", with {EXTREMES}"
         return f"{self.slug}: {self.what}{whose}"
 
 
@@ -105,7 +111,8 @@ def trials_of(
     """Return all verification trials for some labs of a course.
 
     `course`: the course. `chosen`: the labs. `more_students`: how many besides
-    `STUDENTS` the solution must pass for. `mutants`: whether to test mutants too.
+    `STUDENTS` the solution must pass for; with any, wrong answers are tried with the
+    `EXTREMES` too. `mutants`: whether to test mutants too.
     A cut lab has no trials of wrong answers and mutants, which are the whole lab's.
     """
     students = [*STUDENTS, *(f"student{n}" for n in range(1, more_students + 1))]
@@ -117,6 +124,8 @@ def trials_of(
             continue
         wrong = course.wrong_paths(slug)
         trials += [Trial(course.root, slug, path.stem) for path in wrong]
+        if more_students:
+            trials += [Trial(course.root, slug, x.stem, EXTREMES) for x in wrong]
         trials += [Trial(course.root, slug, MUTANTS)] if mutants else []
     return trials
 
@@ -190,6 +199,8 @@ def _require_no_solved_cell(source: Any, lab: Lab) -> None:
 
 
 def _run_unguarded(trial: Trial) -> TrialResult:
+    if trial.student == EXTREMES:
+        return _compare_students(trial)
     course = Course(trial.root)
     source = personalized(course.source(trial.slug), trial.student)
     lab = course.lab(trial.slug)
@@ -212,6 +223,19 @@ def _run_unguarded(trial: Trial) -> TrialResult:
     }
     problems += _compare_points(lab, points, should_lose)
     return TrialResult(trial, points, tuple(problems))
+
+
+def _compare_students(trial: Trial) -> TrialResult:
+    """Compare a wrong answer's declared points with those of two other students."""
+    course = Course(trial.root)
+    lab = course.lab(trial.slug)
+    _, _, loses = _plan(course, course.source(trial.slug), trial, lab)
+    points = {"": {one.id: one.points - loses.get(one.id, 0.0) for one in lab}}
+    for student in extreme_students(lab):
+        points[student] = _run_unguarded(replace(trial, student=student)).points
+    totals = [sum(one.values()) for one in points.values()]
+    summary = f"{min(totals):g} to {max(totals):g} points"
+    return TrialResult(trial, {}, tuple(unfair(lab, points)), summary)
 
 
 def _test_mutants(

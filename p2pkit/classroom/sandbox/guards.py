@@ -11,6 +11,7 @@ import datetime
 import gc
 import importlib.util
 import os
+import pkgutil
 import random
 import sys
 import time
@@ -40,7 +41,7 @@ ALLOWED_STDLIB = frozenset([
 ])  # fmt: skip
 """Modules of the standard library with parts that need no operating system."""
 
-LIBRARIES = frozenset({"msgspec", "networkx", "numpy", "typing_extensions"})
+LIBRARIES = frozenset({"msgspec", "networkx", "numpy", "pandas", "typing_extensions"})
 
 ALLOWED_PACKAGES = (
     *with_moved_modules(
@@ -139,12 +140,25 @@ def load_allowed(names: Sequence[str], closed: Sequence[str] = ()) -> None:
     for name in wanted:
         with suppress(ImportError):  # reported later, at the student's import statement
             importlib.import_module(name)
-    if "numpy" in sys.modules and any(is_within(one, ["numpy"]) for one in wanted):
+    libraries = {one.partition(".")[0] for one in wanted} & sys.modules.keys()
+    if "pandas" in libraries:
+        _load_pandas()
+    if libraries & {"numpy", "pandas"}:
         # It imports submodules on first use, and ``import *`` uses all of them.
         for name in sys.modules["numpy"].__all__:
             getattr(sys.modules["numpy"], name)
     for module in loaded_labs().values():
         for name in module.LAB.libraries:  # a missing one is not the student's fault
+            importlib.import_module(name)
+
+
+def _load_pandas() -> None:
+    """Import the modules that pandas imports only when a method needs them."""
+    core = sys.modules["pandas.core"]
+    found = pkgutil.walk_packages(core.__path__, "pandas.core.")
+    formats = [f"pandas.io.formats.{one}" for one in ("csvs", "html", "string")]
+    for name in [*(one.name for one in found if "._" not in one.name), *formats]:
+        with suppress(ImportError):  # it needs an optional dependency
             importlib.import_module(name)
 
 

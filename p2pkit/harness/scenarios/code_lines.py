@@ -66,13 +66,12 @@ def _trace_run(original: Run, protocol: type[Any], playback: Playback) -> CodeRu
         while tracer.remaining and sim.now() < original.journal.now():
             with tracer:
                 sim.advance(min(TRACED_AT_ONCE_S, original.journal.now() - sim.now()))
-    case = original._case
-    opens_at = 0
-    if case is not None:
-        address = original.scenario.address(case.node)
-        at_node = (n for n, x in enumerate(tracer.steps) if x.node == address)
-        opens_at = next(at_node, 0)
-    return _code_run(tracer, playback, original._ids)._replace(opens_at=opens_at)
+    traced = _code_run(tracer, playback, original._ids)
+    if original._case is None:
+        return traced
+    address = original.scenario.address(original._case.node)
+    at_node = (n for n, step in enumerate(tracer.steps) if step.node == address)
+    return traced._replace(opens_at=next(at_node, 0))
 
 
 def _class_inside(protocol: type[Any]) -> type[Any]:
@@ -110,8 +109,13 @@ def _note_error(tracer: LineTracer, error: StudentError) -> None:
 
 def _code_run(tracer: LineTracer, playback: Playback, ids: IdFormat | None) -> CodeRun:
     """Return the steps with the playback's nodes, links and layout."""
-    graph = playback.graph()
-    where = places(graph, playback._layout)
+    shown = [one for one in tracer.steps if not _is_idle(one)]
+    tracer.steps.clear()
+    tracer.steps.extend(shown)
+    tracer.count = len(shown)
+    # The small picture has no room for a row of ids; a circle keeps their order.
+    layout = "circle" if playback._layout == "id-tree" else playback._layout
+    where = places(playback.graph(), layout)
     run = CodeRun(tracer, list(playback), playback._links, where)
     if ids is None:
         return run
@@ -119,6 +123,12 @@ def _code_run(tracer: LineTracer, playback: Playback, ids: IdFormat | None) -> C
         step.cause = step.cause._replace(value=_with_ids(step.cause.value, ids))
         step.effects = [x._replace(value=_with_ids(x.value, ids)) for x in step.effects]
     return run._replace(id_bits=ids.shown_bits)
+
+
+def _is_idle(step: Step) -> bool:
+    """Return whether a timer of the base class did no more than set the next."""
+    only_timers = all(one.kind == "timer" for one in step.effects)
+    return step.cause.kind == "timer" and not step.lines and only_timers
 
 
 def _with_ids(value: Any, ids: IdFormat, is_id: bool = False) -> Any:

@@ -21,6 +21,9 @@ from p2pkit.observe.frames import HUES, Mark, NodeFrame
 OWN_ADDRESS: Address = ("127.1.0.0", 7000)
 OWN_NAME = "your node"
 
+MAX_IDLE_PEERS = 16
+"""Of more peers with ids, a replay draws only those that send or receive in it."""
+
 
 class Said(NamedTuple):
     """A message that the node sent, with its time and destination."""
@@ -209,7 +212,9 @@ class OneNode:
     def _playback(self, part: slice) -> Playback:
         messages = [x for x in self.ctx.log[part] if x.kind in ("heard", "sent")]
         messages = messages[-MAX_MESSAGES:]
-        addresses = (OWN_ADDRESS, *self.neighbors, *(one.peer for one in messages))
+        addresses = [OWN_ADDRESS, *self.neighbors, *(one.peer for one in messages)]
+        if len(self._peer_ids) <= MAX_IDLE_PEERS:
+            addresses += self._peer_ids
         names = {one: self.name_of(one) for one in addresses}
         names[OWN_ADDRESS] = OWN_NAME
         marks: list[Mark] = []

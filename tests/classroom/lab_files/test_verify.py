@@ -11,9 +11,18 @@ import psutil
 import pytest
 
 from p2pkit.classroom.lab_files import Course
-from p2pkit.classroom.lab_files.verify import STUB, Trial, run_trial, trials_of, verify
+from p2pkit.classroom.lab_files.fairness import extreme_students, unfair
+from p2pkit.classroom.lab_files.verify import (
+    EXTREMES,
+    STUB,
+    Trial,
+    run_trial,
+    trials_of,
+    verify,
+)
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.check import GROUPS
+from p2pkit.classroom.labs.lab import ticket_of
 from tests.support.leaks import descendants, gone, until
 
 pytestmark = pytest.mark.usefixtures("one_processor")
@@ -21,6 +30,7 @@ pytestmark = pytest.mark.usefixtures("one_processor")
 
 ROOT = Path(__file__).parents[3]
 COURSE = Course(ROOT / "labs")
+LAB_0 = "lab0_wire"
 WEIGHTS = {"correctness": 50, "cost": 20, "robustness": 20, "questions": 10}
 
 
@@ -141,4 +151,43 @@ def test_solution_is_verified_for_the_requested_number_of_students() -> None:
     few, many = (trials_of(COURSE, ["lab0_wire"], more) for more in (0, 3))
 
     added = {str(one) for one in many} - {str(one) for one in few}
-    assert added == {f"lab0_wire: solution, as student{n}" for n in (1, 2, 3)}
+    solutions = {f"lab0_wire: solution, as student{n}" for n in (1, 2, 3)}
+    wrong = {f"lab0_wire: {x.stem}, with {EXTREMES}" for x in COURSE.wrong_paths(LAB_0)}
+    assert added == solutions | wrong
+
+
+def test_one_try_too_few_costs_the_same_with_two_tries_and_with_three() -> None:
+    lab = find(LAB_0)
+    tries = [lab.parameters(ticket_of(one, "")).tries for one in extreme_students(lab)]
+
+    result = run_trial(Trial(COURSE.root, LAB_0, "gives_up_early", EXTREMES))
+
+    assert tries == [2, 3]
+    assert result.problems == ()
+
+
+@pytest.mark.parametrize(
+    ("lost", "problem"), [(0, "not caught"), (15, "the checks 2.2 a case")]
+)
+def test_a_mistake_whose_cost_depends_on_the_student_is_reported(
+    lost: float, problem: str
+) -> None:
+    lab = find(LAB_0)
+    full = {check.id: check.points for check in lab}
+    points = {"ada": full | {"2.2": 12.0}, "grace": full | {"2.2": 15.0 - lost}}
+
+    [said] = unfair(lab, points)
+
+    assert problem in said
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(1800)  # some twenty notebooks, each examined in full twice
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_each_mistake_costs_about_the_same_whatever_the_parameters(slug: str) -> None:
+    wrong = COURSE.wrong_paths(slug)
+    trials = [Trial(COURSE.root, slug, path.stem, EXTREMES) for path in wrong]
+
+    proofs = list(verify(trials, jobs=2))
+
+    assert {str(one.trial): one.problems for one in proofs if one.problems} == {}

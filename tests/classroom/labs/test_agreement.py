@@ -196,7 +196,7 @@ SPIN = "sum(range(10**5))"
             "pass",
             True,
         ),
-        (["import pandas\nSTEP = int(pandas.Series([1]).sum())"], "pass", False),
+        (["import pandas\nSTEP = int(pandas.Series([1]).sum())"], "pass", True),
         (
             ["from numpy import *\nfrom builtins import max\nSTEP = int(sign(2))"],
             "pass",
@@ -204,6 +204,7 @@ SPIN = "sum(range(10**5))"
         ),
         (["STEP = 1"], "open('x', 'w').close()", False),
         large(["STEP = 1"], f"while True: {SPIN}", False),
+        large(["import scipy.special as s\nSTEP = int(s.comb(1, 1))"], "pass", False),
         large(["STEP = 1"], "import time; time.sleep(0.01)", False),
         large(["STEP = 1"], "import socket; socket.socket().close()", False),
         large(["STEP = 1"], "from numpy.random import default_rng as r; r(1)", True),

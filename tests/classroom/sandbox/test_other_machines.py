@@ -120,11 +120,20 @@ def test_availability_check_works_without_the_resource_module() -> None:
     )
 
 
+TABLE_WORK = """0
+table = pandas.DataFrame({"node": ["a", "b", "a"], "way": [0, 0, 1], "n": [1, 2, 3]})
+table.describe(), table.to_string(), table.to_dict("records"), table.to_csv()
+table.pivot_table(index="node", columns="way", values="n"), table["n"].rolling(2).sum()
+totals = table.groupby("node")["n"].agg(["sum", "size"]).reset_index()
+answer = int(table.merge(totals).query("n != 2")["sum"].sum() + table["n"].min())"""
+
+
 @needs_sandbox
 @pytest.mark.parametrize(
     ("module", "code", "expected"),
     [
         ("numpy", "float(numpy.median(numpy.unique([1.0, 2.0, 2.0])))", 1.5),
+        ("pandas", TABLE_WORK, 9),
         ("math", "(1 << 40000) // (1 << 20000) == 1 << 20000", True),
         ("difflib", "list(difflib.unified_diff(['a'], ['b']))[-1]", "+b"),
     ],
