@@ -45,6 +45,7 @@ def test_event_log_shows_messages_in_both_directions() -> None:
 
     assert node.last_events() == (
         "T=0.000 neighbor 1 -> node: Ping(number=4)",
+        "T=0.000 node reports Heard(number=4)",
         "T=0.000 node -> neighbor 1: Pong(number=4)",
     )
 
