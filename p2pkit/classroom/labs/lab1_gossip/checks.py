@@ -313,6 +313,8 @@ ROUNDS = 12
 STEPS_PER_ROUND = 8
 """How often a simulated neighbor looks for a request to answer."""
 
+GiveKnown = Callable[[OneNode, Case, int], None]
+
 UNKNOWN_RUMOR = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
@@ -386,13 +388,22 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("Monger",), needs=("2.1",),
 )  # fmt: skip
 def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
+    asked = _check_cooling(subject, case, _reply_known)
+    if asked.passed:
+        return asked
+    # An answer with callbacks counts every Known, even if its rounds have stopped.
+    unasked = _check_cooling(subject, case, _send_known)
+    return unasked if unasked.share > asked.share else asked
+
+
+def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdict:
     k = case["k"]
     rumor = rumor_id(RUMOR)
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
-    _reply_known(node, case, k - 1)
+    give_known(node, case, k - 1)
     before = _texts(_run_rounds(node, case, 3))
-    _reply_known(node, case, 1)
+    give_known(node, case, 1)
     after = _run_rounds(node, case, ROUNDS)
     again = node.hear(6, Tell(RUMOR)) + _run_rounds(node, case, 3)
     knows = node.ask("knows", rumor)
@@ -420,7 +431,7 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
             listed(again, node),
             "keep it in self.known: cold is not forgotten",
         ),
-        _counts_per_rumor(subject, case),
+        _counts_per_rumor(subject, case, give_known),
         _counts_replies_with_gaps(subject, case),
         apart(UNKNOWN_RUMOR, lambda: _ignores_unknown_rumor(subject, case)),
     )
@@ -542,6 +553,12 @@ def _reply_known(node: OneNode, case: Case, times: int) -> None:
         node.hear(peer, Known(rumor_id(RUMOR)))
 
 
+def _send_known(node: OneNode, _case: Case, times: int) -> None:
+    """Send `Known` for `RUMOR` at once, without waiting for a copy."""
+    for peer in range(times):
+        node.hear(peer, Known(rumor_id(RUMOR)))
+
+
 def _check_two_rumors(subject: Subject, case: Case) -> Finding:
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
@@ -559,11 +576,11 @@ def _check_two_rumors(subject: Subject, case: Case) -> Finding:
     )
 
 
-def _counts_per_rumor(subject: Subject, case: Case) -> Finding:
+def _counts_per_rumor(subject: Subject, case: Case, give_known: GiveKnown) -> Finding:
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
-    _reply_known(node, case, case["k"])
+    give_known(node, case, case["k"])
     told = set(_texts(_run_rounds(node, case, 2)))
     return seen_in(
         node,
