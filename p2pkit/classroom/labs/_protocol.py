@@ -52,7 +52,7 @@ class LabProtocol(Protocol):
         if self.contacts == ():  # or a subclass uses the name for something else
             self.contacts = self.view
 
-    def ask(  # type: ignore[override]
+    def ask(
         self, peer: Address | Contact, request: Message, timeout_s: float | None = None
     ) -> AsyncCall[Any]:
         """Send a request once; the result is its reply, or `RequestTimeout`."""

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
-from msgspec.structs import astuple, replace
+from msgspec.structs import asdict, astuple, replace
 
 from p2pkit.harness import Finding, OneNode, Run, Verdict
 from p2pkit.harness.scenarios.playback import Playback
@@ -23,7 +23,7 @@ def seen_in(source: OneNode | Run, finding: Finding) -> Finding:
     if finding.holds:
         return finding
     seed = source.scenario.seed if isinstance(source, Run) else None
-    return _Witnessed(*astuple(finding), source.last_events(), seed)
+    return _Witnessed(**asdict(finding), events=source.last_events(), seed=seed)
 
 
 def with_evidence(verdict: Verdict) -> Verdict:

@@ -6,7 +6,6 @@ integers, which nothing else tells from counts.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from math import ceil
 from typing import Any, NamedTuple
 
@@ -25,7 +24,7 @@ class IdFormat(NamedTuple):
         """The bits of an id, rounded up to whole hexadecimal digits."""
         return 4 * ceil(self.bits / 4)
 
-    def text(self, ids: int | Iterable[int] | None) -> str:
+    def text(self, ids: object) -> str:
         """Return an id, or a list of them, with digits that show a shared prefix.
 
         Examples

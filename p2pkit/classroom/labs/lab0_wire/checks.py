@@ -174,20 +174,21 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
 
 def _check_pong_clock(subject: Subject, case: Case) -> Finding:
     """Check that a pong moves the clock on, if a ping does."""
-    clocks = []
-    for heard in (wire.Ping(5, LATE_CLOCK), wire.Pong(5, LATE_CLOCK)):
-        node = _single_node(subject, case)
+
+    def clock_after(node: OneNode, heard: wire.Ping | wire.Pong) -> int:
         node.ask("ping", 1, 5)
         node.hear(1, heard)
         node.ask("ping", 1, 6)
-        sent = node.take()
-        clocks.append(max((one.message.clock for one in sent), default=0))
-    after_ping, after_pong = clocks
+        return max((one.message.clock for one in node.take()), default=0)
+
+    node = _single_node(subject, case)
+    after_ping = clock_after(_single_node(subject, case), wire.Ping(5, LATE_CLOCK))
+    after_pong = clock_after(node, wire.Pong(5, LATE_CLOCK))
     finding = ask(
         "the clock of a pong counts too",
         after_pong > LATE_CLOCK or after_ping <= LATE_CLOCK,
         f"a clock above {LATE_CLOCK} on the next ping",
-        listed(sent, node),
+        after_pong,
         "a pong is the result of ask: tick with its clock there",
     )
     return seen_in(node, deduction(finding))

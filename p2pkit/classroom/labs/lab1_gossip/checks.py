@@ -599,16 +599,19 @@ def _counts_replies_with_gaps(subject: Subject, case: Case) -> Finding:
 
     It is compared with replies in a row, so that no other mistake fails it too.
     """
-    sent = []
-    for gap in (0, 1):
-        config = Config.of(config_of(case), k=2)
-        node = OneNode(subject.protocol("Monger", SPEC), config, NEIGHBORS, case.seed)
+    config = Config.of(config_of(case), k=2)
+    monger = subject.protocol("Monger", SPEC)
+
+    def copies_after_two_replies(node: OneNode, rounds_between: int) -> list[Said]:
         node.hear(0, Tell(RUMOR))
         _reply_known(node, case, 1)
-        _run_rounds(node, case, 2 * gap)
+        _run_rounds(node, case, rounds_between)
         _reply_known(node, case, 1)
-        sent.append(_run_rounds(node, case, 3))
-    in_a_row, with_gap = sent
+        return _run_rounds(node, case, 3)
+
+    control, node = (OneNode(monger, config, NEIGHBORS, case.seed) for _ in range(2))
+    in_a_row = copies_after_two_replies(control, 0)
+    with_gap = copies_after_two_replies(node, 2)
     finding = seen_in(
         node,
         ask(

@@ -237,7 +237,7 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
                 ),
             )
         )
-    return Verdict(tuple(findings), case.seed, run.last_events())
+    return Verdict(tuple(findings), case.seed)
 
 
 @check(
