@@ -21,7 +21,7 @@ from p2pkit.core.state import id_bits_of, state_of, stored_keys
 from p2pkit.core.value_text import COLLECTIONS, NameOf, is_address, is_id, value_text
 from p2pkit.protocols.registry import find_description
 
-MAX_NODES = 250
+MAX_NODES = 100
 """A larger cluster is drawn only if its `State` chooses an attribute."""
 
 MAX_ATTRIBUTES = 24
@@ -35,6 +35,8 @@ CATEGORY_HUES: tuple[Hue, ...] = (
     "blue", "orange", "green", "cyan", "pink", "yellow", "red",
 )  # fmt: skip
 ARROW_HUE: Hue = "purple"
+
+NO_FACTS = State()
 
 PLUMBING = ("ctx", "config", "contacts")
 
@@ -67,7 +69,7 @@ def uses_default_drawing(kind: type[Any], nodes: int) -> bool:
     is_ours = any(x.__module__.startswith("p2pkit.") for x in (kind, owner or kind))
     if is_ours or description.drawing != Drawing() or not issubclass(kind, Protocol):
         return False
-    return nodes <= MAX_NODES or any(_chosen(description.state or State()))
+    return nodes <= MAX_NODES or any(_chosen(description.state or NO_FACTS))
 
 
 def look_function(kind: type[Any], nodes: int) -> Callable[[Any], Look] | None:
@@ -83,7 +85,7 @@ def _chosen(state: State) -> tuple[str | None, ...]:
 
 def read_attributes(node: Any) -> Look:
     """Return a look with the node's public and chosen attributes, and its keys."""
-    state = state_of(type(node)) or State()
+    state = state_of(type(node)) or NO_FACTS
     public = (x for x in vars(node) if not x.startswith("_") and x not in PLUMBING)
     values = {}
     for name in (*islice(public, MAX_ATTRIBUTES), *filter(None, _chosen(state))):
@@ -258,11 +260,13 @@ class AttributePicture:
             for node, value in column.items():
                 looks[node] = looks[node]._replace(color=float(value.plain))
             return
+        title = _title(name, column)
+        texts = {value: self._text(value) for value in set(column.values())}
         categories = {}
         for node, look in looks.items():
             category = f"{_cut(name)} is not set"
             if node in column:
-                category = f"{_title(name, column)} = {self._text(column[node])}"
+                category = f"{title} = {texts[column[node]]}"
             categories[category] = node in column and bool(column[node].plain)
             looks[node] = look._replace(color=category)
         for category, is_set in sorted(categories.items()):
