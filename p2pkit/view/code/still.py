@@ -12,6 +12,7 @@ from p2pkit.view.text import escape
 WIDTH = 220
 HEIGHT = 170
 MARGIN = 16
+HALF_CHAR_WIDTH = 3.3
 MAX_LISTED_STEPS = 40
 MAX_ROWS = 12
 
@@ -140,8 +141,10 @@ def _rows_near_edit(side: Story, step: Story) -> list[int]:
 
 def _picture(side: Story, step: Story, earlier: list[Story]) -> str:
     """Return the nodes, the messages since the latest call, and those of this step."""
+    longest = max(map(len, side["places"]), default=0)
+    left = min(max(MARGIN, HALF_CHAR_WIDTH * longest), WIDTH / 4)
     places = {
-        name: (MARGIN + x * (WIDTH - 2 * MARGIN), MARGIN + y * (HEIGHT - 2 * MARGIN))
+        name: (left + x * (WIDTH - 2 * left), MARGIN + y * (HEIGHT - 2 * MARGIN))
         for name, (x, y) in side["places"].items()
     }
     radius = 12 if len(places) <= 16 else 5

@@ -24,10 +24,13 @@ export function drawStep(side, step, earlier, [width, height]) {
   const names = Object.keys(side.places), isNamed = names.length <= MAX_NAMED_NODES;
   const radius = isNamed ? radiusFor(Object.values(side.places), width, height) : 5;
   const margin = Math.max(radius + 3, 14);
+  const fontPx = Math.max(9, Math.min(13, 0.75 * radius));
+  const longest = Math.max(0, ...names.map((name) => name.length));
+  const sideMargin = Math.min(Math.max(margin, longest * fontPx / 3 + 2), width / 4); // names may be wider than nodes
   const high = Math.min(height, 1.2 * width);
   const at = (name) => {
     const [x, y] = side.places[name];
-    return [margin + x * (width - 2 * margin), (height - high) / 2 + margin + y * (high - 2 * margin)];
+    return [sideMargin + x * (width - 2 * sideMargin), (height - high) / 2 + margin + y * (high - 2 * margin)];
   };
   const isDrawn = ([from, to]) => from !== to && Object.hasOwn(side.places, from) && Object.hasOwn(side.places, to);
   const link = ([from, to]) => shape("path", { class: "p2p-link", d: `M${at(from)}L${at(to)}` });
@@ -63,7 +66,7 @@ export function drawStep(side, step, earlier, [width, height]) {
       "p2p-changed": changed.has(name),
     };
     const state = Object.keys(marks).find((one) => marks[one]) ?? "";
-    const size = `font-size: ${Math.max(9, Math.min(13, 0.75 * radius))}px`;
+    const size = `font-size: ${fontPx}px`;
     const label = shape("text", { y: isNamed ? 0 : -10, style: size }, isNamed || involved.has(name) ? name : "");
     return shape("g", { class: state, transform: `translate(${at(name)})` }, shape("circle", { r: radius }), label);
   };
