@@ -134,4 +134,4 @@ def _label(name: str) -> str:
     title = "".join(_read(f"notebooks/{name}.ipynb")["cells"][0]["source"])
     subject = title.removeprefix("# ").partition("\n")[0].partition(":")[0]
     number = name.partition("_")[0]
-    return f"{number}. {subject}" if number.isdigit() else subject
+    return f"{number}. {subject}" if number[0].isdigit() else subject

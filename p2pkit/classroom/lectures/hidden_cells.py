@@ -72,6 +72,15 @@ def run_hidden(digest: str, *, show_code: bool = False) -> Any:
     if show_code:
         display = load("IPython.display", "notebook").display
         display(Listing("The code of this cell", path, 1, source))
+    try:
+        return _run(source)
+    except NameError as error:
+        error.add_note("This cell needs the cells above it: run them first.")
+        raise
+
+
+def _run(source: str) -> Any:
+    """Run code as a cell would, and return the value of its last expression."""
     shell = ipython_shell()
     names = vars(sys.modules["__main__"])  # a notebook's variables
     # This name has no file, so a traceback cannot quote the answer.
