@@ -60,7 +60,7 @@ class CheckReport:
             yield f"  {OUTCOMES[_mark(one)]}: {one.claim}"
             yield from (f"       {name}: {text}" for name, text in _details(one))
         if verdict.share < 1 and verdict.events:
-            yield f"  seed {verdict.seed}, the last that happened:"
+            yield f"  seed {verdict.seed}, what happened:"
             yield from (f"    {line}" for line in verdict.events)
 
     def _repr_html_(self) -> str:
@@ -134,7 +134,7 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
         parts.append(_details_html("Your lines", verdict.own_lines.splitlines()))
     parts += [_finding_html(one) for one in verdict.findings]
     if verdict.share < 1 and verdict.events:
-        title = f"The last that happened (seed {verdict.seed})"
+        title = f"What happened (seed {verdict.seed})"
         parts.append(_details_html(title, list(verdict.events)))
         lines = text_html(". Add `code=True` to see which of your lines ran.")
         lines = "" if check.kind == "sockets" else lines

@@ -113,8 +113,10 @@ def _code_run(tracer: LineTracer, playback: Playback, ids: IdFormat | None) -> C
     tracer.steps.clear()
     tracer.steps.extend(shown)
     tracer.count = len(shown)
-    # The small picture has no room for a row of ids; a circle keeps their order.
-    layout = "circle" if playback._layout == "id-tree" else playback._layout
+    # The small picture has no room for a row of long names; a circle keeps their order.
+    layout = playback._layout
+    if layout == "id-tree" or (layout is None and isinstance(playback._source, tuple)):
+        layout = "circle"
     where = places(playback.graph(), layout)
     run = CodeRun(tracer, list(playback), playback._links, where)
     if ids is None:

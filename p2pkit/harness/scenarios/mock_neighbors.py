@@ -234,7 +234,7 @@ class OneNode:
         else:
             own = 0.0, OWN_NAME, OWN_NAME, HUES["orange"], ""
             playback = Playback(nodes, marks, labels=[own])
-            playback._show_ids(self._ids, self._key_of(part))
+            playback._show_ids(self._ids, self._key_of(part), OWN_NAME)
         playback._source = self, part
         return playback
 

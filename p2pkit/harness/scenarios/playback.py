@@ -100,8 +100,8 @@ class Playback:
         if labels := sorted(labels, key=lambda one: one[0]):
             self._add_looks(labels)
 
-    def _show_ids(self, ids: IdFormat, key: int | None = None) -> None:
-        """Draw the nodes at their ids, as the lecture does, and mark a key."""
+    def _show_ids(self, ids: IdFormat, key: int | None, seeker: str) -> None:
+        """Draw the nodes at their ids, as the lecture does, and one node's key."""
         self._layout = ids.layout
         self.config = SimpleNamespace(
             id_bits=ids.shown_bits
@@ -112,9 +112,8 @@ class Playback:
         looks |= start.looks
         legend = start.legend or Legend()
         if key is not None:
-            name = self._nodes[0].name
             mark = ids.fraction(key), f"key {ids.text(key)}", KEY
-            looks[name] = replace(looks[name], keys=(mark,))
+            looks[seeker] = replace(looks[seeker], keys=(mark,))
             legend = replace(legend, colors=legend.colors | {KEY: HUES["red"]})
         self._recorded[0] = replace(start, looks=looks, legend=legend)
         for frame in self._recorded:

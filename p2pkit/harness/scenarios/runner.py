@@ -229,7 +229,8 @@ class Run:
         if self._ids is not None:
             args = self._case.args if self._case else ()
             key = next((one for one in args if type(one) is int), None)
-            playback._show_ids(self._ids, key)
+            seeker = self.names[self._case.node] if self._case else ""
+            playback._show_ids(self._ids, key, seeker)
         playback._source = self
         return playback
 

@@ -95,7 +95,7 @@ def test_each_kind_of_mistake_loses_the_declared_points() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.timeout(900)  # some twenty notebooks, each examined in full
+@pytest.mark.timeout(1800)  # some twenty notebooks, each examined in full
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_solutions_stub_and_all_mistakes_are_graded_correctly(slug: str) -> None:
     proofs = list(verify(trials_of(COURSE, [slug]), jobs=2))

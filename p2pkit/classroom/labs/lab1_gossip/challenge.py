@@ -45,4 +45,4 @@ def messages_per_node(subject: Subject) -> float:
     return run.journal.messages_sent / NODES
 
 
-CHALLENGE = Challenge("messages per node", 69.22, 40, messages_per_node)
+CHALLENGE = Challenge("messages per node", 68.83, 40, messages_per_node)

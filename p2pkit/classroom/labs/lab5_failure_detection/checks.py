@@ -771,7 +771,9 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
             2.0,
         ),
     )
-    return verdict_on(worst(runs, _right_declarations), essential(findings, 1))
+    # Under loss, chance decides whether a flaw shows, so it must not cost all points.
+    graded = findings if case.given.get("lost") else essential(findings, 1)
+    return verdict_on(worst(runs, _right_declarations), graded)
 
 
 def _right_declarations(run: Run) -> tuple[int, int]:
