@@ -39,7 +39,7 @@ INTERRUPTED = 130
 """Exit status of a grader interrupted by Ctrl-C: 128 plus the signal number."""
 
 TIMEOUT_S = 2400.0
-"""Total time limit for one submission; its checks have their own limits."""
+"""Real time after which a grade is withheld; the limits of checks give a grade."""
 
 
 class Task(msgspec.Struct, frozen=True):
@@ -249,7 +249,10 @@ class Batch:
     def _outcome(self, process: BaseProcess, task: Task, took_s: float) -> Outcome:
         submission = task.submission
         code = process.exitcode
-        why = f"grading it took more than {TIMEOUT_S:g} s"
+        why = (
+            f"grading it took more than {TIMEOUT_S:g} s; if the machine was "
+            "overloaded, grade its download again, or else enter the final points"
+        )
         if took_s < TIMEOUT_S:
             why = f"the grader exited with status {code}: see stderr and grade it again"
             if code == 0:

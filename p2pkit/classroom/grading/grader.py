@@ -41,7 +41,6 @@ from p2pkit.classroom.sandbox.isolation import (
     Limits,
 )
 from p2pkit.classroom.sandbox.sandbox import (
-    _TIMED_OUT,
     Sandbox,
     SandboxSubject,
     decode_value,
@@ -173,7 +172,7 @@ def refused_result(
 
 
 MAX_TOTAL_S = 900.0
-"""Total seconds to wait for one submission; a correct one takes a tenth of it."""
+"""Total time that a submission may compute or sleep; a correct one takes a tenth."""
 
 MIN_CASE_S = 20.0
 """Minimum time limit of each case, however long the others took."""
@@ -215,7 +214,7 @@ class Examiner:
         self.structs = structs_of(lab)
         self._cells = CellChooser(code)
         self._shares: dict[str, float] = {}  # of visible cases, by check
-        self._waited_s = 0.0
+        self._spent_s = 0.0
 
     def check(self, check: Check) -> CheckResult:
         """Run one check; the checks that precede it in the lab must have run.
@@ -262,9 +261,7 @@ class Examiner:
         account = self.sandbox.open_account(self._next_allowance())
         judge = self._judge_in_process if at_once else self._judge_isolated
         verdict = self._unmet_prerequisite(check, case) or judge(check, case, within)
-        self._waited_s += account.wall_s
-        if account.wall_s > account.allowance.wall_s:
-            self.sandbox.add_notice(_TIMED_OUT)
+        self._spent_s += account.time_s
         gc.collect()  # runs have reference cycles, and hold a process per node
         if check.kind == "sockets":
             # Real timing varies, but the same grade must give the same output bytes.
@@ -284,13 +281,13 @@ class Examiner:
 
         Code that sleeps thus uses up some, but never all, of the later cases' time.
         """
-        half_s = max(MIN_CASE_S, (MAX_TOTAL_S - self._waited_s) / 2)
-        wall_s = min(self.allowance.wall_s, half_s)
-        return structs.replace(self.allowance, wall_s=wall_s)
+        half_s = max(MIN_CASE_S, (MAX_TOTAL_S - self._spent_s) / 2)
+        time_s = min(self.allowance.time_s, half_s)
+        return structs.replace(self.allowance, time_s=time_s)
 
     def _judge_in_process(self, check: Check, case: Case, within: Within) -> Verdict:
         """Run a case in one process; only safe if a hidden case confirms it."""
-        reply_s = min(self.together.reply_s, self.sandbox.account.allowance.wall_s)
+        reply_s = min(self.together.reply_s, self.sandbox.account.allowance.time_s)
         limits = structs.replace(self.together, reply_s=reply_s)
         behind = sorted(self._cells.for_check(check, within))
         remote = self.sandbox.child(behind, limits, knows_checks=True)

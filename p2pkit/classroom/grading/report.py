@@ -17,7 +17,6 @@ from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.spreadsheets import UNREAD
 from p2pkit.classroom.grading.times import Interval
 from p2pkit.classroom.labs.lab import in_order
-from p2pkit.classroom.sandbox.sandbox import _TIMED_OUT
 
 DECISIONS = "Needs your decision:"
 INFORMATION = "For information:"
@@ -288,10 +287,6 @@ def _failures(results: Sequence[Result]) -> _Lists:
             for one in results
             if any(" itself failed: " in note for note in one.notes)
         ],
-        "a limit on real time stopped the code of {}; if the machine was overloaded, "
-        "grade them again with --fresh": _with_note(
-            (one for one in results if one.earned < one.points), _TIMED_OUT
-        ),
     }
 
 

@@ -23,7 +23,7 @@ import signal
 import struct
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
@@ -207,7 +207,7 @@ class Limits(msgspec.Struct, frozen=True):
 
     cpu_s: int = 4  # over its lifetime; it is then killed
     memory_bytes: int = 64 * MIB  # beyond its size at fork; then allocation fails
-    # Timeout per reply; far above `cpu_s`, so that load does not change a grade.
+    # How long it may compute or sleep before a reply; see `own_time`
     reply_s: float = 30.0
     reply_bytes: int = MIB  # per reply
     effects: int = 4096  # total messages, timers and events per call
@@ -328,12 +328,15 @@ def _mapped_bytes() -> int:
 # exhausted, every node fails immediately, so the check ends and reports the reason.
 
 
+MEASURE_EVERY_S = 2.0
+"""Real time between two readings of a check's processor time, each about 20 ms."""
+
+
 class Allowance(msgspec.Struct, frozen=True):
     """The resource budget of one check, over all its processes."""
 
-    # Time spent waiting for replies and processing them: far more than a correct
-    # solution needs, so that machine load does not change a grade.
-    wall_s: float = 300.0
+    # Processor time and sleep, see `own_time`: far more than a correct solution needs
+    time_s: float = 300.0
     calls: int = 2_000_000  # of handlers, timers, methods and functions
     children: int = 20_000  # nodes, and processes for functions and answers
     deaths: int = 20  # processes that exited unexpectedly
@@ -341,37 +344,55 @@ class Allowance(msgspec.Struct, frozen=True):
 
 
 class UsageAccount:
-    """A check's resource usage, enforced against an `Allowance`."""
+    """A check's resource usage, enforced against an `Allowance`.
 
-    def __init__(self, allowance: Allowance) -> None:
+    `read_cpu_s` returns the processor time of all processes so far.
+    """
+
+    def __init__(self, allowance: Allowance, read_cpu_s: Callable[[], float]) -> None:
         self.allowance = allowance
-        self.wall_s = 0.0
+        self._read_cpu_s = read_cpu_s
+        self._first_cpu_s: float | None = None
+        self._measured_at_s = time.monotonic()
+        self._cpu_s = 0.0
+        self._slept_s = 0.0
         self.calls = 0
         self.children = 0
         self.deaths = 0
         self.answer_bytes = 0
         self.closed = ""
 
+    @property
+    def time_s(self) -> float:
+        """The processor time since the first reading, and the sleep that was seen."""
+        return self._cpu_s + self._slept_s
+
     def require_open(self) -> None:
         """Raise `StudentError` with the reason if the check's budget is exhausted."""
         if self.closed:
             raise StudentError(self.closed)
 
-    def on_call(self) -> float:
-        """Count a call; return its start time, for `on_answer`."""
+    def on_call(self) -> None:
+        """Count a call."""
         self.require_open()
         self.calls += 1
         if self.calls > self.allowance.calls:
             self.close(f"more than {self.allowance.calls:,} calls of your code")
-        return time.monotonic()
 
-    def on_answer(self, began_s: float, limit_s: float = 30.0) -> float:
-        """Charge and return a reply's duration; any beyond `limit_s` is a pause."""
-        took_s = min(time.monotonic() - began_s, limit_s)
-        self.wall_s += took_s
-        if self.wall_s > self.allowance.wall_s:
-            self.close(f"your code took more than {self.allowance.wall_s:g} s")
-        return took_s
+    def on_sleep(self, seconds: float) -> None:
+        """Charge the time for which a process slept instead of replying."""
+        self._slept_s += seconds
+
+    def measure(self) -> None:
+        """Charge the processor time so far, if a reading is due."""
+        if time.monotonic() - self._measured_at_s >= MEASURE_EVERY_S:
+            cpu_s = self._read_cpu_s()
+            if self._first_cpu_s is None:
+                self._first_cpu_s = cpu_s
+            self._cpu_s = cpu_s - self._first_cpu_s
+            self._measured_at_s = time.monotonic()
+        if self.time_s > self.allowance.time_s:
+            self.close(f"your code took more than {self.allowance.time_s:g} s")
 
     def on_bytes(self, count: int) -> None:
         """Charge the size of a reply to the check's resource budget."""
@@ -379,15 +400,6 @@ class UsageAccount:
         if self.answer_bytes > self.allowance.answer_bytes:
             most = self.allowance.answer_bytes >> 20
             self.close(f"what your code sent and said is longer than {most} MiB")
-
-    @contextmanager
-    def charging_time(self) -> Iterator[None]:
-        """Charge the time spent processing a reply, since decoding can be slow."""
-        began_s = time.monotonic()
-        try:
-            yield
-        finally:
-            self.on_answer(began_s)
 
     def on_child(self) -> None:
         """Count a new node, or a process forked for another purpose."""

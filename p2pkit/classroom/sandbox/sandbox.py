@@ -12,16 +12,19 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack
-from typing import Any, ClassVar, NoReturn, Self
+from functools import partial
+from typing import Any, ClassVar, NoReturn, Self, TypeVar
 
 import msgspec
 
 from p2pkit.classroom.sandbox import guards, isolation, wire, zygote
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAccount
+from p2pkit.classroom.sandbox.own_time import ChildSocket, family_cpu_s
 from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
 from p2pkit.core.context import StreamContext
 from p2pkit.core.driver import signal_name
@@ -29,6 +32,8 @@ from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
 from p2pkit.harness.scenarios.student_protocol import Examined, with_face
 from p2pkit.net.node import NetContext
+
+T = TypeVar("T")
 
 TOTAL_MEMORY_BYTES = 1024 * MIB
 """Memory budget of all children together; each still gets `MIN_MEMORY_BYTES`."""
@@ -40,8 +45,6 @@ COLLECT_THRESHOLD = 128
 """Child count that triggers garbage collection, which frees nodes held in cycles."""
 
 ENDLESS_HINT = "does a loop never stop?"
-
-_TIMED_OUT = "it reached a limit on real time"  # a notice; the machine may be the cause
 
 START_TIMEOUT_S = 60.0
 """Timeout for a zygote to finish its imports, even on a heavily loaded machine."""
@@ -106,7 +109,7 @@ class Sandbox:
         self.trust = trust
         self.limits = limits or Limits()
         self.notices: dict[str, int] = {}  # remarks about the code, with counts
-        self.account = UsageAccount(Allowance())  # of the current check
+        self.open_account()
         self.run: object = None  # identifies the current run in virtual time
         self.hosts = HostPool(lambda cells: self._spawn(self._node_zygote, cells))
         self._process: subprocess.Popen[bytes] | None = None
@@ -163,8 +166,13 @@ class Sandbox:
 
     def open_account(self, allowance: Allowance | None = None) -> UsageAccount:
         """Start and return a new resource account for the next check."""
-        self.account = UsageAccount(allowance or Allowance())
+        self.account = UsageAccount(allowance or Allowance(), self._cpu_s)
         return self.account
+
+    def _cpu_s(self) -> float:
+        """Return the processor time so far, with ours: decoding a reply can be slow."""
+        theirs_s = family_cpu_s(self._process.pid) if self._process else 0.0
+        return theirs_s + time.process_time()
 
     def load(self, cells: Sequence[Cell]) -> None:
         """Set the notebook cells that new child processes run; they must compile."""
@@ -257,7 +265,13 @@ class Sandbox:
             memory_bytes=limits.memory_bytes,
             is_trial=bool(trial),
         )
-        return ChildConnection(self, number, client.fork(order), limits)
+        sock = ChildSocket(
+            client.fork(order),
+            limits.reply_s,
+            find_pid=partial(client.pid_of, number),
+            on_sleep=lambda seconds: self.account.on_sleep(seconds),
+        )
+        return ChildConnection(self, number, sock, limits)
 
 
 # The grader's handles for a child process and for a zygote.
@@ -270,12 +284,11 @@ class ChildConnection:
     """
 
     def __init__(
-        self, sandbox: Sandbox, number: int, sock: socket.socket, limits: Limits
+        self, sandbox: Sandbox, number: int, sock: ChildSocket, limits: Limits
     ) -> None:
         self.sandbox = sandbox
         self.number = number
         self.limits = limits
-        sock.settimeout(limits.reply_s / 2)  # see `wire.Channel`
         self.channel = wire.Channel(sock, limits.reply_bytes)
         # totals over the process's lifetime
         self.calls = 0
@@ -293,7 +306,8 @@ class ChildConnection:
         if self.dead:
             raise StudentError(self.dead)
         account = self.sandbox.account
-        began_s = account.on_call()
+        account.on_call()
+        began_s = time.monotonic()
         self.calls += 1
         request = pickle.dumps((self.calls, now_s, task, *args))
         try:
@@ -302,7 +316,6 @@ class ChildConnection:
             account.on_bytes(len(frame))
             answer = wire.decode_answer(frame)
         except TimeoutError:
-            self.sandbox.add_notice(_TIMED_OUT)
             self._fail(f"gave no answer in {self.limits.reply_s:g} s", True)
         except wire.FrameTooLong as error:
             self._fail(f"gave {error}")
@@ -311,7 +324,8 @@ class ChildConnection:
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             self._fail(f"sent what is no answer: {error}")
         finally:
-            self.waited_s += account.on_answer(began_s, self.limits.reply_s)
+            self.waited_s += time.monotonic() - began_s
+            account.measure()
         self._validate(answer)
         if answer.raised is not None and answer.raised.kind == NeverEnds.__name__:
             account.on_death(answer.raised.text, is_grave=True)
@@ -325,10 +339,8 @@ class ChildConnection:
                 reports.append(wire.decode_report(self.channel.receive()))
         except (wire.ChannelClosed, ConnectionError):
             self.has_exited = True
-        except TimeoutError:
-            self.sandbox.add_notice(_TIMED_OUT)
         except (OSError, wire.FrameTooLong, msgspec.MsgspecError, ValueError):
-            pass  # still running, but sending garbage
+            pass  # still running, but silent or sending garbage
         return reports
 
     def close(self) -> None:
@@ -432,10 +444,17 @@ class ZygoteClient:
     def end(self, child: int) -> zygote.ExitStatus:
         """Terminate a child if it is still running; return how it exited."""
         self._socks.pop(child).close()
-        self.order(zygote.ZygoteCommand(do="end", child=child))
+        return self._ask("end", child, zygote.decode_exit_status)
+
+    def pid_of(self, child: int) -> int:
+        """Return a running child's process id."""
+        return self._ask("find", child, int)
+
+    def _ask(self, do: str, child: int, decode: Callable[[bytes], T]) -> T:
+        self.order(zygote.ZygoteCommand(do=do, child=child))
         try:
-            return zygote.decode_exit_status(wire.Channel(self._control, MIB).receive())
-        except (OSError, wire.ChannelClosed, msgspec.MsgspecError) as error:
+            return decode(wire.Channel(self._control, MIB).receive())
+        except (OSError, wire.ChannelClosed, ValueError) as error:
             raise self._exit_error() from error
 
     def release(self, child: int) -> None:
@@ -503,8 +522,7 @@ class SandboxSubject:
         answer = self._caller(cells).ask(0.0, task, name, *args)
         if answer.raised is not None:
             raise to_local_error(answer.raised)
-        with self.sandbox.account.charging_time():
-            return decode_value(answer.value, self.structs)
+        return decode_value(answer.value, self.structs)
 
     def _caller(self, cells: Sequence[int] | None) -> ChildConnection:
         key = None if cells is None else tuple(cells)
@@ -560,8 +578,7 @@ class Sandboxed(Examined):
 
     def _call_plain(self, verb: str, *args: Any) -> Any:
         value = self._request("ask", verb, *args)
-        with self.sandbox.account.charging_time():
-            return decode_value(value, self.spec.messages)
+        return decode_value(value, self.spec.messages)
 
     def stop(self) -> None:
         """Call the sandboxed node's `stop` method, if it has one."""
@@ -574,9 +591,8 @@ class Sandboxed(Examined):
         try:
             slot = self._slot
             answer = slot.host.remote.ask(self.ctx.now(), task, slot.number, *args)
-            with self.sandbox.account.charging_time():
-                for effect in answer.effects:
-                    self._apply(effect)
+            for effect in answer.effects:
+                self._apply(effect)
             if answer.raised is not None:
                 raise to_local_error(answer.raised)
         except StudentError as error:

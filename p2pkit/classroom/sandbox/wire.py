@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import os
 import struct
+import typing
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from socket import socket
 from typing import Annotated, Any
 
 import msgspec
@@ -288,6 +288,14 @@ class FrameTooLong(Exception):
     """The other end sent a frame that exceeds the size limit."""
 
 
+class Stream(typing.Protocol):
+    """What a `Channel` needs of a socket."""
+
+    def recv(self, most: int, /) -> bytes: ...
+
+    def sendall(self, data: bytes, /) -> None: ...
+
+
 class Descriptor:
     """A stream socket as a raw descriptor, cheaper for a child than a socket object."""
 
@@ -303,13 +311,9 @@ class Descriptor:
 
 
 class Channel:
-    """One end of a stream that carries frames of at most `max_bytes`.
+    """One end of a stream that carries frames of at most `max_bytes`."""
 
-    Each read of a frame may take twice the socket's timeout: one expiry alone may mean
-    that both ends were suspended.
-    """
-
-    def __init__(self, line: socket | Descriptor, max_bytes: int) -> None:
+    def __init__(self, line: Stream, max_bytes: int) -> None:
         self.stream = line
         self.max_bytes = max_bytes
         self._buffer = bytearray()
@@ -336,10 +340,7 @@ class Channel:
 
     def _read_exactly(self, count: int) -> bytes:
         while len(self._buffer) < count:
-            try:
-                part = self.stream.recv(RECEIVE_BYTES)
-            except TimeoutError:
-                part = self.stream.recv(RECEIVE_BYTES)
+            part = self.stream.recv(RECEIVE_BYTES)
             if not part:
                 reason = "the other end closed"
                 raise ChannelClosed(reason)

@@ -63,7 +63,7 @@ CONTROL_FD = 3
 class ZygoteCommand(msgspec.Struct, kw_only=True):
     """A command from the grader to a zygote."""
 
-    do: str  # "load" cells, "register" an object, "fork" a child, or "end" a child
+    do: str  # "load" cells, "register" an object, or "fork", "find" or "end" a child
     cells: list[Cell] = []  # to load for all children, or to test in a trial
     only: list[int] = []  # numbers of the cells that this child runs
     child: int = 0  # its number, chosen by the grader
@@ -148,6 +148,11 @@ class Zygote:
             self._run_as_child(order, handed[0])
         os.close(handed[0])
         self.pids[order.child] = pid
+
+    def _do_find(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
+        """Report a child's process id."""
+        text = str(self.pids[order.child]).encode()
+        self.control.sendall(wire.LENGTH_PREFIX.pack(len(text)) + text)
 
     def _do_end(self, order: ZygoteCommand, _handed: Sequence[int]) -> None:
         """Terminate a child after a short grace period, and report how it exited."""

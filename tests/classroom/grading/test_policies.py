@@ -16,10 +16,8 @@ from typing import Any
 
 import nbformat
 import pytest
-from msgspec.structs import replace
 from typer.testing import CliRunner
 
-from p2pkit.classroom.grading.batch import Batch
 from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.visible import why_not_visible
@@ -27,7 +25,6 @@ from p2pkit.classroom.lab_files.release import export, personalized, run_in_proc
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.check import Check
 from p2pkit.classroom.labs.lab import ticket_of
-from p2pkit.classroom.sandbox.isolation import Allowance
 from p2pkit.classroom.sandbox.sandbox import Sandboxed
 from p2pkit.cli.app import app
 from p2pkit.core import TransportError
@@ -291,22 +288,17 @@ def test_a_stall_in_a_check_on_sockets_costs_no_points(monkeypatch):
 
 @needs_sandbox
 @pytest.mark.slow
-def test_points_lost_to_a_limit_on_real_time_are_reported(tmp_path, monkeypatch):
+def test_the_limit_on_real_time_withholds_the_grade(tmp_path, monkeypatch):
     (folder := tmp_path / "in/ada").mkdir(parents=True)
     (folder / "lab.ipynb").write_bytes(bytes_of(solved(SLUG)))
-    hasty = Policy(SECRET, allowance=Allowance(wall_s=0.001))
-    init = Batch.__init__
-
-    def with_little_time(batch, tasks, *args, **options):
-        init(batch, [replace(it, policy=hasty) for it in tasks], *args, **options)
-
-    monkeypatch.setattr(Batch, "__init__", with_little_time)
+    monkeypatch.setattr("p2pkit.classroom.grading.batch.TIMEOUT_S", 0.01)
     monkeypatch.chdir(tmp_path)
 
     CliRunner().invoke(app, ["grade", "in", "--course", str(COURSE.root)])
 
     report = (tmp_path / "grades/report.txt").read_text("utf-8")
-    assert "a limit on real time stopped the code of ada" in report
+    assert "if the machine was overloaded, grade its download again" in report
+    assert f"ada,{SLUG},,100," in (tmp_path / "grades/grades.csv").read_text("utf-8")
 
 
 @needs_sandbox

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import platform
 import signal
-import time
 from collections.abc import Iterator
 
 import psutil
 import pytest
 
-from p2pkit.classroom.sandbox import isolation, wire
-from p2pkit.classroom.sandbox.isolation import Allowance, Limits, UsageAccount
+from p2pkit.classroom.sandbox import isolation
+from p2pkit.classroom.sandbox.isolation import Allowance
 from p2pkit.classroom.sandbox.sandbox import (
-    _TIMED_OUT,
     SandboxSubject,
     SandboxUnavailable,
 )
@@ -223,44 +221,6 @@ def test_a_kill_from_outside_is_not_the_students_fault(number):
 
     with pytest.raises(SandboxUnavailable, match=f"{number.name} from outside"):
         kill_a_node()
-
-
-@pytest.mark.slow
-def test_a_node_that_never_answers_leaves_a_notice():
-    with sandbox_of("x = 1") as sandbox:
-        child = sandbox.child(limits=Limits(reply_s=2.0))
-        child.ask(0.0, "value", "x")
-        tree = psutil.Process(sandbox._process.pid).children()
-        node = max(tree, key=lambda one: (one.create_time(), one.pid))
-        node.suspend()
-        until(lambda: node.status() == psutil.STATUS_STOPPED, 10.0)
-        with pytest.raises(StudentError, match="no answer in 2 s"):
-            child.ask(0.0, "value", "x")
-
-    assert _TIMED_OUT in sandbox.notices
-
-
-def test_one_expired_read_does_not_fail_a_reply():
-    class Suspended:
-        parts = iter([None, wire.LENGTH_PREFIX.pack(2), None, b"ok"])
-
-        def recv(self, _count):
-            if (part := next(self.parts, None)) is None:
-                raise TimeoutError
-            return part
-
-    channel = wire.Channel(Suspended(), 10)
-
-    assert channel.receive() == b"ok"
-    with pytest.raises(TimeoutError):
-        channel.receive()
-
-
-def test_an_hour_of_suspension_does_not_exhaust_a_checks_time():
-    account = UsageAccount(Allowance())
-
-    assert account.on_answer(time.monotonic() - 3600, 30.0) == 30.0
-    assert not account.closed
 
 
 EVERY_CALL = f"""
