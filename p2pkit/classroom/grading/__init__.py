@@ -7,7 +7,8 @@
 - Extracting code: ``notebooks``, ``syntax``, ``restoring``, ``slicing``, ``loading``;
   ``kernel`` does it for the checks in a student's notebook.
 - Automatic points: ``grader``, ``results``, ``batch``; ``visible`` and ``confine``.
-- Final points: ``settings``, ``overrides``, ``bindings``, ``gradebook``, ``folder``.
+- Final points: ``settings``, ``extensions``, ``overrides``, ``bindings``,
+  ``gradebook``, ``folder``.
 - Output: ``outputs``, ``report``, ``feedback``, ``review``, ``spreadsheets``,
   ``exports``, ``comparison``.
 

@@ -1,12 +1,14 @@
 """The output folder of `p2pkit grade`: its ledger, and the grades that follow."""
 
 import os
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from pathlib import Path
 
 from msgspec import structs
 
+from p2pkit.classroom.grading import extensions
 from p2pkit.classroom.grading.attempts import Attempt, Download
 from p2pkit.classroom.grading.batch import Outcome
 from p2pkit.classroom.grading.bindings import NO_HISTORY, Bindings
@@ -38,7 +40,8 @@ class GradesFolder:
     def __init__(
         self, settings: Settings, register: Register, overrides: Overrides
     ) -> None:
-        self.settings = settings
+        self._given = settings
+        self.settings = settings  # with the extensions from Moodle, once they are read
         self.path = settings.out
         self.register = register
         self._rows = overrides
@@ -99,7 +102,7 @@ class GradesFolder:
         graded = {slug for (_, slug), one in self.histories.items() if one.counts}
         graded |= ledger.index.pairs.keys() & {slug for _, slug in self.histories}
         pairs = {it: one for it, one in self._pairs().items() if it in graded}
-        ledger.save_index(pairs=pairs)
+        ledger.save_index(pairs=pairs, extensions=self.extensions)
 
     def todo(self, named: Sequence[Attempt]) -> Iterator[tuple[Submission, Path]]:
         """Yield the work that is named or has no result, and its results' folder."""
@@ -173,12 +176,20 @@ class GradesFolder:
             is_own=history.is_own,
             attempt=counts.id if counts else "",
             is_stray=bool(counts and not upload),
+            due_doubt=self._due_doubt(history.team or [student], slug),
         )
         if not (counts and upload):
             return entry
         label = counts.label._replace(is_late=upload.is_late)
         return structs.replace(
             entry, label=label, time=upload.time, time_doubt=upload.doubt
+        )
+
+    def _due_doubt(self, team: Sequence[str], slug: str) -> str:
+        listed = self.extensions.get(slug, {})
+        return max(
+            extensions.doubt_on(listed.get(student, ""), student, slug, self._given)
+            for student in team
         )
 
     def aliases(self) -> list[str]:
@@ -244,9 +255,25 @@ class GradesFolder:
         attempts = list(self.ledger.attempts.values())
         downloads = self.ledger.index.downloads
         self.chooser = Chooser(
-            attempts, downloads, self.register, self.settings, self._pairs()
+            attempts, downloads, self.register, self._given, self._pairs()
         )
         self.bindings = Bindings(self._rows, self.chooser, made_for)
+        self.extensions = self._extensions()
+        self.settings = extensions.with_extensions(self._given, self.extensions)
+
+    def _extensions(self) -> dict[str, dict[str, str]]:
+        """Return the stored extensions, as today's worksheets change them."""
+        found = dict(self.ledger.index.extensions)
+        attempts = filter(self.chooser.assignments.accepted, self.chooser.attempts)
+        labels = defaultdict(list)
+        for attempt in attempts:
+            labels[attempt.lab].append(attempt.label)
+        for slug in labels:
+            if sheet := self.register.worksheet(slug, labels[slug]):
+                listed = extensions.listed_in(sheet, slug, self._given)
+                listed = found.get(slug, {}) | listed
+                found[slug] = {it: text for it, text in listed.items() if text}
+        return found
 
     def _describe(self, attempt: Attempt, history: History) -> str:
         counts = attempt == history.counts

@@ -37,6 +37,7 @@ class Entry(msgspec.Struct, frozen=True):
     time: Interval | None = None  # when it may have been submitted
     time_doubt: str = ""  # why `time` is not exact, and what to do
     is_stray: bool = False  # it came with another assignment, so has no label or time
+    due_doubt: str = ""  # why it may be due later, and what to do
 
     @property
     def key(self) -> tuple[str, str]:
@@ -233,4 +234,6 @@ def _lateness(
     why = "the file was uploaded several times, as --explain shows;"
     if entry.time_doubt:
         why = f"{entry.time_doubt}, or"
+    if entry.due_doubt:
+        return _Lateness(0, most, f"{entry.due_doubt}, or")
     return _Lateness(least, most, why)

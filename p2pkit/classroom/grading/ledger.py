@@ -51,6 +51,7 @@ class Index(msgspec.Struct):
     # By id, worksheets' times that earlier releases kept apart from the sightings
     undecided_times: dict[str, tuple[str, ...]] = {}
     remarks: dict[str, list[str]] = {}  # by download, the files that are no attempts
+    extensions: dict[str, dict[str, str]] = {}  # from Moodle, by lab and student
 
 
 class Ledger:

@@ -202,6 +202,14 @@ class Register:
             return times.pop() if len(times) == 1 else None
         return "" if "-" in cells else None
 
+    def worksheet(self, slug: str, labels: Iterable[Label]) -> Roster | None:
+        """Return a lab's table, unless it may be another Moodle assignment's."""
+        numbered = [it for it in labels if it.platform == "moodle"]
+        numbered = [it for it in numbered if not self.is_group(it, slug)]
+        if any(self._numbered(label, slug) for label in numbered):
+            return self.sheets.get(slug, self.roster)
+        return None if numbered else self.sheets.get(slug)
+
     def other_submitters(self, labels: Iterable[Label], slug: str) -> set[str]:
         """Return who has a time in a lab's worksheet, but none of some labels."""
         table = slug if slug in self.sheets else ""

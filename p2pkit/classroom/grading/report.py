@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from p2pkit.classroom.grading.bindings import NO_HISTORY, WAITS
+from p2pkit.classroom.grading.extensions import date_in
 from p2pkit.classroom.grading.folder import INTERRUPTED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.grader import WRONG_TICKET
@@ -124,10 +125,13 @@ class _LabReport:
         yield from self._lines(self._absences())
         late = [f"{student} ({one.late})" for student, one in grades if one.late]
         untimed = [] if self.has_penalty else self._untimed()
+        granted = sorted(self.folder.extensions.get(self.slug, {}).items())
+        extended = [f"{student} ({date_in(text)})" for student, text in granted]
         apart = [student for student, one in grades if self._differs_from_partners(one)]
         yield from self._lines(
             {
                 "LATE: {}": late,
+                "extensions in Moodle: {}": extended,
                 "no submission time, so counted as on time: {}": untimed,
                 "partners with different submissions, graded separately: {}": apart,
             }
