@@ -13,6 +13,7 @@ from functools import cached_property
 from itertools import combinations
 
 from p2pkit.classroom.grading.attempts import Attempt, Download, Sighting
+from p2pkit.classroom.grading.migration import OldDecisions
 from p2pkit.classroom.grading.platforms import COLUMNS, Label
 from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.settings import Settings
@@ -48,6 +49,7 @@ class Assignments:
             for seen in attempt.sightings:
                 if seen.download in downloads:
                     self._files[seen.download].append((attempt, seen))
+        self._old = OldDecisions(downloads, self._files)
         self._downloads_of = {
             one.id: {seen.download for seen in one.sightings} for one in attempts
         }
@@ -107,30 +109,15 @@ class Assignments:
             self._rivals.get(frozenset((one, other)), "")
             for one in ours
             for other in theirs
-            if not self._was_graded(one, other)
+            if not self._old.replaced(one, other)
         ]
         return max(questions, default="")
 
-    def _was_graded(self, newer: str, older: str) -> bool:
-        """Return whether a ledger of version 1 let one download replace another's file.
-
-        It refused only on Canvas, for a smaller download or for one after late work.
-        """
-        downloads = [self.downloads.get(it) for it in (newer, older)]
-        if not all(one and one.strays is not None for one in downloads):
-            return False
-        labels = [seen.label for _, seen in self._files[older]]
-        if labels[0].platform != "canvas":
-            return True
-        is_smaller = len(self._files[newer]) < len(labels)
-        return not is_smaller and not any(label.is_late for label in labels)
-
     def _is_accepted(self, attempt: Attempt, seen: Sighting) -> bool:
-        download = self.downloads.get(seen.download)
-        if download is None:
+        if seen.download not in self.downloads:
             return True
-        if download.strays is not None and seen.download not in self._confirmed:
-            return attempt.id not in download.strays
+        if seen.download in self._old and seen.download not in self._confirmed:
+            return self._old.accepted(attempt, seen.download)
         return attempt.lab in self._labs[seen.download]
 
     def _stated_labs(self, id_: str) -> set[str]:
@@ -149,13 +136,8 @@ class Assignments:
 
     def _evident_labs(self, id_: str, same: list[str]) -> set[str]:
         """Return the only lab in an assignment's downloads; else note a question."""
-        if migrated := [it for it in same if self.downloads[it].strays is not None]:
-            return {
-                attempt.lab
-                for it in migrated
-                for attempt, _ in self._files[it]
-                if attempt.id not in (self.downloads[it].strays or ())
-            }
+        if any(it in self._old for it in same):
+            return self._old.labs(same)
         downloads = (self.downloads[it] for it in same)
         fullest = max(downloads, key=lambda it: (len(it.holds), it.name))
         if len(fullest.holds) == 1:

@@ -21,8 +21,7 @@ class Download(msgspec.Struct, frozen=True):
     time_s: float  # when it was made: as the teacher stated, or else the file's date
     holds: tuple[str, ...]  # the labs of its notebooks
     labs: tuple[str, ...] = ()  # those of its assignment, if the teacher named them
-    strays: tuple[str, ...] | None = None  # the attempts that ledger version 1 left out
-    is_stated: bool = False  # whether the teacher stated its time
+    strays: tuple[str, ...] | None = None  # only if it is migrated; see `migration`
 
 
 class Sighting(msgspec.Struct, frozen=True, order=True):

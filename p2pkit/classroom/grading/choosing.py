@@ -1,6 +1,8 @@
 """Which attempt counts for each student and lab.
 
-Everything here is a function of a set of attempts: their order never matters.
+Everything here is a function of a set of attempts: their order never matters. A choice
+takes three steps: `Chooser._pool` selects the attempts that compete, `Chooser._history`
+picks one or says why it cannot, and `Chooser._doubts` lists what that assumed.
 """
 
 from __future__ import annotations
@@ -50,6 +52,11 @@ DISPUTED = (
     "export, or list the members in --names"
 )
 
+LEFT_OUT = (
+    'left out: its download is for another lab; to grade it, set {} = "counts" under '
+    "[attempts]"
+)
+
 PARTNERS_DIFFER = (
     "the partners submitted different files, and that of the first in the pair counts; "
     "to change this, reorder the lab's pairs"
@@ -73,6 +80,16 @@ class History(NamedTuple):
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
+
+
+class _Pool(NamedTuple):
+    """A student's attempts at a lab; each list is part of the one before it."""
+
+    attempts: list[Attempt]
+    eligible: list[Attempt]  # the marked ones, or those at the lab's own assignment
+    competing: list[Attempt]
+    is_marked: bool = False
+    questions: Sequence[str] = ()  # which lab a download is for, if that is open
 
 
 class Chooser:
@@ -122,8 +139,7 @@ class Chooser:
         self._group_by_student()
         self.histories: dict[tuple[str, str], History] = {}
         for (student, slug), group in self._groups.items():
-            if history := self._history(student, group):
-                self.histories[student, slug] = history
+            self._add(student, slug, self._pool(group))
         for slug in pairs:
             for pair in pairs[slug]:
                 self._share(slug, [*map(self.spelling, pair)])
@@ -199,82 +215,76 @@ class Chooser:
             for student in self.register.roster.ids:
                 self.spelling(student)  # stored pairs may have another case
 
-    def _history(self, student: str, group: list[Attempt]) -> History | None:
-        """Choose among a student's attempts at a lab; None if all are left out."""
+    def _pool(self, group: list[Attempt]) -> _Pool:
+        """Select the attempts that compete: the marked ones, if there are any."""
+        # Release 0.1.0 stored no labels, so its files return with one.
         labeled = {one.content for one in group if one.label.text}
         group = [one for one in group if one.label.text or one.content not in labeled]
         if marked := [one for one in group if one.id in self.settings.attempts]:
-            return self._marked_history(student, group, marked)
+            return _Pool(group, marked, _own_first(marked), is_marked=True)
         if questions := self.assignments.questions_on(group):
-            self.open_labs.add(group[0].lab)
-            return _undecided(group, group, *questions)
+            return _Pool(group, group, group, questions=questions)
         accepted = [one for one in group if self.assignments.accepted(one)]
-        for one in group:
-            if one not in accepted:
-                self.left_out[one.id] = (
-                    "left out: its download is for another lab; to grade it, "
-                    f'set {one.id} = "counts" under [attempts]'
-                )
-        compared = self._comparable(accepted)
-        if not compared or self._unassign_namesakes(student, compared):
-            return None
-        candidates = self._latest(compared)
-        if _have_different_files(candidates):
-            return _undecided(group, candidates, self._why_undecided(candidates))
-        counts = candidates[-1]
-        if question := self.assignments.rivalry(counts, compared):
-            return _undecided(group, compared, question)
-        history = self._decided(student, group, candidates)
-        if not history.counts:
-            return history
-        doubts = [*history.doubts]
-        if assumed := [*self._assumptions(counts, compared, accepted)]:
-            doubts.append("; ".join([*assumed, SETTLE]))
-        uploads = self._uploads(self._evidence(student, counts.lab))
-        doubts.append(self.worksheets.remark(counts, uploads))
-        doubts += _regroupings(accepted)
-        return history._replace(doubts=tuple(filter(None, doubts)))
+        return _Pool(group, accepted, self._comparable(accepted))
 
-    def _marked_history(
-        self, student: str, group: list[Attempt], marked: list[Attempt]
-    ) -> History | None:
-        candidates = _own_first(marked)
-        if self._unassign_namesakes(student, candidates):
-            return None
-        if _have_different_files(candidates):
-            return _undecided(group, candidates, SEVERAL_MARKED)
-        history = self._decided(student, group, candidates)
-        if history.counts and _have_different_files(marked):
-            doubt = "of the marked attempts, the student's own counts"
-            return history._replace(doubts=(*history.doubts, doubt))
-        return history
+    def _add(self, student: str, slug: str, pool: _Pool) -> None:
+        """Record a student's history, and the attempts that count for nobody."""
+        for one in pool.attempts:
+            if one not in pool.eligible and not pool.is_marked:
+                self.left_out[one.id] = LEFT_OUT.format(one.id)
+        if pool.questions:
+            self.open_labs.add(slug)
+            history = _undecided(pool, pool.competing, *pool.questions)
+            self.histories[student, slug] = history
+        elif _are_namesakes(pool.competing):
+            for one in pool.competing:
+                self._unassign(one, f"several different submitters match {student}")
+        elif pool.competing:
+            self.histories[student, slug] = self._history(student, pool)
 
-    def _decided(
-        self, student: str, group: list[Attempt], candidates: list[Attempt]
-    ) -> History:
-        """Return a history with its team and time; the candidates have one file."""
+    def _history(self, student: str, pool: _Pool) -> History:
+        """Return the marked or else the latest attempt, unless something is open."""
+        candidates = pool.competing if pool.is_marked else self._latest(pool.competing)
+        if _have_different_files(candidates):
+            return _undecided(pool, candidates, self._why_undecided(pool, candidates))
         counts = candidates[-1]
+        rivalry = self.assignments.rivalry(counts, pool.competing)
+        if rivalry:
+            return _undecided(pool, pool.competing, rivalry)
         if student in map(self.spelling, counts.disputed):
-            return _undecided(group, candidates, DISPUTED)
+            return _undecided(pool, candidates, DISPUTED)
         evidence = self._evidence(student, counts.lab)
-        doubts = [counts.problem] if counts.problem else []
         upload = None
         if counts in evidence:
             upload = first_upload(self._last(counts), self._uploads(evidence))
-        elif not counts.is_own:
-            team = ", ".join(counts.students)
-            doubts.append(
-                f"it came with another assignment; check that its team is {team}"
-            )
         return History(
-            tuple(group),
-            counts,
-            upload,
-            tuple(doubts),
+            attempts=tuple(pool.attempts),
+            counts=counts,
+            upload=upload,
+            doubts=tuple(self._doubts(counts, pool, evidence)),
             team=_team(counts, evidence),
             is_own=counts.is_own,
             candidates=tuple(candidates),
         )
+
+    def _doubts(
+        self, counts: Attempt, pool: _Pool, evidence: list[Attempt]
+    ) -> Iterator[str]:
+        """Yield what the teacher should confirm about the attempt that counts."""
+        if counts.problem:
+            yield counts.problem
+        if counts not in evidence and not counts.is_own:
+            team = ", ".join(counts.students)
+            yield f"it came with another assignment; check that its team is {team}"
+        if pool.is_marked:  # a mark confirms all that follows
+            if _have_different_files(pool.eligible):
+                yield "of the marked attempts, the student's own counts"
+            return
+        if assumed := [*self._assumptions(counts, pool.competing, pool.eligible)]:
+            yield "; ".join([*assumed, SETTLE])
+        if remark := self.worksheets.remark(counts, self._uploads(evidence)):
+            yield remark
+        yield from _regroupings(pool.eligible)
 
     def _comparable(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts of which the latest counts, if none is marked."""
@@ -302,7 +312,9 @@ class Chooser:
         lasts = [*map(self._last, attempts)]
         return [one for one in lasts if not any(map(one.precedes, lasts))] or lasts
 
-    def _why_undecided(self, candidates: list[Attempt]) -> str:
+    def _why_undecided(self, pool: _Pool, candidates: list[Attempt]) -> str:
+        if pool.is_marked:
+            return SEVERAL_MARKED
         uploads = [*map(self._last, candidates)]
         if any(upload.doubt == UNCHANGED for upload in uploads):
             return f"{UNCHANGED}, or choose an attempt under [attempts]"
@@ -385,14 +397,6 @@ class Chooser:
                     upload = first_upload(upload, self._uploads(evidence))
             histories[student, slug] = history._replace(team=team, upload=upload)
 
-    def _unassign_namesakes(self, student: str, attempts: list[Attempt]) -> bool:
-        """Unassign attempts that may be different people's; return whether they are."""
-        if not _are_namesakes(attempts):
-            return False
-        for one in attempts:
-            self._unassign(one, f"several different submitters match {student}")
-        return True
-
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.open_labs.add(attempt.lab)
         text = f"{attempt.lab}/{attempt.label.text}"
@@ -419,10 +423,9 @@ class Chooser:
         return max((unix_time(one, self.settings) for one in dates), default=0.0)
 
 
-def _undecided(
-    group: list[Attempt], candidates: list[Attempt], *doubts: str
-) -> History:
-    return History(tuple(group), None, doubts=doubts, candidates=tuple(candidates))
+def _undecided(pool: _Pool, candidates: list[Attempt], *doubts: str) -> History:
+    attempts = tuple(pool.attempts)
+    return History(attempts, None, doubts=doubts, candidates=tuple(candidates))
 
 
 def _newest_files(uploads: list[Upload]) -> list[Upload]:

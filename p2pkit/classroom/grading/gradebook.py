@@ -6,7 +6,6 @@ written, so a regrade never loses an override and an override needs no regrade.
 
 import math
 from collections.abc import Mapping, Sequence
-from datetime import datetime
 from itertools import combinations
 from typing import NamedTuple
 
@@ -30,7 +29,6 @@ class Entry(msgspec.Struct, frozen=True):
 
     record: Record
     label: Label = Label("", "")
-    submitted: datetime | None = None  # only in the entries of earlier releases
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if the work came through a partner or a group
     attempt: str = ""  # its id

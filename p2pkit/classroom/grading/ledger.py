@@ -17,9 +17,13 @@ from typing import Any
 import msgspec
 from msgspec import structs
 
-from p2pkit.classroom.grading.attempts import Attempt, Download, Sighting, merged
-from p2pkit.classroom.grading.gradebook import Entry
-from p2pkit.classroom.grading.migration import OldAttempt, upgraded
+from p2pkit.classroom.grading.attempts import Attempt, Download, merged
+from p2pkit.classroom.grading.migration import (
+    OldAttempt,
+    OldEntry,
+    upgraded,
+    with_listed_times,
+)
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content, digest
 from p2pkit.classroom.grading.results import (
     Record,
@@ -172,11 +176,8 @@ class Ledger:
         self._upgraded = [one.id for one in attempts]
         self.index.downloads = downloads | self.index.downloads
         for id_ in self.index.undecided_times.keys() & self.attempts.keys():
-            attempt = self.attempts[id_]
             times = self.index.undecided_times[id_]
-            seen = {structs.replace(attempt.sightings[-1], when=it) for it in times}
-            sightings = tuple(sorted({*attempt.sightings, *seen}))
-            self.attempts[id_] = structs.replace(attempt, sightings=sightings)
+            self.attempts[id_] = with_listed_times(self.attempts[id_], times)
 
     def _require_older(self, out: Path) -> None:
         """Refuse to migrate a folder that had a ledger: its tables are final grades."""
@@ -203,26 +204,18 @@ class Ledger:
 
     def _migrate(self, out: Path) -> None:
         """Read ``entries/``, or else ``grades.json``; both are left as they are."""
-        old = [_read(it, Entry) for it in sorted(out.glob("entries/*.json"))]
+        old = [_read(it, OldEntry) for it in sorted(out.glob("entries/*.json"))]
         path = out / "grades.json"
         if not (out / "entries").is_dir() and path.is_file():
             table = out / "grades.csv"  # these columns mean that the points are final
             if table.is_file() and b",automatic,late," in table.read_bytes():
                 reason = f"{out / 'entries'} is missing: {RESTORE}"
                 raise LabError(reason)
-            old = [Entry(Record("", it)) for it in _read(path, list[Result])]
+            old = [OldEntry(Record("", it)) for it in _read(path, list[Result])]
         for entry in sorted(old, key=lambda one: one.is_own):
-            student, slug = entry.key
-            when = entry.submitted
-            if when and entry.label.platform != "gradescope":
-                when = when.replace(tzinfo=None)  # the platform named no zone
-            seen = Sighting(0.0, str(when or ""), entry.label)
-            students = (student,) if entry.is_own else entry.team
-            hashed = entry.record.result.content
-            is_group = not entry.is_own
-            attempt = Attempt(slug, hashed, (seen,), students, is_group=is_group)
-            attempt = structs.replace(attempt, first_team=students if is_group else ())
-            name = Submission(path, student, slug).name
+            attempt = entry.attempt()
+            slug = attempt.lab
+            name = Submission(path, entry.record.result.student, slug).name
             self._migrated[self.results(attempt, entry.team).path(name)] = entry.record
             self.attempts[attempt.id] = attempt
             pairs = self.index.pairs.setdefault(slug, ())

@@ -1,11 +1,12 @@
-"""Read a ledger of version 1, which had no records of downloads.
+"""Read the output folders of earlier releases, so that they give the same grades.
 
-Its sightings held each download's dates and a vote on its lab. They become `Download`
-records that give the same grades.
+The first releases had no ledger, only results. A ledger of version 1 had no records of
+downloads: its sightings held each download's dates and a vote on its lab.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
 from math import inf
 from pathlib import PurePath
 from typing import NamedTuple
@@ -14,11 +15,93 @@ import msgspec
 from msgspec import structs
 
 from p2pkit.classroom.grading.attempts import Attempt, Download, Sighting, download_id
+from p2pkit.classroom.grading.platforms import Label
+from p2pkit.classroom.grading.results import Record
 from p2pkit.classroom.grading.settings import Settings
-from p2pkit.classroom.grading.times import MAX_ZONE_OFFSET_S, unix_time
+from p2pkit.classroom.grading.times import unix_time
 
 NO_DATE_S = 347_155_200
 """The start of 1981 in Unix time; a zip file without dates has 1980."""
+
+MAX_ZONE_OFFSET_S = 14 * 3600
+"""How far the date of a zip's entry, which has no zone, may be off."""
+
+
+class OldEntry(msgspec.Struct, frozen=True):
+    """A student's result from before there was a ledger."""
+
+    record: Record
+    label: Label = Label("", "")
+    submitted: datetime | None = None
+    team: tuple[str, ...] = ()
+    is_own: bool = True
+
+    def attempt(self) -> Attempt:
+        """Return the attempt that it stands for; its file is not known."""
+        result = self.record.result
+        when = self.submitted
+        if when and self.label.platform != "gradescope":
+            when = when.replace(tzinfo=None)  # the platform named no zone
+        seen = Sighting(0.0, str(when or ""), self.label)
+        attempt = Attempt(result.lab, result.content, (seen,), (result.student,))
+        if self.is_own:
+            return attempt
+        team = self.team
+        return structs.replace(attempt, students=team, is_group=True, first_team=team)
+
+
+class OldDecisions:
+    """What version 1 decided about the downloads that it read, which it contains.
+
+    `files` has the attempts in each download.
+    """
+
+    def __init__(
+        self,
+        downloads: Mapping[str, Download],
+        files: Mapping[str, Sequence[tuple[Attempt, Sighting]]],
+    ) -> None:
+        self._files = files
+        self._strays = {
+            id_: one.strays for id_, one in downloads.items() if one.strays is not None
+        }
+
+    def __contains__(self, download: str) -> bool:
+        return download in self._strays
+
+    def accepted(self, attempt: Attempt, download: str) -> bool:
+        """Return whether it took an attempt to be at its own lab's assignment."""
+        return attempt.id not in self._strays[download]
+
+    def labs(self, downloads: Iterable[str]) -> set[str]:
+        """Return the labs of the attempts that it accepted in some downloads."""
+        return {
+            attempt.lab
+            for download in downloads
+            if download in self
+            for attempt, _ in self._files[download]
+            if self.accepted(attempt, download)
+        }
+
+    def replaced(self, newer: str, older: str) -> bool:
+        """Return whether it let one download replace another's file.
+
+        It refused only on Canvas, for a smaller download or for one after late work.
+        """
+        if newer not in self or older not in self:
+            return False
+        labels = [seen.label for _, seen in self._files[older]]
+        if labels[0].platform != "canvas":
+            return True
+        is_smaller = len(self._files[newer]) < len(labels)
+        return not is_smaller and not any(label.is_late for label in labels)
+
+
+def with_listed_times(attempt: Attempt, times: Iterable[str]) -> Attempt:
+    """Add the worksheets' times that version 1 kept apart from the sightings."""
+    seen = {structs.replace(attempt.sightings[-1], when=it) for it in times}
+    sightings = tuple(sorted({*attempt.sightings, *seen}))
+    return structs.replace(attempt, sightings=sightings)
 
 
 class OldFields(msgspec.Struct, frozen=True):

@@ -4,16 +4,13 @@ A download has no times, and a worksheet lists only each student's newest upload
 ledger keeps the listed time with the file that it was read with. That time is trusted,
 unless one of the messages below applies.
 
-A student may upload between the worksheet and the download, or between the download and
-a copy of it. The report notes both from file dates. That misses a worksheet that was
-edited or copied, a download that was packed again, and a copy whose delay equals the
-offset of the server's time zone.
+A student may upload between a worksheet and a later download, which the report notes.
+An upload between a download and a later copy of it passes for the one in the download.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -25,7 +22,6 @@ from p2pkit.classroom.grading.platforms import parse_time
 from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.times import (
-    MAX_ZONE_OFFSET_S,
     Interval,
     Upload,
     unix_time,
@@ -34,11 +30,9 @@ from p2pkit.classroom.grading.times import (
 MAX_LEAD_S = 3600
 """How long before a download its worksheet may be saved: in the same sitting."""
 
-TRANSFER_S = 30
-"""How long before its file's date a download may have been made."""
-
-MARGIN_S = 60 + TRANSFER_S
-"""How far a listed time, which has no seconds, must precede a download to be in it."""
+MARGIN_S = 90
+"""How far a listed time must precede a download's date to be in it: the time has no
+seconds, and the transfer takes some."""
 
 NO_WORKSHEET = (
     "no worksheet has the submission time; set the lab's gradebook to a new worksheet"
@@ -54,19 +48,9 @@ LATER_UPLOAD = (
     "it; grade a new download"
 )
 
-NEVER_LISTED = (
-    "the student uploaded again before a worksheet listed this file's time; see "
-    "--explain"
-)
-
 UNCHANGED = (
     "the file changed, but its time in the worksheet did not; download the worksheet "
     "again"
-)
-
-TWO_TIMES = (
-    "two worksheets give the file different times; if its download has a wrong date, "
-    "grade it with --downloaded TIME"
 )
 
 NOT_LISTED = (
@@ -86,18 +70,17 @@ class _Snapshot(NamedTuple):
     """A submitter's file in one download, and the times that worksheets listed."""
 
     download_s: float
-    sure_s: float  # a listed time up to this is from before the download
     attempt: Attempt
     listed: frozenset[float] = frozenset()  # in its own worksheets
     stale: frozenset[float] = frozenset()  # in older ones
 
     def before_download(self, times: frozenset[float]) -> set[float]:
-        return {at for at in times if at <= self.sure_s}
+        return {at for at in times if at + MARGIN_S <= self.download_s}
 
     def with_times(self, times: list[_Listed]) -> _Snapshot:
         """Add listed times; a worksheet from after the download beats the others."""
         stale = frozenset(at for at, lead_s in times if lead_s > MAX_LEAD_S)
-        listed = frozenset(at for at, lead_s in times if lead_s <= TRANSFER_S)
+        listed = frozenset(at for at, lead_s in times if lead_s <= 0)
         if not self.before_download(listed):
             listed = frozenset(at for at, lead_s in times if lead_s <= MAX_LEAD_S)
         return self._replace(listed=listed, stale=stale)
@@ -166,33 +149,11 @@ class Worksheets:
     def is_early(self, attempt: Attempt) -> bool:
         """Return whether an attempt's worksheets were all saved before its download."""
         leads_s = [self._lead_s(seen) for seen in attempt.sightings if seen.when]
-        return TRANSFER_S < min(leads_s, default=0) <= MAX_LEAD_S
-
-    def possible_copies(self, attempts: Iterable[Attempt]) -> Iterator[Download]:
-        """Yield the downloads that may be older than their date and a listed upload.
-
-        A copy has a later date than the files in it, and an upload in between would
-        pass for the one in the download. A server in another time zone, or one that
-        dates files by their upload, looks the same, so only the teacher can tell.
-        """
-        by_download = defaultdict(list)
-        listed = set()
-        for seen in (it for one in attempts for it in one.sightings):
-            if seen.label.platform == "moodle" and seen.download in self.downloads:
-                by_download[seen.download].append(seen)
-                listed.add(unix_time(seen.when, self.settings))
-        for id_, sightings in sorted(by_download.items()):
-            download = self.downloads[id_]
-            packed_s = max(unix_time(it.dated, self.settings) for it in sightings)
-            if download.is_stated or abs(download.time_s - packed_s) <= TRANSFER_S:
-                continue
-            earliest_s = max(0, packed_s - MAX_ZONE_OFFSET_S - MARGIN_S)
-            if any(earliest_s < at < download.time_s for at in listed):
-                yield download
+        return 0 < min(leads_s, default=0) <= MAX_LEAD_S
 
     def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:
         """Return the upload that a download has."""
-        download_s, _, attempt, listed, stale = snapshot
+        download_s, attempt, listed, stale = snapshot
         taken: set[float] = set()  # by the files that this one replaced
         own = snapshot.before_download(listed)
         for other in snapshots:
@@ -205,12 +166,11 @@ class Worksheets:
         time = Interval(earliest, download_s)
         if own:
             time = Interval(min(own), max(own))
-            doubt = TWO_TIMES if len(own) > 1 else ""
+            doubt = ""
         elif max(listed | stale, default=None) in taken:
             doubt = UNCHANGED
         elif listed:
-            is_newest = download_s == snapshots[-1].download_s
-            doubt = LATER_UPLOAD if is_newest else NEVER_LISTED
+            doubt = LATER_UPLOAD
         elif stale:
             doubt = OLD_WORKSHEET
         else:
@@ -224,31 +184,23 @@ class Worksheets:
         for seen in attempt.sightings:
             at = unix_time(seen.when, self.settings)
             if download := self.downloads.get(seen.download):
-                # Ledger version 1 allowed no time for the transfer.
-                margin_s = MARGIN_S if download.strays is None else 60
-                snapshot = _Snapshot(
-                    download.time_s, download.time_s - margin_s, attempt
-                )
+                snapshot = _Snapshot(download.time_s, attempt)
             elif at:  # a migrated result has only its time
-                snapshot = _Snapshot(at + MARGIN_S, at, attempt)
+                snapshot = _Snapshot(at + MARGIN_S, attempt)
             else:
                 continue
             listed = times.setdefault(snapshot, [])
             if at:
                 listed.append(_Listed(at, self._lead_s(seen)))
         snapshots = [one.with_times(listed) for one, listed in times.items()]
-        return snapshots or [_Snapshot(inf, inf, attempt)]
+        return snapshots or [_Snapshot(inf, attempt)]
 
     def _needing_worksheet(self, attempts: list[Attempt]) -> set[str]:
         """Return the newest download, and those that have no worksheet of their own."""
         sightings = [it for one in attempts for it in one.sightings if it.download]
         times = {seen.download: self._download_s(seen) for seen in sightings}
         newest = {it for it in times if times[it] == max(times.values())}
-        timed = {
-            it.download
-            for it in sightings
-            if it.when and self._lead_s(it) <= TRANSFER_S
-        }
+        timed = {it.download for it in sightings if it.when and self._lead_s(it) <= 0}
         return (times.keys() - timed) | (newest if len(newest) == 1 else set())
 
     def _lead_s(self, seen: Sighting) -> float:

@@ -14,7 +14,7 @@ import pytest
 
 from p2pkit.classroom.grading import ledger
 from p2pkit.classroom.grading.attempts import Attempt, Sighting
-from p2pkit.classroom.grading.gradebook import Entry
+from p2pkit.classroom.grading.migration import OldEntry
 from p2pkit.classroom.grading.notebooks import digest
 from p2pkit.classroom.grading.platforms import Label
 from p2pkit.classroom.grading.results import Record, Result
@@ -47,7 +47,7 @@ def store(term: Term, label: Label, team: tuple[str, ...] = ()) -> None:
     """Write the entries of work that earned 50 points on December 4."""
     for student in team or ("ada",):
         result = Result(student, LAB, digest(notebook(50).encode()), 100, 50)
-        entry = Entry(Record("", result), label, december(4), team, not team)
+        entry = OldEntry(Record("", result), label, december(4), team, not team)
         text = msgspec.json.encode(entry).decode()
         term.write(f"grades/entries/{student}.{LAB}.json", text)
 
