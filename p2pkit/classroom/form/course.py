@@ -1,11 +1,13 @@
-"""What the form reads from a course's files, and the three changes that it makes.
+"""What the form reads from a course's files, and its changes for one student.
 
 Each change returns what to tell the teacher, or raises `LabError`.
 """
 
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime, time
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -14,13 +16,14 @@ import msgspec
 from p2pkit.classroom.form.points import OverridesTable, Subject, one_line
 from p2pkit.classroom.form.settings import Key, Value, change_settings
 from p2pkit.classroom.grading import notebooks
+from p2pkit.classroom.grading.extensions import date_in
 from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.register import full_name
 from p2pkit.classroom.grading.review import Work
 from p2pkit.classroom.grading.settings import Settings, settings_in
 from p2pkit.classroom.lab_files import Course
-from p2pkit.classroom.lab_files.rosters import roster_in
+from p2pkit.classroom.lab_files.rosters import Roster, roster_in
 from p2pkit.core import LabError
 
 NEW_OVERRIDES = "overrides.csv"
@@ -52,15 +55,25 @@ class CourseFiles:
             )
             raise LabError(reason)
 
+    @cached_property
+    def ledger(self) -> Ledger:
+        """The ledger of the output folder."""
+        return Ledger(self.settings.out)
+
+    def roster(self) -> Roster | None:
+        """Return the roster that the grader reads."""
+        path = self.settings.roster or self.remembered_path("roster")
+        if path is None:
+            return None
+        column = self.settings.column
+        if not column and path.resolve() == self.remembered_path("roster"):
+            column = self._remembered("roster-column.txt")
+        return roster_in(path, column)
+
     def names(self, slug: str) -> dict[str, str]:
         """Return the name of each id that is on the roster or has work in a lab."""
         names = dict.fromkeys(self.works(slug), "")
-        path = self.settings.roster or self._remembered_path("roster")
-        if path:
-            column = self.settings.column
-            if not column and path.resolve() == self._remembered_path("roster"):
-                column = self._remembered("roster-column.txt")
-            roster = roster_in(path, column)
+        if roster := self.roster():
             names |= {one.id: full_name(roster, one) for one in roster.students}
         return dict(sorted(names.items()))
 
@@ -93,30 +106,69 @@ class CourseFiles:
         return OverridesTable(path, self.course)
 
     def _overrides_path(self) -> Path | None:
-        return self.settings.overrides or self._remembered_path("overrides")
+        return self.settings.overrides or self.remembered_path("overrides")
 
-    def set_points(
-        self, subject: Subject, check: str, points: str, comment: str
-    ) -> Path:
-        """Write an override, into a new table if there is none; return its file."""
+    def edit_overrides(self, edit: Callable[[OverridesTable], None]) -> list[str]:
+        """Change the overrides, in a new table if there is none."""
         table = self.overrides()
-        table.set_points(subject, check, points, comment)
-        if self._overrides_path() is None:
-            try:
-                change_settings(self.path, {("overrides",): NEW_OVERRIDES})
-            except (LabError, OSError):
-                table.path.unlink()  # it is new, and the grader would not read it
-                raise
-        return table.path
+        edit(table)
+        if self._overrides_path() is None and table.path.exists():
+            self.register(table.path, "overrides")
+        return [f"Saved in {table.path}."]
+
+    def register(self, path: Path, setting: str) -> None:
+        """Name a new table in the settings; delete it if that fails."""
+        try:
+            change_settings(self.path, {(setting,): path.name})
+        except (LabError, OSError):
+            path.unlink()  # the grader would not read it
+            raise
+
+    def subject(self, slug: str, student: str, work: Work | None) -> Subject:
+        """Return the attempt that a student's overrides are for."""
+        attempt = work.attempt if work else ""
+        lapsed = work.lapsed if work else ()
+        contents = {id_: one.content for id_, one in self.ledger.attempts.items()}
+        content = contents.get(attempt)
+        same_file = frozenset(id_ for id_ in contents if contents[id_] == content)
+        return Subject(student, slug, attempt, same_file, frozenset(lapsed))
+
+    def date_text(self, when: datetime | None) -> str:
+        """Return a due date as a teacher would type it; empty without one."""
+        if when is None:
+            return ""
+        local = self.settings.local(when).replace(tzinfo=None)
+        if local.time() == END_OF_DAY:
+            return local.date().isoformat()
+        return local.isoformat(" ", "seconds").removesuffix(":00")
 
     def _remembered(self, name: str) -> str:
         """Return an option of an earlier `p2pkit grade`, which it would use again."""
         path = self.settings.out / name
         return path.read_text("utf-8") if path.is_file() else ""
 
-    def _remembered_path(self, option: str) -> Path | None:
+    def remembered_path(self, option: str) -> Path | None:
+        """Return the table that an option of an earlier `p2pkit grade` named."""
         text = self._remembered(f"{option}-path.txt")
         return self.settings.out.resolve().parent / text if text else None
+
+
+def pending_answers(files: CourseFiles, slug: str) -> list[tuple[str, str]]:
+    """Return the question and the student of each answer without points, in order."""
+    table = files.overrides()
+    given = {}
+    for student, work in sorted(files.works(slug).items()):
+        rows = [
+            it.override for it in table.applying(files.subject(slug, student, work))
+        ]
+        if work.is_graded and not any(row.is_final for row in rows):
+            given[student] = {row.check for row in rows if row.points is not None}
+    return [
+        (check, student)
+        for check in files.course.written(slug)
+        for student in given
+        if check not in given[student]
+    ]
 
 
 class StudentLab:
@@ -128,7 +180,9 @@ class StudentLab:
         self.student = student
         self.work = files.works(slug).get(student)
         self._lab = files.settings.lab(slug)
-        self._ledger = Ledger(files.settings.out)
+        self.attempt = self.work.attempt if self.work else ""  # the one that counts
+        self._ledger = files.ledger
+        self._subject = files.subject(slug, student, self.work)
 
     # Written answers
 
@@ -143,45 +197,68 @@ class StudentLab:
 
     def points(self, check: str) -> tuple[str, str]:
         """Return the points and the comment that the overrides give an answer."""
-        row = self.files.overrides().row_for(self._subject(), check)
+        row = self.files.overrides().row_for(self._subject, check)
         override = row.override if row else Override()
         points = "" if override.points is None else f"{override.points:g}"
         return points, one_line(override.comment)
 
     def set_points(self, check: str, points: str, comment: str) -> list[str]:
         """Give points to an answer of the attempt that counts."""
-        subject = self._subject()
         is_final = any(override.is_final for override in self._overrides())
-        path = self.files.set_points(subject, check, points.strip(), comment)
-        lines = [f"Saved in {path}."]
+        lines = self.files.edit_overrides(
+            lambda table: table.set_points(self._subject, check, points, comment)
+        )
         if is_final:
             lines.append("Another row there sets the final grade, which prevails.")
-        team = self.work.team if self.work else ()
-        if partners := ", ".join(one for one in team if one != self.student):
-            lines.append(f"Each partner needs their own points: {partners}.")
-        return lines
+        return lines + self._partners("points")
 
-    def _subject(self) -> Subject:
-        attempt = self.work.attempt if self.work else ""
-        lapsed = self.work.lapsed if self.work else ()
-        contents = {id_: one.content for id_, one in self._ledger.attempts.items()}
-        content = contents.get(attempt)
-        same_file = frozenset(id_ for id_ in contents if contents[id_] == content)
-        return Subject(self.student, self.slug, attempt, same_file, frozenset(lapsed))
+    def _partners(self, what: str) -> list[str]:
+        team = self.work.team if self.work else ()
+        partners = ", ".join(one for one in team if one != self.student)
+        return [f"Each partner needs their own {what}: {partners}."] if partners else []
 
     def _overrides(self) -> list[Override]:
-        rows = self.files.overrides().applying(self._subject())
+        rows = self.files.overrides().applying(self._subject)
         return [row.override for row in rows]
+
+    # Days late, final points, and overrides that may be another attempt's
+
+    def value(self, column: str) -> str:
+        """Return the override of the whole grade's ``points`` or ``late_days``."""
+        row = self.files.overrides().row_with(self._subject, column)
+        return f"{getattr(row.override, column):g}" if row else ""
+
+    def set_value(self, column: str, text: str) -> list[str]:
+        """Set that override, or remove it if `text` is empty."""
+        lines = self.files.edit_overrides(
+            lambda table: table.set_value(self._subject, column, text)
+        )
+        return lines + self._partners("entry")
+
+    def rows(self) -> list[Override]:
+        """Return the student's overrides in this lab, whether they apply or not."""
+        return [row.override for row in self.files.overrides().rows_of(self._subject)]
+
+    def move(self, row: Override, attempt: str) -> list[str]:
+        """Bind an override to an attempt; see `OverridesTable.move`."""
+        return self.files.edit_overrides(
+            lambda table: table.move(self._subject, row, attempt)
+        )
 
     # Extensions
 
     def due(self) -> str:
         """Return the lab's due date as a teacher would type it; empty without one."""
-        return self._date_text(self._lab.due)
+        return self.files.date_text(self._lab.due)
 
     def extension(self) -> str:
         """Return the student's own due date; empty without one."""
-        return self._date_text(self._lab.extensions.get(self._extension_key()))
+        return self.files.date_text(self._lab.extensions.get(self._extension_key()))
+
+    def extension_in_moodle(self) -> str:
+        """Return the date that Moodle's worksheet gave when it was last graded."""
+        granted = self._ledger.index.extensions.get(self.slug, {})
+        return date_in(granted.get(self.student, ""))
 
     def set_extension(self, text: str) -> list[str]:
         """Set the student's own due date, or remove it if `text` is empty."""
@@ -189,7 +266,7 @@ class StudentLab:
         if not text.strip() and self.extension():
             change_settings(self.files.path, {key: None})
             return [f"Removed from {self.files.path}."]
-        when = _parse_date(text.strip())
+        when = parse_date(text.strip())
         self._require_after_due(when)
         overrides = self._overrides() if self.work else []
         change_settings(self.files.path, {key: when})
@@ -217,14 +294,6 @@ class StudentLab:
             reason = f"an extension must end after the due date, {self.due()}"
             raise LabError(reason)
 
-    def _date_text(self, when: datetime | None) -> str:
-        if when is None:
-            return ""
-        local = self.files.settings.local(when).replace(tzinfo=None)
-        if local.time() == END_OF_DAY:
-            return local.date().isoformat()
-        return local.isoformat(" ", "seconds").removesuffix(":00")
-
     # Attempts
 
     def attempts(self) -> dict[str, str]:
@@ -240,7 +309,7 @@ class StudentLab:
     def choose(self, attempt: str) -> list[str]:
         """Mark only one attempt as counting, or none if `attempt` is empty."""
         changes: dict[Key, Value] = {("attempts", id_): None for id_ in self.chosen()}
-        if attempt:
+        if attempt in self.attempts():
             changes["attempts", attempt] = "counts"
         if not changes:
             reason = "no attempt is marked yet: select the one that should count"
@@ -254,7 +323,8 @@ class StudentLab:
         return lines
 
 
-def _parse_date(text: str) -> date:
+def parse_date(text: str) -> date:
+    """Return a typed due date, with its time if it has one."""
     if form := DUE_DATE.fullmatch(text):
         with suppress(ValueError):  # such as February 30
             return datetime.fromisoformat(text) if form[1] else date.fromisoformat(text)

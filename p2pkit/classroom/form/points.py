@@ -1,7 +1,7 @@
-"""Set the points of a written answer in the table of overrides.
+"""Edit the table of overrides.
 
-One row changes or is added, and the headings gain the columns that it needs. All other
-lines keep their bytes.
+One row changes, is added or is removed, and the headings gain the columns that it
+needs. All other lines keep their bytes.
 """
 
 import csv
@@ -15,6 +15,7 @@ from typing import NamedTuple
 from p2pkit.classroom.form.text_file import BOM, TextFile
 from p2pkit.classroom.grading.overrides import (
     EVERY_ATTEMPT,
+    IGNORED,
     Override,
     override_of,
     overrides_in,
@@ -28,6 +29,9 @@ from p2pkit.core import LabError
 
 NEW_TABLE = f"{BOM}student,lab,check,attempt,points,comment\n"
 """The byte-order mark tells Excel that the file is UTF-8."""
+
+REMOVE = "remove"
+"""In place of an attempt's id: the row is deleted."""
 
 
 class Subject(NamedTuple):
@@ -52,6 +56,7 @@ class Row(NamedTuple):
     student: str  # in lower case
     lab: str
     override: Override
+    has_notes: bool = False  # whether the teacher's own columns are filled in
 
 
 class OverridesTable:
@@ -64,11 +69,24 @@ class OverridesTable:
         self._file = None if is_workbook else TextFile(path)
         self._rows = self._read(path) if path.exists() else []
 
+    def rows_of(self, subject: Subject) -> list[Row]:
+        """Return a student's rows for a lab."""
+        key = subject.student.casefold(), subject.lab
+        return [row for row in self._rows if (row.student, row.lab) == key]
+
     def applying(self, subject: Subject) -> list[Row]:
         """Return the rows that apply to an attempt."""
-        key = subject.student.casefold(), subject.lab
-        own = [row for row in self._rows if (row.student, row.lab) == key]
-        return [row for row in own if subject.is_affected_by(row.override)]
+        return [
+            it for it in self.rows_of(subject) if subject.is_affected_by(it.override)
+        ]
+
+    def row_with(self, subject: Subject, column: str) -> Row | None:
+        """Return the row that has the final ``points``, or the ``late_days``."""
+        for row in self.applying(subject):
+            has_days = row.override.late_days is not None
+            if row.override.is_final if column == "points" else has_days:
+                return row
+        return None
 
     def row_for(self, subject: Subject, check: str) -> Row | None:
         """Return the row that has a check's points, or else one that awaits them."""
@@ -79,35 +97,60 @@ class OverridesTable:
         self, subject: Subject, check: str, points: str, comment: str
     ) -> None:
         """Write points as they were typed; raises `LabError` and writes nothing."""
-        if not points:
-            reason = f"enter the points for {check}"
-            raise LabError(reason)
         old = self.row_for(subject, check)
-        before = old.override if old else Override(check)
-        cells: dict[str, str] = {}
-        if old is None:
-            cells = {"student": subject.student, "lab": subject.lab, "check": check}
-        if not before.attempt:  # or the row might pass to a resubmission
-            cells["attempt"] = subject.attempt
-        cells["points"] = points
-        comment = one_line(comment)
-        if comment == one_line(before.comment):
-            comment = before.comment
-        else:
-            cells["comment"] = _as_text(comment)
         typed = override_of(
             {"check": check, "points": points}, subject.lab, self._course
         )
-        after = before._replace(
-            points=typed.points,
-            comment=comment,
-            attempt=before.attempt or subject.attempt,
+        after = (old.override if old else typed)._replace(points=typed.points)
+        cells = {"points": points} if old else {"check": check, "points": points}
+        if one_line(comment) != one_line(after.comment):
+            after = after._replace(comment=one_line(comment))
+            cells["comment"] = _as_text(after.comment)
+        self._put(subject, old, after, cells)
+
+    def set_value(self, subject: Subject, column: str, text: str) -> None:
+        """Write the final ``points`` or the ``late_days``; see `set_points`."""
+        old = self.row_with(subject, column)
+        typed = override_of({column: text}, subject.lab, self._course)
+        before = old.override if old else typed
+        after = before._replace(**{column: getattr(typed, column)})
+        self._put(subject, old, after, {column: text})
+
+    def move(self, subject: Subject, override: Override, attempt: str) -> None:
+        """Set the attempt of a row, or delete the row for `REMOVE`."""
+        old = next(
+            (it for it in self.rows_of(subject) if it.override == override), None
         )
+        if old is None:
+            reason = f"{self.path} no longer has that row: press Reload"
+            raise LabError(reason)
+        if attempt == REMOVE:
+            self._save(old, None, {})
+        else:
+            moved = old._replace(override=override._replace(attempt=attempt))
+            self._save(old, moved, {"attempt": attempt})
+
+    def _put(
+        self, subject: Subject, old: Row | None, after: Override, cells: dict[str, str]
+    ) -> None:
+        """Change or add a row; one that no longer says anything is deleted."""
+        is_empty = after._replace(check="", attempt="") == Override()
+        if is_empty and not (old and old.has_notes):
+            if old:
+                self._save(old, None, {})
+            return
+        if not after.attempt:  # or the row might pass to a resubmission
+            after = after._replace(attempt=subject.attempt)
+            cells = {"attempt": subject.attempt} | cells
+        if old is None:
+            cells = {"student": subject.student, "lab": subject.lab} | cells
         self._save(old, Row(0, subject.student.casefold(), subject.lab, after), cells)
 
-    def _save(self, old: Row | None, new: Row, cells: Mapping[str, str]) -> None:
+    def _save(self, old: Row | None, new: Row | None, cells: Mapping[str, str]) -> None:
         """Write some cells, if the grader then reads `new` in place of `old`."""
-        by_hand = f"enter this by hand: {new.student}, {new.lab}, {new.override}"
+        by_hand = "delete the row by hand"
+        if new:
+            by_hand = f"enter this by hand: {new.student}, {new.lab}, {new.override}"
         if self._file is None:
             reason = (
                 f"{self.path} is a workbook, whose formulas and formats could be lost: "
@@ -116,8 +159,13 @@ class OverridesTable:
             raise LabError(reason)
         with self._file.draft(self._file.text or NEW_TABLE) as original:
             table = _CsvTable(original, self._course)
-        text = table.edited(old.number if old else None, cells)
-        expected = [*(row for row in self._rows if row != old), new]
+        expected = [row for row in self._rows if row != old]
+        number = old.number if old else None
+        if new:
+            text = table.edited(number, cells)
+            expected.append(new)
+        else:
+            text = table.without(number)
         with self._file.draft(text) as draft:
             try:
                 is_exact = _contents(self._read(draft)) == _contents(expected)
@@ -140,7 +188,10 @@ class OverridesTable:
             for number, cells in rows_of(sheet, slugs):
                 slug = labs[cells["lab"].casefold()]
                 override = override_of(cells, slug, self._course)
-                rows.append(Row(number, cells["student"].casefold(), slug, override))
+                named = zip(sheet.columns, sheet.rows[number - 1], strict=False)
+                has_notes = any(cell for name, cell in named if name == IGNORED)
+                student = cells["student"].casefold()
+                rows.append(Row(number, student, slug, override, has_notes))
         return rows
 
 
@@ -173,6 +224,12 @@ class _CsvTable:
             records[-1] += self._file.newline
         empty = self._separator * (len(columns) - 1) + self._file.newline
         return "".join([*records, self._with(empty, values)])
+
+    def without(self, number: int | None) -> str:
+        """Return the text without a row."""
+        records = self._records()
+        first = 1 - (len(records) - len(self._sheet.rows))  # see `edited`
+        return "".join(it for n, it in enumerate(records, first) if n != number)
 
     def _records(self) -> list[str]:
         """Split the text into rows; one with a quoted cell may span several lines."""

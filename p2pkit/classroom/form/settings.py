@@ -16,7 +16,7 @@ from p2pkit.observe.inputs.tables import normalize_newlines
 Key = tuple[str, ...]
 """The parts of a dotted key."""
 
-Value = str | date | None
+Value = str | date | list[list[str]] | None
 """A new value; None removes the key."""
 
 

@@ -3,9 +3,9 @@
 It has no scripts, and whatever a student wrote is escaped, Markdown included.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from html import escape
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,13 @@ import msgspec
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.feedback import page_html, summary
 from p2pkit.classroom.grading.gradebook import Grade
-from p2pkit.classroom.lab_files.release import Mark, mark_of, marked
+from p2pkit.classroom.lab_files.release import (
+    MARKERS,
+    Mark,
+    mark_of,
+    marked,
+    split_scheme,
+)
 
 STYLE = """
 body { max-width: 90em } pre { background: #f3f3f3; padding: .5em; font-size: 14px }
@@ -78,7 +84,7 @@ def _student_html(source: Any, grade: Grade, path: Path | None) -> Iterator[str]
     if cells:
         for mark in _written_marks(source):
             yield f"<h3>{escape(mark.grade_id)}, {mark.points:g} points</h3>"
-            yield f"<pre>{escape(written_answer(cells, mark.grade_id))}</pre>"
+            yield f"<pre>{escape(written_answer(cells, mark.grade_id, source))}</pre>"
     yield "</div><div>"
     yield from (f"<pre>{escape(text)}</pre>" for text in other_texts(cells, source))
     yield "</div></section>"
@@ -86,6 +92,21 @@ def _student_html(source: Any, grade: Grade, path: Path | None) -> Iterator[str]
 
 def question(source: Any, name: str) -> str:
     """Return the text above a manually graded cell of a lab; empty if there is none."""
+    return split_scheme(_text_above(source, name))[0]
+
+
+def mark_scheme(source: Any, name: str) -> str:
+    """Return a question's model answer and the teacher's notes on it, as Markdown."""
+    cell = next(one for one in source.cells if _name_of(one) == name)
+    lines = cell.source.split("\n")
+    answer = "\n".join("" if any(it in x for it in MARKERS) else x for x in lines)
+    if cell.cell_type == "code":
+        answer = f"```\n{answer.strip()}\n```"
+    notes = split_scheme(_text_above(source, name))[1]
+    return f"{answer}\n\n{notes}".strip()
+
+
+def _text_above(source: Any, name: str) -> str:
     for above, cell in pairwise(source.cells):
         mark = mark_of(above)
         is_text = above.cell_type == "markdown" and not (mark and mark.solution)
@@ -94,12 +115,22 @@ def question(source: Any, name: str) -> str:
     return ""
 
 
-def written_answer(cells: Sequence[Any], name: str) -> str:
-    """Return a student's text in a manually graded cell, or why there is none."""
-    texts = [cell.source for cell in cells if _name_of(cell) == name]
-    if not texts:
+def written_answer(cells: Sequence[Any], name: str, source: Any) -> str:
+    """Return a student's text in a manually graded cell, and in new cells beside it."""
+    places = [at for at, cell in enumerate(cells) if _name_of(cell) == name]
+    if not places:
         return "(not found; see the other cells)"
-    return "\n\n".join(texts).strip() or "(empty)"
+    given = {cell.source for cell in source.cells if cell.source.strip()}
+
+    def added(beside: Iterable[Any]) -> list[str]:
+        run = takewhile(lambda it: not mark_of(it) and it.source not in given, beside)
+        return [cell.source for cell in run if cell.source.strip()]
+
+    above = reversed(added(reversed(cells[: places[0]])))
+    texts = [f"(in a new cell above)\n{text}" for text in above]
+    texts += [cells[at].source for at in places]
+    texts += [f"(in a new cell below)\n{it}" for it in added(cells[places[-1] + 1 :])]
+    return "\n\n".join(filter(str.strip, texts)).strip() or "(empty)"
 
 
 def other_texts(cells: Sequence[Any], source: Any) -> list[str]:

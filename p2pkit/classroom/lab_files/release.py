@@ -292,6 +292,11 @@ def without_hidden(source: str) -> str:
     return _text(source, "outside", HIDDEN)
 
 
+def split_scheme(source: str) -> tuple[str, str]:
+    """Return a text without its mark scheme, and that scheme."""
+    return _text(source, "outside", SCHEME), _text(source, "inside", SCHEME)
+
+
 def hidden_cases(source: str) -> list[HiddenCase]:
     """Return the hidden cases of a check cell: its calls of ``lab.hidden``.
 

@@ -18,6 +18,7 @@ late.percent_per_day = 10  # as announced
 [labs.{SLUG}]
 due = 2026-11-05
 """
+TEXTS = ipywidgets.HTML, ipywidgets.HTMLMath
 HOSTILE = '<img src=x onerror="document.title=1"> <b>Loss</b> & $x^2$ **delay**'
 
 
@@ -62,11 +63,17 @@ class Teacher:
         return found
 
     def html(self):
-        return "\n".join(w.value for w in self.widgets() if type(w) is ipywidgets.HTML)
+        return "\n".join(w.value for w in self.widgets() if type(w) in TEXTS)
 
-    def press(self, button, **values):
-        """Fill in some fields, in order, and press a button; return the page."""
+    def enter(self, **values):
+        """Fill in and leave some fields, in order; return the page."""
         for label, value in values.items():
-            self[label].value = value
-        self[button].click()
+            self[label.replace("_", " ")].value = value
+        return self.html()
+
+    def press(self, label):
+        """Press a visible button; return the page."""
+        labeled = (w for w in self.widgets() if getattr(w, "description", "") == label)
+        (button,) = (w for w in labeled if w.layout.display != "none")
+        button.click()
         return self.html()

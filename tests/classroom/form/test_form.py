@@ -11,7 +11,15 @@ from msgspec.structs import replace
 
 from p2pkit.classroom.grading import class_statistics as statistics
 from p2pkit.classroom.lab_files import read
-from tests.classroom.form.forms import HOSTILE, SETTINGS, SLUG, Teacher, submit
+from tests.classroom.form.forms import (
+    HOSTILE,
+    MARK,
+    SETTINGS,
+    SLUG,
+    Teacher,
+    answered,
+    submit,
+)
 from tests.support.comms import cell_hooks_fired
 
 HEADINGS = "student,lab,check,points,comment\n"
@@ -30,7 +38,7 @@ def files(term):
 def test_points_and_a_comment_reach_the_student_after_grading(term):
     teacher = Teacher()
 
-    page = teacher.press("Save points", Points="7,5", Comment="=Good, but <short>")
+    page = teacher.enter(Points="7,5", Comment="=Good, but <short>")
 
     assert f"run \u201cp2pkit grade\u201d in {term.folder}" in page
     assert '"\'=Good, but <short>"' in term.read("overrides.csv", ".")
@@ -63,29 +71,150 @@ def test_the_question_stands_above_its_answer(term):
     assert "An introduction." not in page
 
 
-def test_next_student_shows_their_answer_and_empty_fields(term):
+def test_next_student_keeps_what_was_typed(term):
     teacher = Teacher()
-    teacher.press("Save points", Points="3", Comment="For Ada")
+    teacher.enter(Comment="For Ada", Points="3")
 
     assert "Because of timeouts." in teacher.press("Next student")
     assert (teacher["Points"].value, teacher["Comment"].value) == ("", "")
+    teacher.enter(Student="ada")
+    assert (teacher["Points"].value, teacher["Comment"].value) == ("3", "For Ada")
+
+
+def test_stays_with_a_field_that_is_not_saved(term):
+    teacher = Teacher()
+    teacher.enter(Points="11")
+
+    for button in "Next student", "Next pending answer":
+        assert "A field below is not saved" in teacher.press(button)
+        assert (teacher["Student"].value, teacher["Points"].value) == ("ada", "11")
+
+    teacher.enter(Points="")
+    assert "Because of timeouts." in teacher.press("Next student")
+
+
+@pytest.mark.parametrize(("typed", "saved"), [("3", "3"), ("11", "")])
+def test_a_value_that_arrives_after_the_click_is_its_own_students(term, typed, saved):
+    teacher = Teacher()
+    field = teacher["Points"]
+    teacher.press("Next student")
+
+    assert field.comm  # a closed widget receives nothing
+    field.value = typed
+
+    assert ("the last page. Not saved" in teacher.html()) == (not saved)
+    assert teacher["Points"].value == ""
+    teacher.enter(Student="ada")
+    assert teacher["Points"].value == saved
+
+
+def test_pending_answers_come_question_by_question(term):
+    source = json.loads(answered("=== BEGIN MARK SCHEME ===\n**Two** for loss"))
+    source["cells"][0]["source"] += "\n=== END MARK SCHEME ==="
+    metadata = {"nbgrader": MARK | {"grade_id": "how"}}
+    source["cells"].append(source["cells"][0] | {"id": "d", "metadata": metadata})
+    term.write(f"labs/source/{SLUG}/{SLUG}.ipynb", json.dumps(source))
+    teacher = Teacher()
+    assert "<strong>Two</strong> for loss" in teacher.html()
+    assert "MARK SCHEME" not in teacher.html()
+
+    shown = []
+    for points in "", "1", "2", "3", "4":  # the first one is skipped
+        shown.append(f"{teacher['Question'].value} {teacher['Student'].value}")
+        teacher.enter(Points=points)
+        page = teacher.press("Next pending answer")
+
+    assert shown == ["why ada", "why ben", "how ada", "how ben", "why ada"]
+    assert "No answer of this lab is pending" in page
+
+
+def test_an_answer_in_a_new_cell_stands_with_its_question(term):
+    def cell(text):
+        return {"cell_type": "markdown", "id": text, "metadata": {}, "source": text}
+
+    source, work = json.loads(answered("")), json.loads(answered(""))
+    source["cells"] += [cell("Summary")]
+    work["cells"] = [cell("Up"), *work["cells"], *map(cell, ["Down", "Summary", "Far"])]
+    term.write(f"labs/source/{SLUG}/{SLUG}.ipynb", json.dumps(source))
+    name = f"Lab_ada_attempt_2026-11-05-10-00-00_{SLUG}.ipynb"
+    term.grade(term.download("again.zip", {name: json.dumps(work)}))
+
+    page = Teacher().html()
+
+    assert ">(in a new cell above)\nUp\n\n(in a new cell below)\nDown</pre>" in page
+
+
+def test_days_late_and_final_points_hold_until_they_are_cleared(term):
+    teacher = Teacher()
+    teacher.enter(Student="ben", Points="10", Days_late="0")
+    teacher.enter(Student="cy", Final_points="33")
+    term.grade()
+    assert term.points() == {"ada": None, "ben": 70, "cy": 33}
+
+    teacher.enter(Final_points="")
+    teacher.enter(Student="ben", Days_late="")
+    term.grade()
+    assert term.points() == {"ada": None, "ben": 59}
+
+
+@pytest.mark.parametrize(("choice", "points"), [(1, 17), (2, 17), (3, 22)])
+def test_an_override_of_another_attempt_is_moved_or_removed(term, choice, points):
+    use_overrides(term, f"student,lab,adjust\nada,{SLUG},-5\n")
+    term.grade()
+    submit(term, "ada", 5, "A second thought.", 20)
+    teacher = Teacher()
+    assert "was made for another attempt" in teacher.html()
+
+    teacher.enter(Points="2", Override=teacher["Override"].options[choice][1])
+
+    assert "not applied" not in term.grade()
+    assert term.points()["ada"] == points
+
+
+@pytest.mark.parametrize("table", ["", "name;id\r\nSomeone, Else;ben\r\n"])
+def test_unassigned_work_gets_its_student(term, table):
+    if table:
+        term.write("course.toml", f'names = "n.csv"\n{SETTINGS}')
+        term.write("n.csv", table)
+    name = f"Lab_who_attempt_2026-11-04-10-00-00_{SLUG}.ipynb"
+    term.grade(term.download("who.zip", {name: answered("Mine.", 40)}), status=None)
+    teacher = Teacher()
+
+    assert "Not saved" in teacher.enter(Student_ids="zed")
+    teacher.enter(Student_ids="ben")
+    teacher.enter(Student_ids="Cy")
+
+    assert "unassigned" not in term.grade()
+    assert "Mine." in teacher.enter(Student="cy")
+
+
+def test_the_labs_due_date_and_pairs_reach_the_grades(term):
+    teacher = Teacher()
+    teacher.enter(Due="2026-11-07", Pairs="ben, cy")
+    term.grade()
+    for student in "ben", "cy":
+        teacher.enter(Student=student, Points="1")
+    term.grade()
+
+    assert term.points() == {"ada": None, "ben": 61, "cy": 61}
+    assert teacher["Pairs"].value == "ben cy"
 
 
 def test_an_extension_lifts_the_penalty_until_it_is_removed(term):
     teacher = Teacher()
-    teacher.press("Save points", Student="ben", Points="10")
+    teacher.enter(Student="ben", Points="10")
 
-    teacher.press("Save extension", Until="2026-11-06 10:30")
+    teacher.enter(Until="2026-11-06 10:30")
     term.grade()
     assert term.points()["ben"] == 70
 
-    teacher.press("Save extension", Until="")
+    teacher.enter(Until="")
     term.grade()
     assert term.points()["ben"] == 59
 
 
 def test_an_extension_needs_no_grades(term):
-    Teacher(out="unused").press("Save extension", Student="cy", Until="2026-11-09")
+    Teacher(out="unused").enter(Student="cy", Until="2026-11-09")
 
     assert "cy = 2026-11-09" in term.read("course.toml", ".")
     assert not Path("unused").exists()
@@ -96,16 +225,16 @@ def test_each_chosen_attempt_counts_with_its_own_points(term):
     submit(term, "ada", 5, "A second thought.", 20)
     teacher = Teacher()
     _, (_, first), (_, second) = teacher["Counts"].options
-    teacher.press("Save points", Points="2")
+    teacher.enter(Points="2")
 
-    teacher.press("Save choice", Counts=first)
+    teacher.enter(Counts=first)
     term.grade()
     teacher.press("Reload")
     assert (teacher["Counts"].value, teacher["Points"].value) == (first, "")
-    teacher.press("Save points", Points="9")
+    teacher.enter(Points="9")
 
     for choice, points in [(first, 59), (second, 22), (first, 59), ("", 22)]:
-        teacher.press("Save choice", Counts=choice)
+        teacher.enter(Counts=choice)
         term.grade()
         assert term.points()["ada"] == points
         teacher.press("Reload")
@@ -120,7 +249,7 @@ def test_a_row_without_an_attempt_is_edited_only_while_it_applies(term, is_resub
     if is_resubmitted:
         submit(term, "ada", 5, "A second thought.", 50)
 
-    Teacher().press("Save points", Points="6")
+    Teacher().enter(Points="6")
     term.grade()
 
     assert term.points()["ada"] == 56
@@ -133,7 +262,7 @@ def test_points_are_refused_if_another_attempt_counts_meanwhile(term):
     submit(term, "ada", 5, "A second thought.", 20)
     before = files(term)
 
-    assert "another attempt counts" in teacher.press("Save points", Points="6")
+    assert "another attempt counts" in teacher.enter(Points="6")
     assert files(term) == before
 
 
@@ -147,8 +276,8 @@ def test_edits_by_hand_while_the_form_is_open_are_kept(term):
     for name, text in edits.items():
         term.write(name, text)
 
-    teacher.press("Save points", Points="6")
-    teacher.press("Save extension", Until="2026-11-09")
+    teacher.enter(Points="6")
+    teacher.enter(Until="2026-11-09")
 
     assert f"ben,{SLUG},why,1,\nada,{SLUG},why,6," in term.read("o.csv", ".")
     assert "# new\nextensions = {ada = 2026-11-09}" in term.read("course.toml", ".")
@@ -160,31 +289,33 @@ def test_a_value_edited_by_hand_is_shown_before_it_is_replaced(term):
     term.write("o.csv", f"{HEADINGS}ada,{SLUG},why,1,Typed\n")
     before = files(term)
 
-    assert "now has: 1, Typed" in teacher.press("Save points", Points="6")
+    assert "now has: 1, Typed" in teacher.enter(Points="6")
     assert files(term) == before
-    assert "Saved in" in teacher.press("Save points")
+    assert "Saved in" in teacher.press("Save again")
 
 
 @pytest.mark.parametrize(
-    ("button", "field", "text", "message"),
+    ("field", "text", "message"),
     [
-        ("Save points", "Points", "", "enter the points"),
-        ("Save points", "Points", "11", "the maximum is 10"),
-        ("Save points", "Points", "-1", "has a sign"),
-        ("Save points", "Points", "<nan>", "not &#x27;&lt;nan&gt;"),
-        ("Save extension", "Until", "", "is not a date"),
-        ("Save extension", "Until", "08/11/2026", "is not a date"),
-        ("Save extension", "Until", "2026-11-31", "is not a date"),
-        ("Save extension", "Until", "2026-11-05", "after the due date, 2026-11-05"),
-        ("Save choice", "Counts", "", "select the one"),
+        ("Points", "11", "the maximum is 10"),
+        ("Points", "-1", "has a sign"),
+        ("Points", "<nan>", "not &#x27;&lt;nan&gt;"),
+        ("Until", "08/11/2026", "is not a date"),
+        ("Until", "2026-11-31", "is not a date"),
+        ("Until", "2026-11-05", "after the due date, 2026-11-05"),
+        ("Days late", "1.5", "must be a whole number"),
+        ("Final points", "111", "the maximum is 110"),
+        ("Due", "soon", "is not a date"),
+        ("Pairs", "ada bne", "is not an id on the roster"),
+        ("Pairs", "ada; ben", "has one id"),
+        ("Pairs", "ada ben; ada cy", "in several pairs"),
+        ("Gradebook", "gone.csv", "there is no file"),
     ],
 )
-def test_bad_input_gives_a_message_and_writes_nothing(
-    term, button, field, text, message
-):
+def test_bad_input_gives_a_message_and_writes_nothing(term, field, text, message):
     before = files(term)
 
-    page = Teacher().press(button, **{field: text})
+    page = Teacher().enter(**{field: text})
 
     assert "Not saved" in page
     assert message in page
@@ -195,15 +326,15 @@ def test_says_when_another_row_hides_the_change(term):
     use_overrides(term, f"student,lab,points,late_days\nada,{SLUG},80,2\n")
     teacher = Teacher()
 
-    assert "sets the final grade" in teacher.press("Save points", Points="6")
-    assert "sets late_days" in teacher.press("Save extension", Until="2026-11-09")
+    assert "sets the final grade" in teacher.enter(Points="6")
+    assert "sets late_days" in teacher.enter(Until="2026-11-09")
 
 
 def test_writes_to_the_table_that_the_output_folder_remembers(term):
     term.write("mine.csv", HEADINGS)
     term.grade("--overrides", "mine.csv")
 
-    Teacher().press("Save points", Points="6")
+    Teacher().enter(Points="6")
     term.grade()
 
     assert term.points()["ada"] == 56
@@ -215,7 +346,7 @@ def test_without_settings_it_uses_the_remembered_roster_and_creates_them(term):
     term.grade("--roster", "r.csv")
     teacher = Teacher()
 
-    teacher.press("Save points", Points="6")
+    teacher.enter(Points="6")
     term.grade()
 
     assert ("cy (Cy N)", "cy") in teacher["Student"].options
@@ -237,7 +368,7 @@ def test_a_workbook_is_read_but_not_rewritten(term):
     teacher, before = Teacher(), files(term)
 
     assert teacher["Points"].value == "4"
-    assert "save it as CSV" in teacher.press("Save points", Points="6")
+    assert "save it as CSV" in teacher.enter(Points="6")
     assert files(term) == before
 
 
@@ -264,7 +395,7 @@ def test_the_instructors_notebook_finds_the_settings(term, kernel):
 
 
 def test_statistics_leave_out_an_answer_until_it_has_points(term):
-    Teacher().press("Save points", Student="ben", Points="8")
+    Teacher().enter(Student="ben", Points="8")
     term.grade()
 
     results = statistics.grades("grades/grades.json")

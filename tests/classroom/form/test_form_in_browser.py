@@ -20,9 +20,9 @@ def test_an_answer_is_shown_as_text_and_gets_its_points(visitor, term):
         form = tab.locator(".p2pkit-grading-form")
 
         assert form.locator("pre").first.inner_text() == HOSTILE
-        form.get_by_label("Points").fill("7.5")
-        form.get_by_role("button", name="Save points").click()
-        form.get_by_text("Saved in").wait_for()
+        form.get_by_label("Points", exact=True).fill("7.5")
+        form.get_by_role("button", name="Next pending answer").click()
+        form.get_by_text("Answer of ben").wait_for()
 
     term.grade()
     assert term.points()["ada"] == 57.5
