@@ -66,9 +66,11 @@ class Editor:
 
     def _try(self) -> None:
         self._tried = self._values()
+        lines = []
         why = ""
         try:
-            lines = [] if self._tried == self._saved else self._save_if_seen()
+            if self._tried != self._saved:
+                lines = self._save_if_seen()
         except (LabError, OSError) as problem:
             why = f"Not saved: {problem}."
         self._status.value = error(why) if why else message(lines)

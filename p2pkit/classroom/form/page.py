@@ -182,9 +182,13 @@ class LabPage:
 
     def __init__(self, read: Callable[[], CourseFiles], slug: str, effect: str) -> None:
         self.editors: list[Editor] = []
-        self._read = lambda: LabDecisions(read(), slug)
+        self._files = read
+        self._slug = slug
         self._effect = effect
         self._shown = self._read()
+
+    def _read(self) -> LabDecisions:
+        return LabDecisions(self._files(), self._slug)
 
     def widgets(self) -> list[Any]:
         """Return the sections, and fill `editors`."""
