@@ -96,9 +96,12 @@ class Predict:
         return self._widget(None, lambda *_: None)
 
     def _focused(self, saved: Any, keep: output.Keep) -> Any:
-        """Return the widget with a script that gives it the keyboard."""
-        script = {"_esm": Path(__file__).with_name("focus.js").read_text("utf-8")}
-        focus = type("Focus", (load("anywidget").AnyWidget,), script)
+        """Return the widget with a script for the keyboard, and styles for slides."""
+        assets = {
+            "_esm": Path(__file__).with_name("focus.js").read_text("utf-8"),
+            "_css": Path(__file__).with_name("deck.css").read_text("utf-8"),
+        }
+        focus = type("Focus", (load("anywidget").AnyWidget,), assets)
         box = self._widget(saved, keep)
         box.children += (focus(),)
         return box
