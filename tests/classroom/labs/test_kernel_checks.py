@@ -94,7 +94,7 @@ def test_syntax_error_in_an_unrelated_cell_costs_nothing(checked):
 
 def test_corrected_prerequisite_need_not_be_checked_by_hand(checked):
     solution = {one.grade_id: one.source for one in export(COURSE.source("lab0_wire"))}
-    silent = "Pinger.on_ping = lambda *_: None"
+    silent = "Pinger.receive = lambda *_: None"
 
     before = checked(*solution.values(), silent, check_id="2.2")
     after = checked(solution["pinger"], check_id="2.2")
