@@ -82,13 +82,14 @@ def signature_of(name: str) -> Signature | None:
 
 
 def format_signature(signature: Signature) -> str:
-    """Format parameters without annotations, and with ``...`` for defaults."""
+    """Format public parameters without annotations, with ``...`` for defaults."""
     plain = [
         one.replace(
             annotation=Parameter.empty,
             default=Parameter.empty if one.default is Parameter.empty else Ellipsis,
         )
         for one in signature.parameters.values()
+        if not (one.name.startswith("_") and one.kind is Parameter.KEYWORD_ONLY)
     ]
     text = str(Signature(plain))[1:-1]
     return text.replace("=Ellipsis", "=...")
