@@ -8,7 +8,7 @@ driver never delivers a message from inside `send`.
 
 import random
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from hashlib import sha1
 from typing import Any, ClassVar
 from typing import Protocol as Interface
@@ -22,7 +22,7 @@ from p2pkit.core.driver import LazyRng, Socket
 from p2pkit.core.events import Event, Joined
 from p2pkit.core.message import Codec, Settings
 from p2pkit.core.operations import Operation
-from p2pkit.core.state import state_of, stated_edges
+from p2pkit.core.state import instance_attributes, state_of, stated_edges
 
 Rng = random.Random
 """A random number generator; a protocol must only use those that it is given."""
@@ -208,7 +208,7 @@ class Protocol(AsyncMethods):
     @staticmethod
     def choose_id(rng: Rng, address: Address, config: Any) -> int:
         """Return the id of a new node: the SHA-1 of its address."""
-        return int.from_bytes(sha1(format_address(address).encode()).digest(), "big")
+        return _address_id(*address)
 
     def receive(self, sender: Address, message: Any) -> Any:
         """Handle one message; raise `RemoteProtocolError` to count it as invalid.
@@ -245,7 +245,7 @@ class Protocol(AsyncMethods):
             return state.details(self)
         public = {
             name: value
-            for name, value in vars(self).items()
+            for name, value in instance_attributes(self).items()
             if name not in HIDDEN_ATTRIBUTES
             and not name.startswith("_")
             and isinstance(value, DATA_TYPES)
@@ -266,6 +266,11 @@ class Protocol(AsyncMethods):
 
     def stop(self) -> None:
         """Leave gracefully, if the protocol supports that, and cancel the timers."""
+
+
+@lru_cache(maxsize=1024)  # a view asks for the id of each contact, many times a second
+def _address_id(host: str, port: int) -> int:
+    return int.from_bytes(sha1(format_address((host, port)).encode()).digest(), "big")
 
 
 def edges_to(node: Protocol, peers: Sequence[Address], kind: str) -> Iterable[Edge]:

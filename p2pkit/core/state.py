@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache
+from functools import cache, lru_cache
 from pkgutil import resolve_name
+from types import MemberDescriptorType
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.addresses import Address, Contact, Edge, Id
@@ -39,6 +40,19 @@ def _load(name: str) -> Any:
 def id_bits_of(config: Any) -> int:
     """Return the width of the ids under some settings."""
     return int(getattr(config, "id_bits", 160))
+
+
+def instance_attributes(node: Any) -> dict[str, Any]:
+    """Return ``vars(node)`` and the attributes in the ``__slots__`` of its classes."""
+    kind: type = type(node)
+    slots = {x: getattr(node, x) for x in _slot_names(kind) if hasattr(node, x)}
+    return slots | getattr(node, "__dict__", {})
+
+
+@lru_cache(maxsize=64)
+def _slot_names(kind: type) -> list[str]:
+    members = (one for base in reversed(kind.__mro__) for one in vars(base).items())
+    return [name for name, x in members if isinstance(x, MemberDescriptorType)]
 
 
 def read(node: Any, source: str | Callable[[Any], Any]) -> Any:

@@ -17,7 +17,7 @@ from zlib import crc32
 
 from p2pkit.core import Contact, Id, Protocol, short
 from p2pkit.core.description import Drawing, Hue, Key, Look, Overview, State, Trail
-from p2pkit.core.state import id_bits_of, state_of, stored_keys
+from p2pkit.core.state import id_bits_of, instance_attributes, state_of, stored_keys
 from p2pkit.core.value_text import COLLECTIONS, NameOf, is_address, is_id, value_text
 from p2pkit.protocols.registry import find_description
 
@@ -86,7 +86,8 @@ def _chosen(state: State) -> tuple[str | None, ...]:
 def read_attributes(node: Any) -> Look:
     """Return a look with the node's public and chosen attributes, and its keys."""
     state = state_of(type(node)) or NO_FACTS
-    public = (x for x in vars(node) if not x.startswith("_") and x not in PLUMBING)
+    names = instance_attributes(node)
+    public = (x for x in names if not x.startswith("_") and x not in PLUMBING)
     values = {}
     for name in (*islice(public, MAX_ATTRIBUTES), *filter(None, _chosen(state))):
         if hasattr(node, name) and (value := _summary(getattr(node, name))):

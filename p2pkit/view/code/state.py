@@ -18,6 +18,7 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from p2pkit.core import Contact, Id, Reply, Request
+from p2pkit.core.state import instance_attributes
 
 MAX_DEPTH = 6
 """Maximum nesting that is copied; a change below it is not seen."""
@@ -95,7 +96,7 @@ def attributes_of(node: Any) -> dict[str, Any]:
     private = "_" if hasattr(node, "_given_packages") else "_AsyncMethods__"
     return {
         name: plain_copy(value, (id(node),))
-        for name, value in (shared | getattr(node, "__dict__", {})).items()
+        for name, value in (shared | instance_attributes(node)).items()
         if name not in _NOT_STATE and not name.startswith(private)
     }
 
@@ -183,9 +184,9 @@ def _field_names(value: Any) -> tuple[str, ...] | None:
     is_standard = module.partition(".")[0] in sys.stdlib_module_names
     if is_standard or module.startswith(_DRIVER_PACKAGES) or callable(value):
         return None
-    slots = getattr(kind, "__slots__", ())
-    names = [*getattr(value, "__dict__", ()), *slots]
-    return tuple(name for name in names if not name.startswith("__"))
+    return tuple(
+        name for name in instance_attributes(value) if not name.startswith("__")
+    )
 
 
 def _given_fields(message: Request | Reply) -> tuple[str, ...]:
