@@ -228,8 +228,9 @@ class Director:
     def _tell_example(self, guide: Guide, part: Part) -> list[DrawnSlide]:
         """Run a listing's example; return slides that say only what happened."""
         story = PlainStory(self._run, guide)
-        story.begin(self.prepare_example().text, self._example_looks())
-        if part != "picture":
+        prepared = self.prepare_example()
+        story.begin(prepared.text, self._example_looks())
+        if prepared.ok and part != "picture":
             with story.log:
                 outcome = self._run_example_part("setup", self._example.operation)
             story.tell_messages()

@@ -378,7 +378,7 @@ def _counterexample(
         message += f"failed: {error}"
     elif missing:
         lost = ", ".join(short(one) for one in missing)
-        message += f"returned {len(got)} nodes and not {lost}."
+        message += f"returned {len(got)} node{'s' * (len(got) != 1)} and not {lost}."
     elif sorted(got) == sorted(want):
         message += "returned the right nodes in a wrong order."
     else:

@@ -137,7 +137,9 @@ class GuidedRun:
 
     def _tell_what_happens(self, problem: str) -> list[DrawnSlide]:
         """Return the slides for an edited listing, and the oracles' verdicts."""
-        first, *others, last = director(self.cluster).run_guide()
+        slides = director(self.cluster).run_guide()
+        first = slides[0]
+        last = slides[-1]
         warning = (
             f"{self._about.title} does not behave as the listing, so these slides "
             "say only what happens."
@@ -147,7 +149,7 @@ class GuidedRun:
         passed = f"All {len(found)} checks hold: {'; '.join(x.claim for x in found)}."
         opening = [_retold(first, text) for text in (warning, problem) if text]
         closing = [_retold(last, text) for text in failed or [passed] if found]
-        return [*opening, first, *others, last, *closing]
+        return [*opening, *slides, *closing]
 
     def _find_given_places(self) -> dict[str, Position]:
         """Return the first position that a slide gives each node."""

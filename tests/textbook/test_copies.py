@@ -100,6 +100,20 @@ def test_a_class_that_raises_is_shown_with_its_error(paste, old, new):
     assert any("crashed: AttributeError" in one for one in told[:-3])
 
 
+def test_nodes_that_all_crash_while_joining_run_no_operation_and_can_be_rewound(paste):
+    run = GuidedRun(paste("flooding", "await self.ask(peer, Connect())", "1 / 0"))
+    with run.cluster as cluster:
+        moment_s = cluster.now() + 1
+        cluster.advance(2)
+        cluster.rewind(moment_s)
+
+        assert (cluster.now(), len(cluster.alive)) == (moment_s, 0)
+
+    told = " ".join(one.text for one in run.slides)
+    assert "10 of 10 nodes crashed while they joined" in told
+    assert "KeyError" not in told
+
+
 def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
     monkeypatch.setattr("p2pkit.cluster.example_scripts.MAX_MESSAGES", 200)
     step = "self.ctx.send(peer, onward)"

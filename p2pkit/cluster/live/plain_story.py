@@ -74,7 +74,8 @@ class PlainStory:
         """Add the slide with the operation's result."""
         self._overlay = current_scene(self._run)
         self._looks = looks or self._looks
-        self._add(f"{text} In all, nodes sent {_counts(self.log.sent_so_far)}.")
+        sent = _counts(self.log.sent_so_far)
+        self._add(f"{text.removesuffix('.')}. In all, nodes sent {sent}.")
 
     def _tell_crashes(self, until_s: float) -> None:
         nodes = self._overlay.nodes
