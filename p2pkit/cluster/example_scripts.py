@@ -53,7 +53,10 @@ def _first_action(
     names = list(actions) if declared else [one for one in defined if one in actions]
     if not names:
         yield SETTLE_S
-        return f"{kind.__name__} has no action, so {SETTLE_S:g} s have passed."
+        return (
+            f"No method was called, and {SETTLE_S:g} s have passed. To call one, "
+            "annotate its parameters, or pass a cluster on which you have called it."
+        )
     action = actions[names[0]]
     values = {}
     for one in action.parameters:

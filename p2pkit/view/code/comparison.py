@@ -169,7 +169,7 @@ class Experiment:
             count = f"{verdict.exact:,} of {verdict.total:,}"
             text = f"holds ({count})"
             if not verdict:
-                text = f"FAILS ({count}). {verdict.detail}".rstrip()
+                text = f"FAILS (holds for {count}). {verdict.detail}".rstrip()
             side.findings[verdict.claim] = Finding(text, bool(verdict))
 
     def _calls(self, cluster: Cluster) -> Iterator[tuple[str, Finding]]:

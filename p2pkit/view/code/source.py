@@ -101,8 +101,8 @@ def require_own_messages(kind: type[Any]) -> None:
             if isinstance(found, type) and not issubclass(found, messages[name]):
                 reason = (
                     f"cannot run this {kind.__name__}, as a later cell has defined its "
-                    f"message {name} again: make the edit in a subclass, or import the "
-                    "original from a module such as p2pkit.textbook"
+                    f"message {name} again: run the cells of the class again, and take "
+                    "an original from a module such as p2pkit.textbook"
                 )
                 raise LocalProtocolError(reason)
 

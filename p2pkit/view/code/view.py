@@ -17,6 +17,7 @@ from p2pkit.view import recording
 from p2pkit.view.code import clusters
 from p2pkit.view.code.comparison import Experiment, changed_defaults
 from p2pkit.view.code.differences import Comparison, story_of_example
+from p2pkit.view.code.replaced import as_defined
 from p2pkit.view.code.session import CodeSession
 from p2pkit.view.code.source import require_own_messages, require_source
 from p2pkit.view.code.still import CodeStill
@@ -54,6 +55,7 @@ def watch_code(
         raise LocalProtocolError(reason)
     if isinstance(shown, Cluster):
         _class_of(shown)
+        require_own_messages(shown.protocol_class)
         recorder = clusters.ClusterRecorder(shown, layout)
         return CodeView(recorder, shown, form, port)
     return CodeView(_finished(shown), None, form, port)
@@ -72,6 +74,7 @@ def _class_of(given: Any) -> type[Any]:
         raise LocalProtocolError(reason)
     kind = require_protocol(given, repr(given))
     require_source(kind)
+    kind = as_defined(kind)
     require_own_messages(kind)
     return kind
 

@@ -49,10 +49,14 @@ def run_cells(*cells):
     module = types.ModuleType(f"notebook{next(_NUMBERS)}")
     sys.modules[module.__name__] = module
     for cell in cells:
-        name = f"<cell-{next(_NUMBERS)}>"
-        linecache.cache[name] = len(cell), None, cell.splitlines(keepends=True), name
-        exec(compile(cell, name, "exec"), vars(module))
+        run_in(module, cell)
     return module
+
+
+def run_in(module, cell):
+    name = f"<cell-{next(_NUMBERS)}>"
+    linecache.cache[name] = len(cell), None, cell.splitlines(keepends=True), name
+    exec(compile(cell, name, "exec"), vars(module))
 
 
 def edited(source, old, new):

@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.textbook import rumor
+from p2pkit.textbook import flooding, rumor
 from p2pkit.textbook.flooding import Flooding
 from p2pkit.view.code import comparison
 from p2pkit.view.code.tracer import Limits
@@ -16,6 +16,7 @@ from tests.view.code.cells import (
     edited,
     edited_flooding,
     run_cells,
+    run_in,
     small,
     steps_of,
 )
@@ -48,7 +49,7 @@ def test_opens_at_the_first_duplicate_of_a_flood_without_threads(monkeypatch):
     assert any(one.startswith("came_from[") and "→" in one for one in new[index][1])
     assert (len(old[index][2]), len(new[index][2])) == (7, 13)
     assert f"- {DROPS}\n+ if False:" in repr(view)
-    assert "holds (1 of 1) | FAILS (0 of 1)" in repr(view)
+    assert "holds (1 of 1) | FAILS (holds for 0 of 1)" in repr(view)
 
 
 @pytest.mark.parametrize(
@@ -129,11 +130,65 @@ def test_stops_an_edit_that_fails_or_never_ends(greeted, monkeypatch, old, new, 
     assert shown in compared(greeted, old, new)
 
 
-def test_refuses_an_original_whose_messages_a_later_cell_replaced():
-    notebook = run_cells(ECHO, "Original = Echo", ECHO.replace("upper", "title"))
+@pytest.mark.parametrize(
+    ("old", "new", "edit"),
+    [
+        (DROPS, "if False:", f"- {DROPS}\n+ if False:"),
+        ("return bool(wanted) and", "return not wanted and", "+ return not wanted"),
+        (r"[^\W_]+", "x", "FAILS (holds for 0 of 1)"),
+    ],
+)
+def test_compares_a_cell_with_itself_before_an_edit(old, new, edit):
+    cell = inspect.getsource(flooding) + "runs.append(1)\n"
+    cells = cell, "Original = Flooding", cell.replace(old, new)
+    notebook = run_cells("runs = []", *cells)
+
+    text = repr(code_view(notebook.Flooding, original=notebook.Original))
+
+    assert text.startswith("The runs first differ")
+    assert edit in text
+    assert "the search finds the file: holds (1 of 1) | FAILS" in text
+    assert notebook.runs == [1, 1]
+
+
+def test_compares_with_a_cluster_whose_cell_has_been_run_again():
+    notebook = run_cells(ECHO)
+    with small(notebook.Echo) as cluster:
+        cluster[0].greet("hi")
+        run_in(notebook, ECHO.replace("upper", "title"))
+
+        text = repr(code_view(notebook.Echo, original=cluster))
+
+        assert "returns 'HI' | returns 'Hi'" in text
+        with pytest.raises(LocalProtocolError, match="defined its message Ping again"):
+            code_view(cluster)
+
+
+def test_refuses_an_original_whose_cell_of_helpers_has_been_run_again():
+    helpers, rest = ECHO.split("class Echo")
+    cell = f"class Echo{rest}"
+    newer = helpers.replace("upper", "title")
+    notebook = run_cells(helpers, cell, "Original = Echo", newer, cell)
 
     with pytest.raises(LocalProtocolError, match="defined its message Ping again"):
         code_view(notebook.Echo, original=notebook.Original)
+
+
+def test_sees_a_change_in_a_slot():
+    cell = ECHO.replace("    codec =", "    __slots__ = ('heard',)\n    codec =")
+    with small(run_cells(cell).Echo) as cluster:
+        cluster[0].greet("hi")
+        view = code_view(edited(cell, APPENDS, "pass").Echo, original=cluster)
+
+        assert "heard: [] → ['hi']" in repr(view)
+        assert cluster[1].inspect() == {"heard": ["hi"]}
+
+
+def test_says_how_to_choose_a_call_if_it_knows_no_arguments():
+    text = repr(code_view(run_cells(ECHO).Echo))
+
+    assert "No method was called" in text
+    assert "pass a cluster" in text
 
 
 def test_shows_only_the_changed_line_of_an_overriding_method():
