@@ -91,7 +91,7 @@ def test_only_show_code_reveals_the_answer(names, tmp_path, capsys):
     setup, check = publish(tmp_path, SETUP, CHECK)
     exec(setup.source, names)
 
-    with pytest.raises(NameError, match="(?s)answer_1.*run them first") as error:
+    with pytest.raises(NameError, match=r"(?s)answer_1.*run them first") as error:
         exec(check.source, names)
     names["answer_1"] = 0
     exec(check.source.replace("False", "True"), names)
