@@ -5,8 +5,10 @@ released notebook. This module says what was cut, and rejects a cut that leaves 
 or a cell without the code that it needs.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from importlib import import_module
 from symtable import SymbolTable, symtable
 from typing import Any
 
@@ -20,6 +22,8 @@ from p2pkit.classroom.labs.lab import find
 from p2pkit.core import LabError
 
 ADVICE = f'or restore that cell with the tag "{GIVEN_TAG}", which releases it solved'
+
+STAR_IMPORT = re.compile(r"^from (\w[\w.]*) import \*", re.MULTILINE)
 
 
 def changes(course: Course, slug: str) -> list[str]:
@@ -79,15 +83,25 @@ def require_complete(course: Course, slug: str) -> None:
 def _deleted_names(source: Any, slug: str) -> set[str]:
     """Return the names that the package's checks examine, and no cell defines."""
     codes = [_code(cell) for cell in source.cells]
-    if any("import *" in code for code in codes):  # it may define any name
-        return set()
     defined = {
         symbol.get_name()
         for code in codes
         for symbol in _scope(code).get_symbols()
         if symbol.is_assigned() or symbol.is_imported()
     }
+    for code in codes:
+        defined.update(*map(_exported_names, STAR_IMPORT.findall(code)))
     return {name for check in find(slug) for name in check.names} - defined
+
+
+def _exported_names(module: str) -> Iterable[str]:
+    """Return the names that a star import defines; none if it fails."""
+    try:
+        names = vars(import_module(module))
+    except ImportError:
+        return ()
+    exported: Iterable[str] = names.get("__all__", names)
+    return exported
 
 
 def _global_names(scope: SymbolTable) -> set[str]:

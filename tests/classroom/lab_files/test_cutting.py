@@ -23,16 +23,16 @@ def cell_of(notebook, name):
     return next(cell for cell, mark in marked(notebook) if mark.grade_id == name)
 
 
-def cut(folder, *deleted, given=(), points=()):
+def cut(folder, *deleted, given=(), points=(), slug=SLUG):
     """Return a course whose lab lacks some cells, and has other tags and points."""
-    source = COURSE.source(SLUG)
+    source = COURSE.source(slug)
     for name in deleted:
         source.cells.remove(cell_of(source, name))
     for name in given:
         cell_of(source, name).metadata.tags = ["given"]
     for name, value in dict(points).items():
         cell_of(source, name).metadata.nbgrader.points = value
-    write(source, Course(folder).source_path(SLUG))
+    write(source, Course(folder).source_path(slug))
     return Course(folder)
 
 
@@ -69,6 +69,20 @@ def test_the_handout_shows_the_points_of_the_source(tmp_path):
 def test_rejects_a_cut_that_breaks_the_lab(tmp_path, deleted, points, message):
     with pytest.raises(LabError, match=message):
         require_complete(cut(tmp_path, *deleted, points=points), SLUG)
+
+
+def test_a_star_import_hides_no_deleted_exercise(tmp_path):
+    course = cut(tmp_path, "monger", slug="lab1_gossip")
+
+    with pytest.raises(LabError, match=r"defines Monger, which is needed by check 2"):
+        require_complete(course, "lab1_gossip")
+
+
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_a_whole_lab_lacks_nothing(slug):
+    require_complete(COURSE, slug)
+
+    assert list(stale_texts(COURSE, slug)) == []
 
 
 def test_a_dropped_check_passes_on_its_prerequisites(tmp_path):
