@@ -12,9 +12,11 @@ MAX_SIDE_WIDTH = 300
 
 ROW = "display:flex;gap:1.5em;align-items:center;justify-content:center"
 
-_FILLER = re.compile(r"\b(AND|THEN|NODES?|BYTES?|MESSAGES?)\b")
-_ITEM = re.compile(r"\d+(?:\+\d+)?|[^\W\d_]")
-"""An item of an answer: a number, a finger such as ``9+16``, or a node's letter."""
+_NODES = re.compile(r"\b(?:[A-Z]|[A-M]+)\b")
+"""A letter, or several nodes without a separator; any other word is left out."""
+
+_HOP_LABEL = re.compile(r"HOP *\d+ *[:=]")
+_THOUSANDS = re.compile(r"(?<=\d)[,.'\s](?=\d{3}(?!\d))")
 
 
 @dataclass(frozen=True)
@@ -40,12 +42,21 @@ class Part:
         >>> part.accepts("c and a"), part.accepts("A, C")
         (True, False)
         """
-        text = re.sub(r"\s*\+\s*", "+", _FILLER.sub(" ", typed.upper()))
-        if len(self.answer) == 1:
-            text = re.sub(r"(?<=\d)[,. ](?=\d{3}\b)", "", text)  # as in 1,024
-        given = _ITEM.findall(text)
+        given = self._items_in(typed.upper())
         wanted = [str(one) for one in self.answer]
         return given == wanted if self.is_ordered else sorted(given) == sorted(wanted)
+
+    def _items_in(self, text: str) -> list[str]:
+        """Return the letters, fingers or numbers in a text, as the answer has them."""
+        example = str(self.answer[0])
+        if example.isalpha():
+            return list("".join(_NODES.findall(text)))
+        if "+" in example:
+            return re.findall(r"\d+(?:\+\d+)?", re.sub(r"\s*\+\s*", "+", text))
+        if len(self.answer) == 1:
+            result = text.rpartition("=")[2]
+            return re.findall(r"\d+", _THOUSANDS.sub("", result))
+        return re.findall(r"\d+", _HOP_LABEL.sub(" ", text))
 
 
 @dataclass(frozen=True)

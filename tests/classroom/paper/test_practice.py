@@ -16,6 +16,9 @@ from tests.classroom.paper import by_hand
         (Part("", [1299]), ["1299", "1,299 bytes"], ["129", "12 99", "1299.5"]),
         (Part("", [2, 6, 5]), ["2 6 5", "2,6,5"], ["265", "2 5 6"]),
         (Part("", ["9+1", "3+8"], False), ["3 + 8 and 9+1"], ["3+1 9+8", "9+1"]),
+        (Part("", ["C", "A"]), ["1. C 2. A", "first C, finally A"], ["C, A, X"]),
+        (Part("", [861]), ["861 B", "861bytes", "3 * 287 = 861"], ["861 + 1 = 862"]),
+        (Part("", [2, 6]), ["hop 1: 2, hop 2: 6", "2+6", "N2, N6"], ["hop 2: 6"]),
     ],
 )
 def test_answers_may_be_typed_in_several_ways(part, right, wrong):
