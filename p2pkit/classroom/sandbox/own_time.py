@@ -7,6 +7,7 @@ Both measures here err on the low side: time that cannot be seen is not counted.
 from __future__ import annotations
 
 import socket
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -18,6 +19,13 @@ T = TypeVar("T")
 
 POLL_S = 0.05
 """How often a process is observed while it is late; an ordinary call takes 0.1 ms."""
+
+STATUS_SHOWS_SLEEP = sys.platform == "linux"
+"""On macOS, psutil reports every process as running (its issue 2675)."""
+
+MAX_IDLE_POLLS = 10
+"""There, a process counts as asleep once it has not computed for this many polls; one
+that is ready to run gets its turn sooner."""
 
 
 class ChildSocket:
@@ -54,15 +62,19 @@ class ChildSocket:
         except TimeoutError:
             self._pid = self._pid or self._find_pid()
         is_asleep, first_cpu_s = _observe(self._pid)
+        last_cpu_s = first_cpu_s
+        idle_polls = 0
         slept_s = 0.0
         while True:
             with suppress(TimeoutError):
                 return operation()
             # Only now is it certain that the child did not sleep because it was done.
-            if is_asleep:
+            if is_asleep or (not STATUS_SHOWS_SLEEP and idle_polls >= MAX_IDLE_POLLS):
                 slept_s += POLL_S
                 self._on_sleep(POLL_S)
             is_asleep, cpu_s = _observe(self._pid)
+            idle_polls = idle_polls + 1 if cpu_s == last_cpu_s else 0
+            last_cpu_s = cpu_s
             if slept_s + cpu_s - first_cpu_s > self._limit_s:
                 raise TimeoutError
 

@@ -5,7 +5,7 @@ import threading
 import psutil
 import pytest
 
-from p2pkit.classroom.sandbox import isolation
+from p2pkit.classroom.sandbox import isolation, own_time
 from p2pkit.classroom.sandbox.isolation import Allowance, Limits
 from p2pkit.classroom.sandbox.sandbox import SandboxSubject
 from p2pkit.harness import StudentError
@@ -57,6 +57,17 @@ def test_an_endless_call_is_stopped(name, argument):
         pytest.raises(StudentError, match=r"gave no answer in 0\.3 s"),
     ):
         SandboxSubject(sandbox).call(name, argument)
+
+
+def test_sleep_is_stopped_where_every_process_seems_to_run(monkeypatch):
+    monkeypatch.setattr(own_time, "STATUS_SHOWS_SLEEP", False)
+    monkeypatch.setattr(psutil.Process, "status", lambda _: psutil.STATUS_RUNNING)
+
+    with (
+        sandbox_of(CODE, limits=HASTY) as sandbox,
+        pytest.raises(StudentError, match=r"gave no answer in 0\.3 s"),
+    ):
+        SandboxSubject(sandbox).call("sleep", 30)
 
 
 @pytest.mark.parametrize(("name", "argument"), [("sleep", 0.3), ("compute", 10**6)])
