@@ -70,4 +70,4 @@ def doubt_on(text: str, student: str, slug: str, settings: Settings) -> str:
 
 def date_in(text: str) -> str:
     """Return an extension without the words that introduce its date."""
-    return text.rpartition(": ")[2]
+    return " ".join(text.split()).rpartition(": ")[2]

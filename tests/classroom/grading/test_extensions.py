@@ -78,7 +78,7 @@ def test_the_later_of_two_extensions_counts(term, in_moodle, setting):
 
 
 def test_only_the_labs_own_worksheet_withdraws_an_extension(term):
-    worksheet(term, GRANTED + TUESDAY)
+    worksheet(term, GRANTED + TUESDAY.replace(" PM", "\N{NARROW NO-BREAK SPACE}PM"))
     assert f"extensions in Moodle: ada ({TUESDAY})" in grade(term)
 
     worksheet(term, "Submitted for grading", first=51)  # the next assignment's
