@@ -201,7 +201,7 @@ def _downloads(
             download = structs.replace(download, labs=tuple(sorted(labs)))
         if time:
             time_s = folder.settings.local(time).timestamp()
-            download = structs.replace(download, time_s=time_s)
+            download = structs.replace(download, time_s=time_s, is_stated=True)
         downloads[id_] = download
     return downloads
 

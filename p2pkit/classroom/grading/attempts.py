@@ -22,6 +22,7 @@ class Download(msgspec.Struct, frozen=True):
     holds: tuple[str, ...]  # the labs of its notebooks
     labs: tuple[str, ...] = ()  # those of its assignment, if the teacher named them
     strays: tuple[str, ...] | None = None  # only if it is migrated; see `migration`
+    is_stated: bool = False  # whether the teacher stated its time
 
 
 class Sighting(msgspec.Struct, frozen=True, order=True):

@@ -16,6 +16,7 @@ from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.restoring import OTHER_POINTS
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.spreadsheets import UNREAD
+from p2pkit.classroom.grading.times import Interval
 from p2pkit.classroom.labs.lab import in_order
 
 DECISIONS = "Needs your decision:"
@@ -143,6 +144,7 @@ class _LabReport:
                 "upload between the two has an earlier time; a new worksheet would "
                 "correct it"
             )
+        yield from self._possible_copies()
         yield from self._lines(_signs_of_a_changed_lab(self.results))
         for student, grade in grades:
             run = grade.entry.record.visible
@@ -156,6 +158,18 @@ class _LabReport:
             histories.get((it, self.slug), NO_HISTORY).counts for it in self.enrolled
         )
         return any(map(self.folder.chooser.worksheets.is_early, filter(None, counting)))
+
+    def _possible_copies(self) -> Iterator[str]:
+        chooser = self.folder.chooser
+        attempts = (one for one in chooser.paired if one.lab == self.slug)
+        for download in chooser.worksheets.possible_copies(attempts):
+            when = Interval(download.time_s, download.time_s).text(self.folder.settings)
+            yield (
+                f"{self.slug}: {download.name} counts as downloaded {when}, but the "
+                "files in it have other dates; if you downloaded it earlier, a file "
+                "may have the time of a later upload, so grade it with --downloaded "
+                "TIME"
+            )
 
     def _absences(self) -> _Lists:
         roster = self.folder.register.roster

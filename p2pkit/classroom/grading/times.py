@@ -16,6 +16,9 @@ from p2pkit.classroom.grading.attempts import Attempt, Sighting
 from p2pkit.classroom.grading.platforms import parse_time
 from p2pkit.classroom.grading.settings import Settings
 
+MAX_ZONE_OFFSET_S = 14 * 3600
+"""How far the date of a zip's entry, which has no zone, may be off."""
+
 
 class Interval(NamedTuple):
     """The possible times of an upload, in Unix time; an unknown end is infinite."""

@@ -4,13 +4,16 @@ A download has no times, and a worksheet lists only each student's newest upload
 ledger keeps the listed time with the file that it was read with. That time is trusted,
 unless one of the messages below applies.
 
-A student may upload between a worksheet and a later download, which the report notes.
-An upload between a download and a later copy of it passes for the one in the download.
+A student may upload between the worksheet and the download, or between the download and
+a copy of it. The report notes both from file dates. That misses a worksheet that was
+edited or copied, a download that was packed again, and a copy whose delay equals the
+offset of the server's time zone.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -22,6 +25,7 @@ from p2pkit.classroom.grading.platforms import parse_time
 from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.times import (
+    MAX_ZONE_OFFSET_S,
     Interval,
     Upload,
     unix_time,
@@ -30,9 +34,11 @@ from p2pkit.classroom.grading.times import (
 MAX_LEAD_S = 3600
 """How long before a download its worksheet may be saved: in the same sitting."""
 
-MARGIN_S = 90
-"""How far a listed time must precede a download's date to be in it: the time has no
-seconds, and the transfer takes some."""
+TRANSFER_S = 30
+"""How long before its file's date a download may have been made."""
+
+MARGIN_S = 60 + TRANSFER_S
+"""How far a listed time, which has no seconds, must precede a download to be in it."""
 
 NO_WORKSHEET = (
     "no worksheet has the submission time; set the lab's gradebook to a new worksheet"
@@ -80,7 +86,7 @@ class _Snapshot(NamedTuple):
     def with_times(self, times: list[_Listed]) -> _Snapshot:
         """Add listed times; a worksheet from after the download beats the others."""
         stale = frozenset(at for at, lead_s in times if lead_s > MAX_LEAD_S)
-        listed = frozenset(at for at, lead_s in times if lead_s <= 0)
+        listed = frozenset(at for at, lead_s in times if lead_s <= TRANSFER_S)
         if not self.before_download(listed):
             listed = frozenset(at for at, lead_s in times if lead_s <= MAX_LEAD_S)
         return self._replace(listed=listed, stale=stale)
@@ -149,7 +155,29 @@ class Worksheets:
     def is_early(self, attempt: Attempt) -> bool:
         """Return whether an attempt's worksheets were all saved before its download."""
         leads_s = [self._lead_s(seen) for seen in attempt.sightings if seen.when]
-        return 0 < min(leads_s, default=0) <= MAX_LEAD_S
+        return TRANSFER_S < min(leads_s, default=0) <= MAX_LEAD_S
+
+    def possible_copies(self, attempts: Iterable[Attempt]) -> Iterator[Download]:
+        """Yield the downloads that may be older than their date and a listed upload.
+
+        A copy has a later date than the files in it, and an upload in between would
+        pass for the one in the download. A server in another time zone, or one that
+        dates files by their upload, looks the same, so only the teacher can tell.
+        """
+        by_download = defaultdict(list)
+        listed = set()
+        for seen in (it for one in attempts for it in one.sightings):
+            if seen.label.platform == "moodle" and seen.download in self.downloads:
+                by_download[seen.download].append(seen)
+                listed.add(unix_time(seen.when, self.settings))
+        for id_, sightings in sorted(by_download.items()):
+            download = self.downloads[id_]
+            packed_s = max(unix_time(it.dated, self.settings) for it in sightings)
+            if download.is_stated or abs(download.time_s - packed_s) <= TRANSFER_S:
+                continue
+            earliest_s = max(0, packed_s - MAX_ZONE_OFFSET_S - MARGIN_S)
+            if any(earliest_s < at < download.time_s for at in listed):
+                yield download
 
     def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:
         """Return the upload that a download has."""
@@ -200,7 +228,11 @@ class Worksheets:
         sightings = [it for one in attempts for it in one.sightings if it.download]
         times = {seen.download: self._download_s(seen) for seen in sightings}
         newest = {it for it in times if times[it] == max(times.values())}
-        timed = {it.download for it in sightings if it.when and self._lead_s(it) <= 0}
+        timed = {
+            it.download
+            for it in sightings
+            if it.when and self._lead_s(it) <= TRANSFER_S
+        }
         return (times.keys() - timed) | (newest if len(newest) == 1 else set())
 
     def _lead_s(self, seen: Sighting) -> float:

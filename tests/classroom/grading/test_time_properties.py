@@ -1,7 +1,7 @@
 """A Moodle grade has its true attempt and penalty, or is withheld.
 
 The exception is a worksheet that is trusted although an upload came between it and its
-download, or between a download and its copy. The model knows
+download, or between a download and its copy; the report notes both. The model knows
 when Ada really uploaded each file. The grader sees only the dates of downloads, their
 files and worksheets, and runs no notebook.
 """
@@ -136,8 +136,10 @@ class Course:
         )
         stored = msgspec.json.encode({it.id: it for it in chooser.paired})
         self.ledger = msgspec.json.decode(stored, type=dict[str, Attempt])
+        self.noted = {*chooser.worksheets.possible_copies(chooser.paired)}
         history = chooser.histories["ada", "lab"]
         self.counts = history.counts
+        self.is_order_asked = "the newest download counts" in history.doubt
         if not (history.counts and history.upload):
             assert "[attempts]" in history.doubt
             return None
@@ -156,7 +158,8 @@ class Course:
     def is_undecidable(self) -> bool:
         """Return whether a trusted worksheet lists another upload than the download.
 
-        docs/grading.md names both cases.
+        docs/grading.md names both cases. The second one must be in the report, unless
+        the copy's delay equals the offset of the server's zone.
         """
         for one, sheet_s in self.read:
             listed = self.current(sheet_s)
@@ -165,6 +168,9 @@ class Course:
         return any(  # an upload between a download and its file's date
             one.at < upload.at and upload.minute + 90 <= one.date
             for one in self.graded
+            if self.downloads[str(one.at)] in self.noted
+            or self.is_order_asked
+            or (self.server and abs(one.date - self.packed(one)) <= 30)
             for upload in self.uploads
         )
 

@@ -113,7 +113,7 @@ def test_only_a_worksheet_of_the_same_sitting_is_trusted(term, minutes, points) 
     said = term.grade(name)
     assert term.points() == {"ada": points}
     assert ("saved over an hour before the download" in said) == (not points)
-    assert ("a new worksheet would correct it" in said) == (0 < minutes < 60)
+    assert ("a new worksheet would correct it" in said) == (minutes == 3)
 
     worksheet(term, ada=4)
     term.grade()
@@ -146,17 +146,26 @@ def test_a_copy_of_a_graded_zip_changes_no_grade(term: Term) -> None:
 
 
 @pytest.mark.parametrize("stated", ["2026-12-06T00:00", "2026-12-09T00:00"])
-def test_the_stated_time_of_a_download_replaces_its_date(term: Term, stated) -> None:
+def test_a_late_copy_is_noted_until_its_time_is_stated(term: Term, stated) -> None:
     worksheet(term, ada=8)
     name = download(term, "ada", 100, 6)
     os.utime(name, (datetime(2026, 12, 9).timestamp(),) * 2)
-    term.grade(name)
+    assert f"{name} counts as downloaded at 2026-12-09 00:00" in term.grade(name)
 
     term.grade(name, "--downloaded", stated)
     said = " ".join(term.grade(name).split())
     is_copy = "12-06" in stated
+    assert "counts as downloaded" not in said
     assert ("grade a new download" in said) == is_copy
     assert term.points() == {"ada": 100 if is_copy else 90}
+
+
+@pytest.mark.parametrize(("upload_day", "delay_s"), [(6, 20), (4, 3600)])
+def test_no_note_if_no_upload_can_precede_a_copy(term, upload_day, delay_s) -> None:
+    worksheet(term, ada=upload_day)
+    name = download(term, "ada", 100, 6)
+    os.utime(name, (datetime(2026, 12, 6).timestamp() + delay_s,) * 2)
+    assert "counts as downloaded" not in term.grade(name)
 
 
 @pytest.mark.slow
