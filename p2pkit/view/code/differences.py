@@ -14,6 +14,7 @@ from p2pkit.view.code.comparison import (
     changed_defaults,
     first_difference,
 )
+from p2pkit.view.code.replaced import shared_names
 from p2pkit.view.code.source import Edit, Listing, edit_between, methods_of
 from p2pkit.view.code.state import plain_copy
 from p2pkit.view.code.story import Narrator, Story, is_call, story_of
@@ -71,7 +72,7 @@ class Comparison:
         outcomes, agreed = self._outcomes()
         return {
             "title": self._headline(joining, operation, bool(outcomes)),
-            "note": "",
+            "note": "" if differing or outcomes else self._shared_note(),
             "edit": self._edit_lines(),
             "sides": [
                 narrator.side(f"{role}, seed {self._seed}")
@@ -148,6 +149,14 @@ class Comparison:
         if ends_apart:
             return "The recorded steps have the same effects, but the outcomes differ."
         return f"No difference in this run{self._why_alike(joining, operation)}."
+
+    def _shared_note(self) -> str:
+        if not (names := shared_names(*(side.kind for side in self._sides))):
+            return ""
+        return (
+            f"Both runs use the notebook's current {', '.join(names)}, so an edit "
+            "there is not compared."
+        )
 
     def _differs_unrecorded(self, name: str) -> bool:
         old, new = (getattr(side, name) for side in self._sides)

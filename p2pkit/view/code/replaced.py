@@ -2,18 +2,38 @@
 
 All cells share one namespace. So the methods of the older class would use the newer
 cell's messages, helpers and constants, and an edit to those would be in both classes.
+
+The older cell's definitions are run again in a copy of the namespace. A statement that
+may have a side effect is not, so its name keeps the notebook's current value.
 """
 
 from __future__ import annotations
 
 import ast
+import builtins
+import dis
 import linecache
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from types import ModuleType
 from typing import Any
 
+from msgspec import Struct
+
+from p2pkit.core.task_methods import nested_code
 from p2pkit.view.code.source import methods_of
 
 _DEFINITIONS = ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef
+_RESTORED = "__restored__"  # in the copy: the names that were defined again
+
+_PURE_MODULES = (
+    "p2pkit.core.", "msgspec.", "collections.", "dataclasses.", "enum.", "functools.",
+    "math.", "re.", "_struct.", "typing.",
+)  # fmt: skip
+_PURE_BUILTINS = (
+    bytes, classmethod, dict, float, frozenset, int, len, list, max, min, property,
+    range, round, set, sorted, staticmethod, str, sum, tuple,
+)  # fmt: skip
 
 
 def as_defined(kind: type[Any]) -> type[Any]:
@@ -26,18 +46,47 @@ def as_defined(kind: type[Any]) -> type[Any]:
         return kind
     notebook = next(iter(cells.values()))
     namespace = notebook | {x.__name__: x for x in (kind.Config, *kind.__mro__[1:])}
+    namespace[_RESTORED] = set()
     with suppress(Exception):  # the cells may need names that are gone
         for cell in cells:
-            exec(compile(_definitions(cell), cell, "exec"), namespace)
+            _run_definitions(cell, namespace)
         twin: type[Any] = namespace[kind.__name__]
         # A message from yet another cell that ran again may have come with more edits.
         uses_newer_cell = any(
             namespace.get(one.__name__) is notebook.get(one.__name__, one) is not one
             for one in getattr(kind.codec, "types", ())
         )
-        if _places(twin) == _places(kind) and not uses_newer_cell:
+        is_new = kind.__name__ in namespace[_RESTORED]
+        if is_new and _places(twin) == _places(kind) and not uses_newer_cell:
+            for name, value in vars(kind).items():  # some were set after the definition
+                if name not in vars(twin) or isinstance(value, (int, float, str)):
+                    setattr(twin, name, value)
             return twin
     return kind
+
+
+def shared_names(original: type[Any], edited: type[Any]) -> list[str]:
+    """Return the notebook's helpers and values that both classes read as they are."""
+    old = dict(_notebook_values(original))
+    return [k for k, x in dict(_notebook_values(edited)).items() if old.get(k) is x]
+
+
+def _notebook_values(kind: type[Any]) -> Iterator[tuple[str, Any]]:
+    """Yield the globals that methods read, but imports, classes and restored ones."""
+    for method in methods_of(kind):
+        namespace = method.__globals__
+        if method.__code__.co_filename == namespace.get("__file__"):
+            continue
+        steps = (
+            x for one in nested_code(method.__code__) for x in dis.get_instructions(one)
+        )
+        for name in (one.argval for one in steps if one.opname == "LOAD_GLOBAL"):
+            value = namespace.get(name)
+            is_imported = callable(value) and _module_of(value) != method.__module__
+            if is_imported or isinstance(value, (type, ModuleType)) or value is None:
+                continue
+            if name not in namespace.get(_RESTORED, ()):
+                yield name, value
 
 
 def _replaced_cells(kind: type[Any]) -> dict[str, dict[str, Any]]:
@@ -55,24 +104,110 @@ def _replaced_cells(kind: type[Any]) -> dict[str, dict[str, Any]]:
     return cells if is_replaced else {}
 
 
-def _definitions(cell: str) -> ast.Module:
-    """Return a cell's imports and definitions, and the constants that these read."""
+def _run_definitions(cell: str, namespace: dict[str, Any]) -> None:
+    """Run a cell's imports and definitions, and the constants that these read."""
     body = ast.parse("".join(linecache.getlines(cell))).body
-    read = _names([one for one in body if isinstance(one, _DEFINITIONS)])
-    constants = {name for name in read if name.lstrip("_")[:1].isupper()}
+    constants = _constants(body)
+    for statement in body:
+        if isinstance(statement, _DEFINITIONS):
+            names = {statement.name}
+        elif statement in constants:
+            names = _stored(statement)
+        elif isinstance(statement, (ast.Import, ast.ImportFrom)):
+            names = set()
+        else:
+            continue
+        if all(_is_pure(one, namespace) for one in _called(statement)):
+            # With postponed annotations, fields would get the newer cell's types.
+            code = compile(ast.Module([statement], []), cell, "exec", dont_inherit=True)
+            exec(code, namespace)
+            namespace[_RESTORED] |= names
 
-    def is_kept(statement: ast.stmt) -> bool:
-        match statement:
-            case ast.Assign(targets=[target]) | ast.AnnAssign(target=target):
-                return bool(_names([target]) & constants)
-        return isinstance(statement, (ast.Import, ast.ImportFrom, *_DEFINITIONS))
 
-    return ast.Module(list(filter(is_kept, body)), [])
+def _constants(body: list[ast.stmt]) -> list[ast.stmt]:
+    """Return the assignments that definitions read, if nothing else changes them."""
+    assignments = list(filter(_assigns_constant, body))
+    definitions = [one for one in body if isinstance(one, _DEFINITIONS)]
+    changed = {
+        name
+        for one in body
+        if one not in assignments and one not in definitions
+        for name in _stored(one) | _accessed(one)
+    }
+    read = _names(definitions)
+    found = []
+    for one in reversed(assignments):
+        if _stored(one) & read and not _stored(one) & changed:
+            found.append(one)
+            read |= _names([one])
+    return found
 
 
-def _names(trees: list[Any]) -> set[str]:
+def _assigns_constant(statement: ast.stmt) -> bool:
+    """Return whether it sets only names, and not to a collection that is yet empty."""
+    match statement:
+        case ast.Assign(targets=[target]) | ast.AnnAssign(target=target):
+            match statement.value:
+                case (
+                    ast.List(elts=[])
+                    | ast.Dict(keys=[])
+                    | ast.Call(args=[], keywords=[])
+                ):
+                    return False
+            return not _accessed(target)
+    return False
+
+
+def _called(node: ast.AST) -> Iterator[ast.expr]:
+    """Yield the functions and decorators that running a statement calls."""
+    if isinstance(node, ast.Call):
+        yield node.func
+    decorators = getattr(node, "decorator_list", [])
+    yield from (one for one in decorators if not isinstance(one, ast.Call))
+    if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
+        children = [node.args, *decorators]
+    else:
+        children = list(ast.iter_child_nodes(node))
+    for child in children:
+        yield from _called(child)
+
+
+def _is_pure(function: ast.expr, namespace: dict[str, Any]) -> bool:
+    """Return whether an expression names a function that only computes a value."""
+    match function:
+        case ast.Name(id=name):
+            value = namespace.get(name, getattr(builtins, name, None))
+        case ast.Attribute(attr="setter"):  # of a property
+            return True
+        case ast.Attribute(value=ast.Name(id=owner), attr=name) if isinstance(
+            namespace.get(owner), ModuleType
+        ):
+            value = getattr(namespace[owner], name)
+        case _:
+            return False
+    if isinstance(value, type) and issubclass(value, (Struct, tuple)):
+        return True
+    return value in _PURE_BUILTINS or f"{_module_of(value)}.".startswith(_PURE_MODULES)
+
+
+def _module_of(value: Any) -> str | None:
+    return getattr(value, "__module__", None)
+
+
+def _names(trees: Iterable[ast.AST]) -> set[str]:
     nodes = (node for tree in trees for node in ast.walk(tree))
     return {node.id for node in nodes if isinstance(node, ast.Name)}
+
+
+def _stored(tree: ast.AST) -> set[str]:
+    names = (one for one in ast.walk(tree) if isinstance(one, ast.Name))
+    return {one.id for one in names if isinstance(one.ctx, ast.Store)}
+
+
+def _accessed(tree: ast.AST) -> set[str]:
+    """Return the names whose attributes or items are used, as in ``table.add(1)``."""
+    kinds = ast.Attribute, ast.Subscript
+    return _names(one.value for one in ast.walk(tree) if isinstance(one, kinds))
 
 
 def _places(kind: type[Any]) -> list[tuple[str, int]]:

@@ -174,6 +174,80 @@ def test_refuses_an_original_whose_cell_of_helpers_has_been_run_again():
         code_view(notebook.Echo, original=notebook.Original)
 
 
+def compared_with_older_cell(before, text, old="", new="", after=""):
+    """Compare a cell with its edit; the class returns `text`, and `before` is above."""
+    cell = ECHO.replace("class Echo", f"{before}\nclass Echo")
+    cell = cell.replace("return self._last", f"return {text}")
+    notebook = run_cells(cell, "Original = Echo", cell.replace(old, new), after)
+    with small(notebook.Echo) as cluster:
+        cluster[0].greet("hi")
+        return repr(code_view(cluster, original=notebook.Original))
+
+
+@pytest.mark.parametrize(
+    ("before", "text"),
+    [
+        ("limit = 41", "limit"),
+        ("BASE = 41\nLIMIT = max(BASE, 0)", "LIMIT"),
+        ("limit = lambda: 41", "limit()"),
+    ],
+)
+def test_compares_the_constants_of_an_older_cell(before, text):
+    assert "returns 41 | returns 42" in compared_with_older_cell(
+        before, text, "41", "42"
+    )
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("import random\nX = random.random()", ""),
+        ("X = [1]\nX.append(2)", ""),
+        ("X = 1\nX += 1", ""),
+        ("X = {}", "X[1] = 2"),
+    ],
+)
+def test_an_unedited_cell_does_not_differ_by_a_computed_value(before, after):
+    text = compared_with_older_cell(before, "X", after=after)
+
+    assert text.startswith("No difference")
+    assert "Both runs use the notebook's current X," in text
+
+
+def test_fields_of_an_older_message_keep_their_types():
+    before = (
+        "import enum\n"
+        "Mood = enum.Enum('Mood', 'CALM')\n"
+        "class Pong(Reply, frozen=True):\n"
+        "    text: str\n"
+        "    mood: Mood = Mood.CALM"
+    )
+
+    text = compared_with_older_cell(before, "reply.mood is Mood.CALM")
+
+    assert text.startswith("No difference")
+    assert "returns True" in text
+
+
+@pytest.mark.parametrize("place", ["", "class Logs:\n    "])
+def test_repeats_no_side_effect_of_an_older_cell(tmp_path, place):
+    path = tmp_path / "results.txt"
+    before = f"import pathlib\n{place}SIZE = pathlib.Path({str(path)!r}).write_text('')"
+    after = f"pathlib.Path({str(path)!r}).write_text('kept')"
+
+    compared_with_older_cell(before, "Logs.SIZE" if place else "SIZE", after=after)
+
+    assert path.read_text() == "kept"
+
+
+def test_says_that_an_edited_cell_of_helpers_is_in_both_runs():
+    notebook = run_cells(ECHO, "Original = Echo", "def loud(text): return text")
+
+    text = repr(code_view(notebook.Echo, original=notebook.Original))
+
+    assert "current loud, so an edit there is not compared" in text
+
+
 def test_sees_a_change_in_a_slot():
     cell = ECHO.replace("    codec =", "    __slots__ = ('heard',)\n    codec =")
     with small(run_cells(cell).Echo) as cluster:
