@@ -36,6 +36,7 @@ from p2pkit.observe.ring import (
     owners,
     replicas,
     ring,
+    ring_holders,
     successor_lists,
     symmetry,
 )
@@ -58,6 +59,7 @@ ID_BITS = 160
 """Width of the random lookup keys, unless the nodes specify another."""
 
 NO_LIVE_NODES = "No node is alive."
+_HELD = "the closest nodes hold it"
 
 Distance = Callable[[int, int], float]
 
@@ -128,8 +130,7 @@ def k_closest(
             return Verdict(claim, 0, 0, not_a_contact(result))
         answers.append((key, got))
         size = 1 if hasattr(result, "id") else size
-        counts_itself = _counts_itself(node, result, distance)
-        ids = [one.id for _, one in alive if counts_itself or one is not node]
+        ids = _candidates(snapshot, node, result, distance)
         want = _nearest(ids, key, size, distance or xor)
         if got == want:
             exact += 1
@@ -149,11 +150,14 @@ def _fits_xor(answers: Sequence[tuple[int, list[int]]]) -> bool:
     return is_sorted and max((len(got) for _, got in answers), default=0) != 1
 
 
-def _counts_itself(node: NodeSnapshot, result: Any, distance: Distance | None) -> bool:
-    """Return whether a node is a candidate in its own lookup; in Kademlia it is not."""
-    if hasattr(result, "id"):
-        return True
-    return distance not in (xor, None) and any(one.id == node.id for one in result)
+def _candidates(
+    snapshot: Snapshot, node: NodeSnapshot, result: Any, distance: Distance | None
+) -> list[int]:
+    """Return the ids that a node's lookup may find; in Kademlia, not its own."""
+    counts_itself = hasattr(result, "id") or (
+        distance not in (xor, None) and any(one.id == node.id for one in result)
+    )
+    return [one.id for one in snapshot.alive if counts_itself or one is not node]
 
 
 def _unless_assumed(verdict: Verdict, unknown: str) -> Verdict:
@@ -272,22 +276,32 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
     number = int(Id.parse(key))
     snapshot = cluster.snapshot(details=True)
     nodes = snapshot.alive
-    claim = "the closest nodes hold it"
     if not nodes:
-        return Verdict(claim, 0, 0, NO_LIVE_NODES)
+        return Verdict(_HELD, 0, 0, NO_LIVE_NODES)
+    has_state = state_of(getattr(cluster, "protocol_class", None)) is not None
+    if not has_state and (found := ring_holders(nodes, number, k)):
+        held, want = found
+        return _judge_holders(number, held, want, len(want))
+    return _holders_by_distance(cluster, snapshot, number, k)
+
+
+def _holders_by_distance(
+    cluster: Watched, snapshot: Snapshot, key: int, k: int | None
+) -> Verdict:
+    nodes = snapshot.alive
     stored = {node.name: _stored_keys(node) for node in nodes}
-    details = require_details(nodes[0])
     if None in stored.values():
-        return Verdict(claim, 0, 0, no_keys(nodes))
+        return Verdict(_HELD, 0, 0, no_keys(nodes))
+    details = require_details(nodes[0])
     distance = _distance_of(cluster, snapshot)
     size = int(details.get("k", 8)) if k is None else k
-    nearest = sorted(nodes, key=lambda node: (distance or xor)(node.id, number))
-    held = [node.name for node in nearest if number in (stored[node.name] or ())]
+    nearest = sorted(nodes, key=lambda node: (distance or xor)(node.id, key))
+    held = [node.name for node in nearest if key in (stored[node.name] or ())]
     want = [node.name for node in nearest[:size]]
     unknown = "" if distance else NO_DISTANCE
     if k is None and "k" not in details:
         unknown = unknown or NO_COPIES
-    return _unless_assumed(_judge_holders(number, held, want, size), unknown)
+    return _unless_assumed(_judge_holders(key, held, want, size), unknown)
 
 
 def _judge_holders(number: int, held: list[str], want: list[str], size: int) -> Verdict:

@@ -333,19 +333,31 @@ def _missing_holders(
     most: int,
     reach: int,
 ) -> list[str]:
-    """Return the names of the nodes that should hold a key but do not.
-
-    Its holders should be the first `most` distinct nodes in the next `reach` positions.
-    """
-    ids = [place.id for place in places]
-    want = dict[Any, str]()
-    first = owner_of(ids, key)
-    for step in range(min(reach, len(places))):
-        place = places[(first + step) % len(places)]
-        if place.address not in want and len(want) < most:
-            want[place.address] = place.node
+    """Return the names of the nodes that should hold a key but do not."""
     having = {places[index].node for index in holders}
-    return [name for name in want.values() if name not in having]
+    return [
+        name for name in _nodes_from(places, key, reach)[:most] if name not in having
+    ]
+
+
+def _nodes_from(places: Sequence[RingPosition], key: int, reach: int) -> list[str]:
+    """Return the distinct nodes in `reach` positions, from the key's owner on."""
+    first = owner_of([place.id for place in places], key)
+    steps = range(min(reach, len(places)))
+    return list(dict.fromkeys(places[(first + x) % len(places)].node for x in steps))
+
+
+def ring_holders(
+    nodes: Sequence[NodeSnapshot], key: int, count: int | None
+) -> tuple[list[str], list[str]] | None:
+    """Return who holds a key and who should, as in `replicas`; None without a ring."""
+    places, shared = positions_from_details(nodes)
+    if shared is None:
+        return None
+    having = {place.node for place in places if key in place.items}
+    held = [name for name in _nodes_from(places, key, len(places)) if name in having]
+    reach = len(places) if count else shared.successors + 1
+    return held, _nodes_from(places, key, reach)[: count or shared.replicas]
 
 
 def _format_ids(ids: Sequence[int], shared: RingParameters) -> str:

@@ -5,7 +5,7 @@ from hashlib import sha1
 
 import pytest
 
-from p2pkit import Cluster, check, textbook
+from p2pkit import Cluster, check, protocols, textbook
 from p2pkit.core import Contact, Id, LocalProtocolError, MsgpackCodec, Protocol, Request
 from p2pkit.core.description import Description, State
 
@@ -109,6 +109,19 @@ def test_a_ring_is_judged_only_by_the_links_that_it_states():
         assert check.converged(cluster)
         for oracle in (check.symmetry, check.fingers, check.keys):
             assert oracle(cluster).outcome == "inconclusive"
+
+
+@pytest.mark.parametrize("settings", [{}, {"virtual_nodes": 3}])
+def test_holders_reads_the_positions_of_the_full_chord(settings):
+    options = {"carrier": "virtual", "seed": 7, "replicas": 3, **settings}
+    with Cluster(protocols.Chord, 8, converged=True, **options) as cluster:
+        key = cluster[0].put(b"hello")
+        cluster.advance(2)
+        verdict = check.holders(cluster, key)
+
+        assert (verdict.exact, verdict.total) == (3, 3)
+        assert check.holders(cluster, key, k=4).outcome == "fails"
+        assert "Held by nobody" in check.holders(cluster, key + 1).detail
 
 
 def test_the_textbook_chord_gets_the_oracles_of_its_distance():
