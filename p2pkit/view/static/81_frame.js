@@ -175,6 +175,7 @@ Object.assign(View.prototype, {
     const { scene, looks } = this;
     const rows = distinctRows([...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend(), ...this.player.legend()]);
     if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
+    if (scene.legend.notes?.length) this.legend.parentElement.classList.add("p2p-with-notes"); // a third line, for good
     const sizes = [];
     for (const side of scene.sides().values()) sizes[side] = (sizes[side] ?? 0) + 1;
     const sides = sizes.map((size, side) => ({ mark: "dot", color: looks.sideColor(side), text: `${size} ${size === 1 ? "node" : "nodes"}` }));

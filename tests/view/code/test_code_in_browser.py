@@ -38,3 +38,23 @@ def test_a_saved_comparison_opens_at_the_difference(visitor, tmp_path):
     ]
     marked = visitor.tab.locator(".p2p-differs code").all_inner_texts()
     assert marked == ["return text.upper()", "return text.title()"]
+
+
+def test_a_legend_of_three_lines_is_not_clipped(visitor):
+    attributes = "; ".join(f"self.attribute_number_{x} = 'value'" for x in range(3))
+    cell = ECHO.replace("self._last = None", attributes)
+    with (
+        small(run_cells(cell).Echo) as cluster,
+        watch(cluster, where="browser", show=False) as view,
+    ):
+        visitor.tab.set_viewport_size({"width": 930, "height": 650})
+        visitor.open(view.url)
+        visitor.wait_for(".p2p-foot", "at every live node")
+        visitor.wait_for(".p2p-caption", "3 nodes")
+
+        foot = visitor.tab.locator(".p2p-foot")
+        height, needed = foot.evaluate("x => [x.clientHeight, x.scrollHeight]")
+        assert needed <= height
+        first = foot.locator("span").first.bounding_box()
+        assert foot.locator(".p2p-caption").bounding_box()["y"] > first["y"] + 30
+        visitor.tab.goto("about:blank")
