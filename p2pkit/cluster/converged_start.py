@@ -24,7 +24,7 @@ _CONFLICTS = {
 def hook_of(protocol_class: type[Any]) -> Callable[[Sequence[Any]], None] | None:
     """Return a class's `start_converged`; a listing's is in its description."""
     own = getattr(protocol_class, "start_converged", None)
-    return own or getattr(state_of(protocol_class), "start_converged", None)
+    return own or getattr(state_of(protocol_class), "_start_converged", None)
 
 
 def is_requested(given: dict[str, Any], nodes: int, config: Any) -> bool:

@@ -241,8 +241,8 @@ class Protocol(AsyncMethods):
 
     def inspect(self) -> dict[str, Any]:
         """Return the node's state as plain data; by default, its public attributes."""
-        if (state := state_of(type(self))) and state.details:
-            return state.details(self)
+        if (state := state_of(type(self))) and state._inspect:
+            return state._inspect(self)
         public = {
             name: value
             for name, value in instance_attributes(self).items()

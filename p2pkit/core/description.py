@@ -450,10 +450,6 @@ class State:
     color, badge, arrow : str
         The attribute that each shows, unless the description has a `Drawing`; ``""``
         for none. By default the view chooses.
-    details : function
-        Returns what the node's ``inspect()`` shows in place of its attributes.
-    start_converged : function
-        Stands in for the class's own ``start_converged``, see `Protocol`.
     """
 
     links: Mapping[str, str | Callable[[Any], Any]] = field(default_factory=dict)
@@ -463,8 +459,9 @@ class State:
     color: str | None = None
     badge: str | None = None
     arrow: str | None = None
-    details: Callable[[Any], dict[str, Any]] | None = None
-    start_converged: Callable[[Any], None] | None = None
+    # These keep ``inspect`` and ``start_converged`` out of the textbook's listings.
+    _inspect: Callable[[Any], dict[str, Any]] | None = None
+    _start_converged: Callable[[Any], None] | None = None
 
     def __post_init__(self) -> None:
         links: object = self.links

@@ -205,8 +205,8 @@ KADEMLIA = Description(
         keys="values",
         distance=xor,
         copies="k",
-        details=_kademlia_state,
-        start_converged=fill_buckets,
+        _inspect=_kademlia_state,
+        _start_converged=fill_buckets,
     ),
 )
 
@@ -233,8 +233,8 @@ _CHORD_STATE: State = State(
     keys="values",
     distance=lambda node_id, key: (node_id - key) % ID_SPACE,
     copies="replicas",
-    details=lambda node: stated_facts(node, _CHORD_STATE),
-    start_converged=fill_ring,
+    _inspect=lambda node: stated_facts(node, _CHORD_STATE),
+    _start_converged=fill_ring,
 )
 
 
@@ -331,7 +331,7 @@ RUMOR = Description(
     colors=("Tell", "Feedback"),
     # With k = 2, a rumor misses some nodes even without a disturbance.
     contracts=(replace(scripts.RUMOR_CONTRACT, options={"k": 30, "round_s": 0.2}),),
-    state=State(details=_rumor_state),
+    state=State(_inspect=_rumor_state),
 )
 
 # Flooding and random walks.
@@ -470,7 +470,7 @@ FLOODING = Description(
     guide=search_guides.FLOODING,
     colors=("Query", "QueryHit"),
     contracts=(Contract(write=_share_text, read=_find_text, readers=2),),
-    state=State(links={"link": "links"}, details=_search_state),
+    state=State(links={"link": "links"}, _inspect=_search_state),
 )
 
 RANDOM_WALK = replace(
