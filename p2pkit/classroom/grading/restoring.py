@@ -1,7 +1,7 @@
 """Restore a submission: put the lab's own cells back, and extract the student's code.
 
 The lab's source decides what each cell is. A submission's metadata is used only to find
-a cell by its name.
+a cell by its name, and to tell a student's edit from a change of the lab.
 """
 
 import re
@@ -20,6 +20,7 @@ from p2pkit.classroom.lab_files.release import (
     STUB,
     Mark,
     check_ids,
+    checksum_of,
     code_cell_of,
     mark_of,
     marked,
@@ -192,7 +193,8 @@ def _restore_locked(
         if place.mark is not None and place.mark.is_fixed:
             original = originals[place.name][0]
             theirs = POINTS_CALL.sub("", place.cell.source)
-            if theirs.strip() != POINTS_CALL.sub("", original.source).strip():
+            differs = theirs.strip() != POINTS_CALL.sub("", original.source).strip()
+            if differs and not _is_as_released(place.cell):
                 notes.append(f"{place.title} had been edited; it was restored")
             place.cell = deepcopy(original)
     for name, count in Counter(one.name for one in places if one.mark).items():
@@ -210,6 +212,15 @@ def _restore_locked(
             number = len(places) + 1  # numbered after all submitted cells
             places.insert(after, _Cell(number, deepcopy(original), name, mark, True))
             after += 1
+
+
+def _is_as_released(cell: Any) -> bool:
+    """Return whether a cell is as its student got it, perhaps in an earlier release.
+
+    A forged checksum gains nothing, since the cell is restored either way.
+    """
+    mark = mark_of(cell)
+    return mark is not None and mark.checksum == checksum_of(cell, mark)
 
 
 def _note_suspicious(places: list[_Cell], notes: list[str]) -> None:

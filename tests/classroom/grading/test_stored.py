@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom.grading import class_statistics
+from p2pkit.classroom.grading.grader import Grader, Policy
+from p2pkit.classroom.lab_files import Course, released
 from p2pkit.observe.capture.packets import Packets
 from tests.support.sandbox import needs_sandbox
 
@@ -32,6 +34,26 @@ def test_stored_grades_load() -> None:
     (ada,) = class_statistics.grades(STORED / "grades/grades.json")
 
     assert (ada.student, ada.earned, ada.points) == ("ada", 100.0, 100.0)
+
+
+@pytest.mark.parametrize(
+    ("added", "notes"),
+    [("", []), ("\nimport math", ["cell 2, setup had been edited; it was restored"])],
+)
+def test_only_a_students_edit_of_an_earlier_setup_cell_is_noted(
+    added: str, notes: list[str]
+) -> None:
+    grader = Grader(Course(ROOT / "labs"), "lab1_gossip", Policy("", personal=True))
+    path = STORED / "submissions/ada/lab1_gossip.ipynb"
+    notebook = json.loads(path.read_bytes())
+    setup = notebook["cells"][1]
+    setup["source"] = "".join(setup["source"]) + added
+
+    left = grader.restore("ada", json.dumps(notebook).encode())
+
+    assert [one for one in left.notes if "setup" in one] == notes
+    todays = released(grader.source).cells[1].source
+    assert left.notebook.cells[1].source == todays != setup["source"]
 
 
 @pytest.mark.slow
