@@ -152,4 +152,6 @@ def student_error(error: BaseException, where: str) -> StudentError:
         MODULE_HINTS.get(error.name or "") if isinstance(error, NameError) else None
     )
     more = f"; {instead}" if instead and "." in where else ""
+    if where.endswith((".<lambda>", ".a timer")):  # `lines` name the student's method
+        where = where.rpartition(".")[0]
     return StudentError(f"{where} raised {named(error)}{more}", lines)

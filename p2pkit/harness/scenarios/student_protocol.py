@@ -12,6 +12,8 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import partial, partialmethod
 from typing import Any, ClassVar, TypeVar
 
+from msgspec.structs import astuple
+
 from p2pkit.core import (
     Address,
     Context,
@@ -27,6 +29,7 @@ from p2pkit.core import (
 from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.core.context import done
 from p2pkit.core.driver import require_ran
+from p2pkit.core.tasks import AsyncCall
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
@@ -96,6 +99,10 @@ class ExaminedContext:
         if type(event) not in self._spec.events:
             reason = f"ctx.emit takes {_format_types(self._spec.events)}, not {event!r}"
             raise StudentError(reason)
+        for value in astuple(event):
+            if isinstance(value, AsyncCall):
+                reason = f"{type(event).__name__} cannot be reported: {value.advice()}"
+                raise StudentError(reason)
         self._inner.emit(event)
 
     def connect(self, to: Address) -> None:
@@ -219,7 +226,7 @@ def _require_no_result(verb: str, ended: Operation[Any]) -> None:
     if ended.result is not None:
         reason = (
             f"{verb} returned a value after an await, when its caller had gone on: "
-            "return it before the first await, or emit the lab's event"
+            "do not return the result, but report it as the exercise says"
         )
         raise StudentError(reason)
 

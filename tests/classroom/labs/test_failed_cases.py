@@ -137,3 +137,28 @@ def test_the_first_failure_that_costs_points_provides_the_events() -> None:
 
     assert "number=2" in verdict.events[-1]
     assert {type(one) for one in verdict.findings} == {Finding}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "advice"),
+    [
+        ("await self.find_value(key)", "self.find_value(key)", "put await before"),
+        ("value=value)", "value)", "write self.done(key, value=...)"),
+        ("self.done(key, value=value)", "return value", "report it as the exercise"),
+    ],
+)
+def test_a_get_that_reports_no_value_is_told_what_to_write(
+    old: str, new: str, advice: str
+) -> None:
+    verdict = edited("lab4_kademlia", "kademlia", old, new)._examine("4.1")
+
+    assert advice in str(verdict)
+
+
+def test_an_uncaught_timeout_names_the_class_and_the_line() -> None:
+    lab = edited("lab1_gossip", "repair", "suppress(RequestTimeout)", "suppress()")
+
+    text = str(lab._examine("3.1"))
+
+    assert "Repair raised RequestTimeout" in text
+    assert "in repair, line" in text

@@ -104,6 +104,10 @@ class KademliaProtocol(LabProtocol):
         self, target: int, closest: Iterable[Contact] = (), value: bytes | None = None
     ) -> None:
         """Report how a lookup ended."""
+        given: object = closest
+        if isinstance(given, bytes | None):
+            reason = "to report a value, write self.done(key, value=...)"
+            raise TypeError(reason)
         ids = tuple(one.id for one in closest)
         self.ctx.emit(Ended(self._tag, target, ids, value))
 
