@@ -26,7 +26,8 @@ def test_reopened_run_matches_the_original(tmp_path: Path) -> None:
     with Cluster(Quorum, 3, seed=7, carrier="virtual", run_folder=tmp_path) as cluster:
         cluster[0].write(5)
         cluster[1].read()
-        seen, drawn = cluster.snapshot(details=True), still(cluster).svg()
+        seen = cluster.snapshot(details=True)
+        drawn = still(cluster.graph()).svg()  # a run is stored without its drawing
 
     kept = Kept(tmp_path)
 
