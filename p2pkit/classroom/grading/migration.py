@@ -18,13 +18,10 @@ from p2pkit.classroom.grading.attempts import Attempt, Download, Sighting, downl
 from p2pkit.classroom.grading.platforms import Label
 from p2pkit.classroom.grading.results import Record
 from p2pkit.classroom.grading.settings import Settings
-from p2pkit.classroom.grading.times import unix_time
+from p2pkit.classroom.grading.times import MAX_ZONE_OFFSET_S, unix_time
 
 NO_DATE_S = 347_155_200
 """The start of 1981 in Unix time; a zip file without dates has 1980."""
-
-MAX_ZONE_OFFSET_S = 14 * 3600
-"""How far the date of a zip's entry, which has no zone, may be off."""
 
 
 class OldEntry(msgspec.Struct, frozen=True):
