@@ -166,6 +166,8 @@ def secret_of(path: Path | None) -> str:
         return course_secret()
     secret = text_of(path).strip()
     if not secret:
-        reason = f"{path} is empty: write a phrase there that students do not know"
+        reason = (
+            f"{path} is empty: write random text there, as from openssl rand -hex 16"
+        )
         raise LabError(reason)
     return secret

@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 TEST_NAME = re.compile(r"\w[\w-]{0,39}")
 """It becomes a part of file names."""
 
+MIN_SECRET_LENGTH = 24
+"""Characters. A personal notebook's ticket lets its owner test guesses at any speed."""
+
 
 @guarded
 def paper(
@@ -70,6 +73,12 @@ def paper(
         fail(
             "without the course secret, students could compute their sheets: pass "
             "--secret-file FILE, or set secret_file in course.toml"
+        )
+    if len(secret) < MIN_SECRET_LENGTH:
+        warn(
+            "the secret is short, and a student who guesses it can compute all sheets: "
+            "save the output of openssl rand -hex 16 in a new file, and pass that as "
+            "--secret-file; the labs keep their secret"
         )
     group = roster_in(settings.roster, settings.column)
     for line in group.notes:

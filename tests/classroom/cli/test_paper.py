@@ -41,6 +41,13 @@ def test_writes_the_chosen_topics_under_each_name_as_text():
         assert "2. Packets" in packets
 
 
+def test_warns_of_a_secret_that_could_be_guessed():
+    Path("random.txt").write_text("3f9a1c07be5d48e2a6c1907f5b2ed834")
+
+    assert "secret is short" in paper("quiz", "packet").output
+    assert "short" not in paper("quiz", "packet", "--secret-file", "random.txt").output
+
+
 def test_a_new_student_changes_no_other_sheet():
     paper("quiz", "flooding")
     before = sections_by_student(written("sheets"))
