@@ -10,7 +10,6 @@ from p2pkit.core import Id, Rng
 from p2pkit.core.description import expect
 from p2pkit.textbook.chord import ID_BITS, Chord, ChordConfig, FindSuccessor
 from p2pkit.textbook.converged import fill_ring
-from p2pkit.textbook.guides.chord import next_to_ask
 from p2pkit.textbook.guides.wording import listed
 
 BITS = 6
@@ -19,6 +18,10 @@ OFFSETS: list[int] = [2**bit for bit in range(BITS)]
 NODES = 10
 REQUESTS = 3
 CHANGES = 5
+
+USUAL_KEPT = 1 / 15
+"""The share that is kept of lookups that end with the two nodes before the key. Those
+are over nine in ten, so a student could guess them."""
 
 LOOKUP_EFFORT = f"{REQUESTS} requests among {NODES} nodes with {BITS}-bit ids"
 JOIN_EFFORT = f"{CHANGES} changed fingers among {NODES} nodes with {BITS}-bit ids"
@@ -44,13 +47,16 @@ def lookup(rng: Rng) -> Problem | None:
     asker = ids[0]
     # Long lookups are those that go most of the way around.
     key = (asker + rng.randrange(SIZE // 2, SIZE)) % SIZE
-    if key in ids:
+    clockwise = sorted(ids, key=lambda one: (one - key) % SIZE)
+    route = _route(clockwise, asker)
+    if key in ids or len(route) != REQUESTS:
+        return None
+    if route[-2:] == clockwise[-2:] and rng.random() > USUAL_KEPT:
         return None
     run = _start(ids, rng)
     owner = run.finish(run.nodes[str(asker)].lookup(Id(key << (ID_BITS - BITS))))
     asked = [int(one.target) for one in run.of_type(FindSuccessor)]
-    if len(asked) != REQUESTS:
-        return None
+    expect(asked == route, f"the lookup of {key} asked {asked}")
     found = run.name_of(owner.address)
     return Problem(
         "A lookup in Chord",
@@ -66,21 +72,30 @@ def lookup(rng: Rng) -> Problem | None:
         ],
         _ring(ids),
         [
-            Part(f"Which nodes does {asker} ask, in order?", asked),
+            Part(f"Which nodes does {asker} ask, in order? Leave out {asker}.", asked),
             Part("Which node owns the key?", [found]),
         ],
         [
-            *_explain_lookup(run, [asker, *asked], key),
+            *_explain_lookup(run, [asker, *asked]),
             f"Key {key} lies between {asked[-1]} and its successor {found}, the owner.",
         ],
     )
 
 
-def _explain_lookup(run: Run, route: Sequence[int], key: int) -> Iterator[str]:
+def _route(clockwise: Sequence[int], node: int) -> list[int]:
+    """Predict whom a node asks, given the ids from the key on; a run takes longer."""
+    route = []
+    while node != clockwise[-1]:
+        starts = [node + offset for offset in OFFSETS]
+        fingers = [min(clockwise, key=lambda one: (one - x) % SIZE) for x in starts]
+        node = max(fingers, key=clockwise.index)
+        route.append(node)
+    return route
+
+
+def _explain_lookup(run: Run, route: Sequence[int]) -> Iterator[str]:
     for node, peer in pairwise(route):
         fingers = _fingers(run, node)
-        best = next_to_ask(node, {str(one): one for one in fingers}, key)
-        expect(best == str(peer), f"{node} did not name its best finger")
         yield (
             f"The fingers of {node} are {listed(fingers)}. "
             f"{route[0]} asks {peer}, the closest before the key."
@@ -144,10 +159,11 @@ def _random_ids(rng: Rng) -> list[int]:
     sheet does not show would decide on its owner.
     """
     ids: list[int] = []
+    excluded: set[int] = set()
     for place in rng.sample(range(SIZE), SIZE):
-        gaps = {sign * (place - one) % SIZE for one in ids for sign in (1, -1)}
-        if gaps.isdisjoint(OFFSETS):
+        if place not in excluded:
             ids.append(place)
+            excluded |= {(place + sign * x) % SIZE for x in OFFSETS for sign in (1, -1)}
     return ids[:NODES]
 
 

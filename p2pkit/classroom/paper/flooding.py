@@ -61,7 +61,7 @@ def flood(rng: Rng) -> Problem | None:
         diagrams.graph(
             dict(zip(names, search.POSITIONS, strict=True)),
             links,
-            colors=dict.fromkeys(names, "white"),
+            colors=dict.fromkeys(names, "white") | {searcher: "gray"},
             scale=160,
         ),
         [

@@ -8,7 +8,7 @@ from p2pkit.classroom.pictures.diagrams import Diagram
 from p2pkit.core import Id, Rng
 from p2pkit.core.description import expect
 from p2pkit.textbook.guides import sentences
-from p2pkit.textbook.guides.kademlia import keep_farthest, next_to_ask
+from p2pkit.textbook.guides.kademlia import next_to_ask
 from p2pkit.textbook.guides.wording import listed
 from p2pkit.textbook.kademlia import (
     ID_BITS,
@@ -26,6 +26,10 @@ REQUESTS = 4
 
 EFFORT = f"{REQUESTS} requests among {NODES} nodes with {BITS}-bit ids"
 
+USUAL_KEPT = 1 / 3
+"""The share that is kept of runs whose last two requests go to the result. Those are
+three in four, so a student could guess it."""
+
 # Pixels of the id tree: between two leaves, and between two levels
 LEAF_STEP = 38
 LEVEL_STEP = 26
@@ -42,15 +46,15 @@ def lookup(rng: Rng) -> Problem | None:
     for name, place in ids.items():
         run.add(name, address_with_id(place, BITS))
     whole_key = Id(key << (ID_BITS - BITS))
-    everyone = [contact_at(run.address_of(name)) for name in ids]
-    for node in run.nodes.values():
-        keep_farthest(node, everyone, whole_key)
+    _fill_tables(run, rng)
     tables = {name: _contacts(run, name) for name in sorted(ids)}
     found = run.finish(run.nodes[asker].lookup(whole_key))
     asked = [one.target for one in run.of_type(FindNode)]
     if len(asked) != REQUESTS:
         return None
     result = [run.name_of(one.address) for one in found]
+    if set(result) == set(asked[-K:]) and rng.random() > USUAL_KEPT:
+        return None
     return Problem(
         "A lookup in Kademlia",
         f"Node {asker} looks up the key {key:0{BITS}b}, with k = {K} and alpha = 1. "
@@ -66,7 +70,7 @@ def lookup(rng: Rng) -> Problem | None:
         ],
         _id_tree(ids),
         [
-            Part(f"Which nodes does {asker} ask, in order?", asked),
+            Part(f"Which nodes does {asker} ask, in order? Leave out {asker}.", asked),
             Part("Which nodes are the result?", result, is_ordered=False),
         ],
         list(_explain(run, asker, tables[asker], distances)),
@@ -75,6 +79,19 @@ def lookup(rng: Rng) -> Problem | None:
             *((x, f"{ids[x]:0{BITS}b}", " ".join(tables[x])) for x in tables),
         ],
     )
+
+
+def _fill_tables(run: Run, rng: Rng) -> None:
+    """Give each bucket one random node of its range.
+
+    With full buckets, nearly all lookups of this length take the same course.
+    """
+    everyone = [contact_at(run.address_of(name)) for name in run.nodes]
+    for node in run.nodes.values():
+        peers = [one for one in everyone if one != node.ctx.me]
+        rng.shuffle(peers)
+        for peer in peers:
+            node.buckets[(peer.id ^ node.ctx.me.id).bit_length() - 1] = [peer]
 
 
 def _contacts(run: Run, name: str) -> list[str]:

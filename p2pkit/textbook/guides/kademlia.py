@@ -64,7 +64,7 @@ def _holds(node: Kademlia, key: Id) -> bool:
     return key in node.values
 
 
-def keep_farthest(node: Kademlia, contacts: list[Contact], key: Id) -> None:
+def _keep_farthest(node: Kademlia, contacts: list[Contact], key: Id) -> None:
     """Fill each bucket with those nodes of its range that are farthest from a key.
 
     Any k nodes of its range make a correct bucket. These are the worst case, in which
@@ -273,7 +273,7 @@ def _introduce(story: _Lookups) -> Script:
     result = f"{story.binary(example.id ^ story.key)} = {story.distance(example.name)}"
     yield story.slide(f"Distance is XOR: {example} has d = {formula} = {result}.")
     contacts = [contact_at(one.address) for one in nodes.values()]
-    yield [one.apply(keep_farthest, contacts, story.key) for one in nodes.values()]
+    yield [one.apply(_keep_farthest, contacts, story.key) for one in nodes.values()]
     yield nodes[ranked[0]].put(story.value)
     yield from story.read_holders()
     expect(story.holders == ranked[:2], f"the value went to {listed(story.holders)}")

@@ -52,10 +52,11 @@ def packets(text, _):
         for layer in ("Ethernet", "IPv4", "UDP")
     )
     peers = int(find(r"at (\d+) peers", text))
-    ip_length = int(find(r"total length of (\d+)", text))
-    udp_length = int(find(r"UDP header gives a length of (\d+)", text))
-    total = peers * (ethernet + ip_length) + peers * (ethernet + ip + udp_length)
-    return [[str(ip_length - ip - udp)], [str(total)]], 2 * peers
+    counted = {"IPv4": ip + udp, "UDP": udp}
+    lengths = re.findall(r"(\w+) header gives a length of (\d+)", text)
+    request, reply = (int(length) - counted[header] for header, length in lengths)
+    total = peers * (request + reply + 2 * (ethernet + ip + udp))
+    return [[str(request)], [str(total)]], len(lengths)
 
 
 def kademlia(text, rows):

@@ -5,11 +5,11 @@ from itertools import pairwise
 import pytest
 
 from p2pkit.classroom.paper.sheets import key_html, make_sheet, sheets_html
-from p2pkit.classroom.paper.topics import TOPICS
+from p2pkit.classroom.paper.topics import TOPICS, make_problem
 from tests.classroom.paper import by_hand
 
-STEPS = [6, 4, 3, 5, (11, 5), 6]
-"""What the key states for each topic: packets, requests, fingers, calls, senders."""
+STEPS = [2, 4, 3, 5, (11, 5), 6]
+"""What the key states for each topic: sizes, requests, fingers, calls, senders."""
 
 
 @pytest.mark.parametrize(
@@ -31,6 +31,36 @@ def test_each_key_equals_an_independent_computation(size):
     # Copying a neighbor's answers to a problem pays less than once in fifty times.
     copied = [x == y for a, b in pairwise(keys) for x, y in zip(a, b, strict=True)]
     assert sum(copied) < len(copied) / 50
+
+
+def result_is_asked_last(problem):
+    asked, result = (part.answer for part in problem.parts)
+    return set(result) == set(asked[-2:])
+
+
+def ends_with_the_nodes_before_the_key(problem):
+    *ring, _, key = by_hand.numbers(problem.situation)
+    clockwise = sorted(ring, key=lambda node: (node - key) % 64)
+    return problem.parts[0].answer[-2:] == clockwise[-2:]
+
+
+def gives_the_requests_ip_length(problem):
+    return "request, whose IPv4" in problem.situation
+
+
+@pytest.mark.parametrize(
+    ("topic", "pattern"),
+    [
+        ("kademlia", result_is_asked_last),
+        ("chord", ends_with_the_nodes_before_the_key),
+        ("packet", gives_the_requests_ip_length),
+    ],
+)
+def test_no_pattern_replaces_the_work(topic, pattern):
+    problems = [make_problem(topic, str(seed)) for seed in range(16)]
+
+    # About half are expected; without the variation, at least 15 have the pattern.
+    assert 3 <= sum(map(pattern, problems)) <= 13
 
 
 def test_a_sheet_shows_no_answer_or_reason():
@@ -63,3 +93,6 @@ def test_any_two_problems_fit_on_a_page(visitor):
 
     # Letter is the shorter paper. Its margins, the header and the gaps take 43 mm.
     assert sum(sorted(heights)[-2:]) / 96 * 25.4 < 279 - 43
+    page = tab.locator("body").bounding_box()
+    for table in (one.bounding_box() for one in tab.locator("table").all()):
+        assert table["x"] + table["width"] <= page["x"] + page["width"]
