@@ -85,6 +85,8 @@ class Narrator:
         kind, value, peer = step.cause
         if kind == "message":
             return f"{node} receives {self._show(value)} from {self._name(peer)}"
+        if kind == "timer" and value:
+            return f"No reply in time: {value} raises RequestTimeout at {node}"
         if kind == "timer":
             return f"A timer fires at {node}"
         method, arguments = value

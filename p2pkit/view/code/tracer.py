@@ -29,6 +29,7 @@ from p2pkit.core import (
     Joined,
     Node,
     Operation,
+    RequestTimeout,
 )
 from p2pkit.core.context import is_public_method
 from p2pkit.core.driver import NodeTimer
@@ -56,7 +57,8 @@ class Cause(NamedTuple):
     """What began a step: a message from a `peer`, a timer, or the call of a method."""
 
     kind: Literal["message", "timer", "call"]
-    value: Any = None  # the message; or the method's name and its arguments by name
+    # The message; the call that a timer times out; or a method's name and arguments
+    value: Any = None
     peer: Address | None = None
 
 
@@ -168,6 +170,7 @@ class LineTracer:
         # By the id of a code object, which is kept so that the id stays its own.
         self._handlers: dict[int, tuple[Handler | None, CodeType]] = {}
         self._hook(NodeTimer.fire, self._on_fire)
+        self._hook(Operation.fail, self._on_fail)
         self._hook(Simulation.add, self._on_add)
         self._hook(Node.crash, self._on_crash)
         for context in contexts:
@@ -264,6 +267,15 @@ class LineTracer:
         if timer.node is not None:
             self._meet(timer.node.protocol)
         return trace
+
+    def _on_fail(self, frame: FrameType) -> None:
+        """Name the call that the open step's timer ends, before any line has run."""
+        call, error = _arguments(frame)
+        step = self._step
+        if step is None or step.cause != Cause("timer") or step.lines:
+            return
+        if isinstance(error, RequestTimeout) and not call.done:
+            step.cause = Cause("timer", call.verb)
 
     def _enter(self, frame: FrameType, cause: Cause) -> Any:
         self._begin_step(cause)
