@@ -21,6 +21,7 @@ from p2pkit.classroom.lab_files.release import (
     marked,
     split_scheme,
 )
+from p2pkit.classroom.lectures.hidden_cells import hide_answer
 
 STYLE = """
 body { max-width: 90em } pre { background: #f3f3f3; padding: .5em; font-size: 14px }
@@ -120,7 +121,7 @@ def written_answer(cells: Sequence[Any], name: str, source: Any) -> str:
     places = [at for at, cell in enumerate(cells) if _name_of(cell) == name]
     if not places:
         return "(not found; see the other cells)"
-    given = {cell.source for cell in source.cells if cell.source.strip()}
+    given = {text for text in _given_texts(source.cells) if text.strip()}
 
     def added(beside: Iterable[Any]) -> list[str]:
         run = takewhile(lambda it: not mark_of(it) and it.source not in given, beside)
@@ -137,7 +138,7 @@ def other_texts(cells: Sequence[Any], source: Any) -> list[str]:
     """Return what a student wrote outside the manually graded cells of a lab."""
     written = {mark.grade_id for mark in _written_marks(source)}
     given = {cell.source for cell in source.cells}
-    given_unmarked = {cell.source for cell in source.cells if mark_of(cell) is None}
+    given_unmarked = _given_texts(one for one in source.cells if mark_of(one) is None)
 
     def is_students(cell: Any) -> bool:
         mark = mark_of(cell)
@@ -150,6 +151,16 @@ def other_texts(cells: Sequence[Any], source: Any) -> list[str]:
         return is_edited or not mark.is_fixed
 
     return [cell.source for cell in cells if cell.source.strip() and is_students(cell)]
+
+
+def _given_texts(cells: Iterable[Any]) -> set[str]:
+    """Return the texts of a source's cells, also as released with a hidden answer."""
+    texts = set()
+    for cell in map(dict, cells):
+        texts.add(cell["source"])
+        hide_answer(cell)
+        texts.add(cell["source"])
+    return texts
 
 
 def _written_marks(source: Any) -> list[Mark]:

@@ -31,6 +31,7 @@ from p2pkit.classroom.labs.lab import (
     in_order,
     ticket_of,
 )
+from p2pkit.classroom.lectures.hidden_cells import hide_answer
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 
@@ -46,7 +47,7 @@ def released(source: Any, student: str = "", secret: str = "") -> Any:
 
     The same source, student and secret give a byte-identical notebook. Solutions become
     stubs, hidden tests and outputs are removed, and fixed cells get a checksum and are
-    locked against accidental edits.
+    locked against accidental edits. The code of a `Predict` is hidden, as in lectures.
 
     Parameters
     ----------
@@ -193,6 +194,7 @@ def _release(cell: Any, student: str, ticket: str) -> None:
                 f"would get all of it: {cell.source[:60]!r}"
             )
             raise LabError(reason)
+        hide_answer(cell)  # it has no checksum, and no check depends on it
         return
     text = _text(cell.source, "outside", SCHEME)
     source = without_hidden(without_solutions(text)).strip("\n")

@@ -12,6 +12,7 @@ import re
 import sys
 from collections.abc import Iterator
 from hashlib import sha256
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -24,8 +25,8 @@ _IMPORT = "from p2pkit.classroom import run_hidden"
 _HAS_ANSWER = re.compile(r"\b(Predict|check_answer)\(")
 
 _PACKAGE = Path(__file__).resolve().parents[2]
-_KIT_LECTURES = (_PACKAGE / "course" / "notebooks", _PACKAGE.parent / "notebooks")
-"""The authors' notebooks, in a wheel and in a clone."""
+_KIT_ROOTS = (_PACKAGE / "course", _PACKAGE.parent)
+"""The folder with the kit's lectures and labs, in a wheel and in a clone."""
 
 
 def with_hidden_answers(notebook: dict[str, Any]) -> dict[str, Any]:
@@ -37,19 +38,22 @@ def with_hidden_answers(notebook: dict[str, Any]) -> dict[str, Any]:
     code = [cell for cell in cells if cell["cell_type"] == "code"]
     hidden = [cell for cell in code if _holds_an_answer(cell)]
     for cell in hidden:
-        source = cell["source"]
-        cell["metadata"] = cell["metadata"] | {_METADATA_KEY: source}
-        call = f'run_hidden("{_digest(source)}", show_code=False)'
-        cell["source"] = _heading(source) + call
+        _hide(cell)
     has_setup = bool(hidden) and code[0]["source"].startswith("# Setup:")
     for cell in code[:1] if has_setup else hidden:
-        heading = _heading(cell["source"])
-        cell["source"] = f"{heading}{_IMPORT}\n{cell['source'].removeprefix(heading)}"
+        _add_import(cell)
     return notebook | {"cells": cells}
 
 
+def hide_answer(cell: dict[str, Any]) -> None:
+    """Let one cell import and call `run_hidden`, if it is collapsed with an answer."""
+    if cell["cell_type"] == "code" and _holds_an_answer(cell):
+        _hide(cell)
+        _add_import(cell)
+
+
 def run_hidden(digest: str, *, show_code: bool = False) -> Any:
-    """Run a cell whose code the student's copy of a lecture hides.
+    """Run a cell whose code the student's copy of a lecture or lab hides.
 
     Parameters
     ----------
@@ -66,7 +70,7 @@ def run_hidden(digest: str, *, show_code: bool = False) -> Any:
     Raises
     ------
     LabError
-        If neither a notebook nearby nor a lecture of the kit has that code.
+        If neither a notebook nearby nor one of the kit has that code.
     """
     path, source = _find(digest)
     if show_code:
@@ -100,6 +104,18 @@ def _holds_an_answer(cell: dict[str, Any]) -> bool:
     return is_collapsed and bool(_HAS_ANSWER.search(cell["source"]))
 
 
+def _hide(cell: dict[str, Any]) -> None:
+    source = cell["source"]
+    cell["metadata"] = cell["metadata"] | {_METADATA_KEY: source}
+    call = f'run_hidden("{_digest(source)}", show_code=False)'
+    cell["source"] = _heading(source) + call
+
+
+def _add_import(cell: dict[str, Any]) -> None:
+    heading = _heading(cell["source"])
+    cell["source"] = f"{heading}{_IMPORT}\n{cell['source'].removeprefix(heading)}"
+
+
 def _heading(source: str) -> str:
     """Return a cell's first line if it is a comment; JupyterLab shows it collapsed."""
     return source.partition("\n")[0] + "\n" if source.startswith("#") else ""
@@ -117,7 +133,7 @@ def _find(digest: str) -> tuple[Path, str]:
                 return path, source
     reason = (
         f"cannot find the hidden code {digest!r}: it is stored in the file of the "
-        f"lecture that this cell came from; put that file into {Path.cwd()}, or "
+        f"notebook that this cell came from; put that file into {Path.cwd()}, or "
         "run `p2pkit lab` for a fresh copy"
     )
     raise LabError(reason)
@@ -130,8 +146,8 @@ def _notebooks() -> Iterator[Path]:
     # Some editors start the kernel in the course's folder, not in the notebook's.
     for pattern in ("*.ipynb", "*/*.ipynb", "lectures/*/*.ipynb"):
         yield from Path.cwd().glob(pattern)
-    for folder in _KIT_LECTURES:
-        yield from folder.glob("*.ipynb")
+    for root, pattern in product(_KIT_ROOTS, ("notebooks/*.ipynb", "labs/*.ipynb")):
+        yield from root.glob(pattern)
 
 
 def _sources(path: Path) -> list[str]:

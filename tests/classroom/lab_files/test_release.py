@@ -63,7 +63,7 @@ def test_released_notebook_holds_no_answer_and_no_hidden_test(slug: str) -> None
 
     assert "SOLUTION" not in text
     assert "HIDDEN" not in text
-    assert "hidden(" not in text
+    assert ".hidden(" not in text
     assert "secret" not in text
 
 
