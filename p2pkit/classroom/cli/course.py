@@ -123,11 +123,6 @@ def printable(text: str) -> str:
     return "".join(one if one.isprintable() else "?" for one in text)
 
 
-def pluralize(number: int, noun: str) -> str:
-    """Return a number with its noun, as in ``1 lab`` and ``2 labs``."""
-    return f"{number} {noun}{'s' * (number != 1)}"
-
-
 @contextmanager
 def progress(what: str, total: int) -> Iterator[Callable[[str], None]]:
     """Show a progress bar in a terminal; yield the function that advances it."""

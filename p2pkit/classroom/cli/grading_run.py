@@ -8,7 +8,6 @@ from pathlib import Path
 from p2pkit.classroom.cli.course import (
     Classroom,
     format_remark,
-    pluralize,
     printable,
     progress,
 )
@@ -22,6 +21,7 @@ from p2pkit.classroom.grading.outputs import Outputs
 from p2pkit.classroom.grading.report import DECISIONS, Report, report_on
 from p2pkit.classroom.grading.visible import why_not_visible
 from p2pkit.classroom.labs.lab import SECRET_VARIABLE, require_secret
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.classroom.sandbox.sandbox import require_isolation, why_no_sandbox
 from p2pkit.cli.guard import fail, say, warn
 

@@ -17,11 +17,11 @@ from p2pkit.classroom.cli.course import (
     SettingsFile,
     format_remark,
     path_option,
-    pluralize,
     progress,
     secret_of,
     settings_of,
 )
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 if TYPE_CHECKING:

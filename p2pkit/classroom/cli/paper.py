@@ -12,11 +12,11 @@ from p2pkit.classroom.cli.course import (
     RosterFile,
     SecretFile,
     SettingsFile,
-    pluralize,
     progress,
     secret_of,
     settings_of,
 )
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 if TYPE_CHECKING:

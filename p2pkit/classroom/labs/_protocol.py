@@ -57,8 +57,9 @@ class LabProtocol(Protocol):
     ) -> AsyncCall[Any]:
         """Send a request once; the result is its reply, or `RequestTimeout`."""
         call = self._new_call("ask")
-        if not isinstance(request, self._requests):
-            kinds = " or ".join(one.__name__ for one in self._requests)
+        requests = type(self)._requests  # a student's attribute may have this name
+        if not isinstance(request, requests):
+            kinds = " or ".join(one.__name__ for one in requests)
             advice = f"it takes {kinds}" if kinds else "use self.ctx.send"
             reason = f"ask cannot wait for a reply to {request!r} in this lab: {advice}"
             raise TypeError(reason)
@@ -107,7 +108,7 @@ class LabProtocol(Protocol):
 
     def __deliver(self, sender: Address, message: Any) -> Any:
         """Pass a reply to `ask`, or a message to `receive` and its answer back."""
-        if self.__asked and isinstance(message, self._replies):
+        if self.__asked and isinstance(message, type(self)._replies):
             key = self._key_of(sender, message)
             if (calls := self.__asked.get(key)) is not None:
                 self.__asked[key] = []

@@ -128,6 +128,7 @@ class OneNode:
         self._ids = id_format_of(config)
         self._peer_ids: dict[Address, int] = {}  # a check may fill it, for the names
         self._case_start = 0  # an index of the log
+        self._unlisted: tuple[type[Any], ...] = ()
         self._excerpts: dict[tuple[str, ...], slice] = {}  # by their `last_events`
         for runs in COLLECTORS:
             runs.append(self)
@@ -174,18 +175,17 @@ class OneNode:
             return f"neighbor {self.neighbors.index(address)}"
         return "itself" if address == OWN_ADDRESS else f"stranger {address[0]}"
 
-    @property
-    def story(self) -> list[str]:
-        """All that has happened, as text."""
-        return self._lines(told(self.ctx.log))
-
     def last_events(self, most: int = 24) -> tuple[str, ...]:
         """Return the most recent events, as text."""
-        entries = told(self.ctx.log[self._case_start :])
+        whole = told(self.ctx.log[self._case_start :])
+        entries = [one for one in whole if not self._is_unlisted(one)]
         lines = self._lines(entries[-most:])
         if self._case_start and len(entries) > most:  # keep what began the case
             gap = f"... {len(entries) - most + 1} more ..."
             lines[:2] = [*self._lines(entries[:1]), gap]
+        if len(entries) < len(whole):
+            kinds = " or ".join(one.__name__ for one in self._unlisted)
+            lines.append(f"Not listed: each {kinds} that the node sent.")
         if self._ids is not None:
             own = self._ids.text(self.ctx.me.id)
             lines.insert(0, f"Your node is {own}. Ids are hexadecimal.")
@@ -200,9 +200,17 @@ class OneNode:
         """
         return self._playback(slice(self._case_start, len(self.ctx.log)))
 
-    def _begin_case(self) -> None:
-        """Leave what has happened so far out of verdicts and replays: it was set-up."""
+    def _begin_case(self, unlisted: tuple[type[Any], ...] = ()) -> None:
+        """Leave what has happened so far out of verdicts and replays: it was set-up.
+
+        `unlisted`: types of sent messages that the case is not about; only its replay
+        shows them.
+        """
         self._case_start = len(self.ctx.log)
+        self._unlisted = unlisted
+
+    def _is_unlisted(self, entry: LogEntry) -> bool:
+        return entry.kind == "sent" and isinstance(entry.value, self._unlisted)
 
     def _playback_of(self, events: tuple[str, ...]) -> Playback | None:
         """Return the recording that ends where `last_events` returned these lines."""

@@ -162,3 +162,34 @@ def test_an_uncaught_timeout_names_the_class_and_the_line() -> None:
 
     assert "Repair raised RequestTimeout" in text
     assert "in repair, line" in text
+
+
+def test_a_replay_names_the_ask_that_timed_out() -> None:
+    lab = edited("lab3_chord", "ring", "range(2)", "range(1)")
+
+    asked, timed_out, *_ = (cause for cause, _, _ in steps_of(lab.replay("2.2")))
+
+    assert asked == "A timer fires at your node"
+    assert timed_out == "No reply in time: ask raises RequestTimeout at your node"
+
+
+def test_a_rare_repair_is_shown_its_digests_and_no_hint_about_want() -> None:
+    period = "self.sleep(self.config.repair_s)"
+    lab = edited("lab1_gossip", "repair", period, period.replace("(", "(20 * "))
+
+    verdict = lab._examine("3.1")
+
+    failed = [one for one in verdict.findings if not one.holds]
+    [sent] = [one for one in verdict.events if "node -> " in one]
+    assert "Digest(" in sent
+    assert failed[0].measured.startswith("1 digest in 4 periods")
+    assert all("each period" in x.hint or "every period" in x.hint for x in failed)
+
+
+def test_a_student_may_name_attributes_like_those_of_the_base_class() -> None:
+    known = "self.known = {}"
+    lab = edited(
+        "lab1_gossip", "monger", known, f"self._requests = self._replies = {known}"
+    )
+
+    assert lab._examine("2.2").passed

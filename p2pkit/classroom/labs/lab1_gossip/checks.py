@@ -27,6 +27,7 @@ from p2pkit.classroom.labs.lab1_gossip.wire import (
     config_of,
     rumor_id,
 )
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Address, LabError, topologies
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
@@ -345,14 +346,15 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
             "a new rumor is stored for the next round, without a reply",
             bool(rounds) and not at_once,
             "no message until the round begins",
-            f"before it {listed(at_once, node)}, then {len(rounds)} messages",
+            f"before it {listed(at_once, node)}, then "
+            + pluralize(len(rounds), "message"),
             "wait for the next round before the first copy too",
         ),
         ask(
             "it is sent to one peer per round, with one more hop",
             len(rounds) == len(tells) == ROUNDS,
             f"{ROUNDS} copies in {ROUNDS} rounds",
-            f"{len(tells)}, and {len(rounds) - len(tells)} other messages",
+            f"{len(tells)}, and {pluralize(len(rounds) - len(tells), 'other message')}",
             "one copy in each round, whether or not the last one got a reply",
             2.0,
         ),
@@ -409,17 +411,17 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
     knows = node.ask("knows", rumor)
     findings = (
         ask(
-            f"with {k - 1} answers of Known it goes on",
+            f"with {pluralize(k - 1, 'answer')} of Known it goes on",
             len(before) == 3,
             "3 copies in 3 rounds",
-            f"{len(before)} copies",
+            pluralize(len(before), "copy", "copies"),
             f"it takes k of them, and k is {k} here: self.config.k",
             2.0,
         ),
         ask(
             f"with {k} it stops sending",
             bool(before) and not after,
-            f"after {len(before) or 'some'} copies none",
+            "some copies, and then none",
             listed(after, node),
             "stop at the k-th reply; they need not come in a row",
             2.0,
@@ -532,14 +534,14 @@ def _run_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
 
 def _next_recipient(
     node: OneNode, case: Case, within_s: float, is_wanted: Callable[[Any], bool]
-) -> Address:
-    """Wait for a request, and return its recipient; any neighbor if none is sent."""
+) -> Address | None:
+    """Wait for a request, and return its recipient; None if none is sent."""
     step_s = config_of(case).round_s / STEPS_PER_ROUND
     for _ in range(ceil(within_s / step_s) + 1):
         for one in node.wait(step_s):
             if is_wanted(one.message):
                 return one.to
-    return node.neighbors[0]
+    return None
 
 
 def _reply_known(node: OneNode, case: Case, times: int) -> None:
@@ -550,7 +552,7 @@ def _reply_known(node: OneNode, case: Case, times: int) -> None:
 
     for _ in range(times):
         peer = _next_recipient(node, case, config_of(case).round_s, is_copy)
-        node.hear(peer, Known(rumor_id(RUMOR)))
+        node.hear(peer or 0, Known(rumor_id(RUMOR)))
 
 
 def _send_known(node: OneNode, _case: Case, times: int) -> None:
@@ -664,6 +666,9 @@ def _is_quiet(run: Run) -> bool:
 
 RUMOR_3 = b"fog at the cape"
 
+NO_DIGEST = "your node sent no Digest when one was due"
+DIGESTS_FIRST = "first send one digest in every period: this depends on it"
+
 PARTITION_S = 2.0
 HEAL_AT_S = 12.0
 
@@ -690,6 +695,7 @@ IDLE_BANDS = Bands(((1.02, 1.0), (1.3, 0.5), (2.0, 0.2)), floor=0.9)
 )  # fmt: skip
 def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     node = _new_node(subject, "Repair", case)
+    node._begin_case(unlisted=(Tell,))  # the rumors stay hot, and would fill the list
     for text in sorted((RUMOR, RUMOR_2), key=rumor_id, reverse=True):
         node.hear(0, Tell(text))
     held_ids = tuple(sorted(map(rumor_id, (RUMOR, RUMOR_2))))
@@ -699,7 +705,8 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         "once a period it sends one peer the ids of all it holds, sorted",
         digests == [Digest(held_ids)] * 4,
         f"4 times {shown(Digest(held_ids))}",
-        f"{len(digests)} digests, {len(set(digests))} different",
+        f"{pluralize(len(digests), 'digest')} in 4 periods, "
+        f"{digests.count(Digest(held_ids))} of them right",
         "send the sorted ids as a tuple, once in each period",
     )
     findings = [seen_in(node, periodic)]
@@ -709,8 +716,8 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         "an equal digest gets no reply",
         bool(digests) and not same,
         "no message",
-        listed(same, node),
-        "compare the two sets of ids first",
+        listed(same, node) if digests else NO_DIGEST,
+        "compare the two sets of ids first" if digests else DIGESTS_FIRST,
     )
     findings.append(seen_in(node, silent))
     answered = _check_want(node, case)
@@ -725,13 +732,13 @@ def _check_want(node: OneNode, case: Case) -> Finding:
     node._begin_case()
     period_s = config_of(case).repair_s
     peer = _next_recipient(node, case, period_s, lambda one: isinstance(one, Digest))
-    wanted = node.hear(peer, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
+    wanted = node.hear(peer or 0, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
     finding = ask(
         "a Want is answered with the requested rumors that the node holds",
         _texts(wanted) == [RUMOR] and len(wanted) == 1,
         "one Tell",
-        listed(wanted, node),
-        "for each wanted id that we hold: Tell",
+        listed(wanted, node) if peer else NO_DIGEST,
+        "for each wanted id that we hold: Tell" if peer else DIGESTS_FIRST,
     )
     return seen_in(node, finding)
 
@@ -822,7 +829,8 @@ def idle_message_cost(subject: Subject, case: Case) -> Verdict:
         "once converged, a node sends only one digest per period",
         IDLE_BANDS.share(len(sent), due) if digests > 0.9 * due else 0.0,
         f"{due:,} digests of {nodes} stations in {IDLE_PERIODS} periods",
-        f"{digests:,} digests, {len(sent) - digests:,} other messages",
+        f"{pluralize(digests, 'digest')}, "
+        + pluralize(len(sent) - digests, "other message"),
         "do not reply to a digest that equals yours",
     )
     return verdict_on(run, [finding])

@@ -30,6 +30,7 @@ from p2pkit.classroom.labs.lab2_search.wire import (
     config_of,
     network_of,
 )
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Address, LabError, Rng, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.core.topologies import Links
@@ -378,7 +379,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             "each ring is a new query",
             len(ids) > 1 and len(set(ids)) == len(ids),
             "a new id for each ring",
-            f"{len(set(ids))} ids in {len(ids)} rings",
+            f"{pluralize(len(set(ids)), 'id')} in {pluralize(len(ids), 'ring')}",
             "with the old id, the neighbors would drop it as a duplicate",
         ),
         _check_after_hit(subject, case),

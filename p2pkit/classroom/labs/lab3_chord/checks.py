@@ -20,6 +20,7 @@ from p2pkit.classroom.labs.check import (
 )
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab3_chord import wire
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Contact, LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -207,7 +208,9 @@ def _describe_keys(got: object, right: list[int]) -> str:
         return f"{got!r}, which is no list of keys"
     missing = [key for key in right if key not in got]
     extra = [key for key in got if key not in right]
-    return f"{len(got)} keys; {len(missing)} missing, {len(extra)} too many"
+    return (
+        f"{pluralize(len(got), 'key')}; {len(missing)} missing, {len(extra)} too many"
+    )
 
 
 def _handover_overlay(ids: list[int], place: int) -> Overlay:
@@ -565,7 +568,7 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
                 "it looks up me.id + 2**i, around the ring",
                 bool(asked) and not odd,
                 f"keys such as {harness.text(min(starts))}",
-                f"{len(asked)} lookups, {len(odd)} of them for other keys",
+                f"{pluralize(len(asked), 'lookup')}, {len(odd)} of them for other keys",
                 "the start of a finger wraps around at the end of the ring",
                 2.0,
             ),

@@ -36,6 +36,7 @@ from p2pkit.classroom.labs.lab4_kademlia.wire import (
     Value,
     config_of,
 )
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Contact, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -230,7 +231,8 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
                 and len(sent) == 1
                 and harness.bucket() == order,
                 f"one Ping, the bucket as it was with {k} contacts",
-                f"{listed(sent, harness.node)}; {len(harness.bucket())} contacts",
+                f"{listed(sent, harness.node)}; "
+                + pluralize(len(harness.bucket()), "contact"),
                 "ping the first contact of the bucket, and wait for the outcome",
                 2.0,
             ),
@@ -525,8 +527,9 @@ def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
             len(world.asked) == len(set(world.asked))
             and world.max_in_flight <= case["alpha"],
             f"{case['alpha']} in flight at most",
-            f"{world.max_in_flight} in flight; {len(world.asked)} requests to "
-            f"{len(set(world.asked))} nodes",
+            f"{world.max_in_flight} in flight; "
+            f"{pluralize(len(world.asked), 'request')} to "
+            + pluralize(len(set(world.asked)), "node"),
             "skip contacts that were asked, and count the requests in flight",
             2.0,
         ),
@@ -670,7 +673,7 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
                 "a value stored here needs no lookup",
                 mine == [DATA] and not asked,
                 "one Ended, and no message",
-                f"{_describe_reports(mine)}; {len(asked)} messages",
+                f"{_describe_reports(mine)}; {pluralize(len(asked), 'message')}",
                 "look at your own values first",
             ),
         ),
@@ -678,7 +681,9 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
 
 
 def _describe_reports(values: list[bytes | None]) -> str:
-    return f"{len(values)} reports: {values}" if values else "nothing was reported"
+    if not values:
+        return "nothing was reported"
+    return f"{pluralize(len(values), 'report')}: {values}"
 
 
 # Overlays in virtual time, lookups in them, and their expected results.

@@ -17,6 +17,7 @@ from p2pkit.classroom.labs._runs import (
 from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab5_failure_detection import wire
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Address, LabError
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -193,7 +194,8 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     helpers = {one.to for one in asked}
     wanted = min(config.helpers, FAKE_PEERS - 1)
     request = wire.PingReq(ping.message.tag, ping.to)
-    is_indirect = any("PingReq(" in line for line in node.story)  # however early
+    logged = (one.value for one in node.ctx.log)
+    is_indirect = any(isinstance(one, wire.PingReq) for one in logged)  # however early
     is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
         one.message == request for one in asked
     )
@@ -421,7 +423,7 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
             "an unresponsive member is suspected first, and the suspicion is spread",
             1.0 if suspicion in updates and not early else is_delayed / 2,
             "News(about, 'suspect', 0), no Down yet",
-            f"{len(updates)} updates, {len(early)} declared dead",
+            f"{pluralize(len(updates), 'update')}, {len(early)} declared dead",
             "a failed probe is a suspicion, with the incarnation that you know",
             2.0,
         ),

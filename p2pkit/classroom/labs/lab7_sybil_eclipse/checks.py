@@ -54,6 +54,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     make_id,
     net_of,
 )
+from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Address, Contact, LabError, Message, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
@@ -737,7 +738,7 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
             "a path that found nothing is followed by another one",
             len(set(asked)) > k,
             f"more than the {k} peers of the first path",
-            f"{len(set(asked))} peers asked",
+            f"{pluralize(len(set(asked)), 'peer')} asked",
             "another_way() returns where the next path starts",
             2.0,
         ),
@@ -745,7 +746,8 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
             f"none is asked twice, on {DISJOINT} paths at most",
             k < len(asked) == len(set(asked)) <= DISJOINT * k,
             f"up to {DISJOINT * k} peers, once each",
-            f"{len(asked)} requests to {len(set(asked))} peers",
+            f"{pluralize(len(asked), 'request')} to "
+            + pluralize(len(set(asked)), "peer"),
             "leave out the contacts in `asked`",
         ),
         ask(
