@@ -49,7 +49,7 @@ def hide_answer(cell: dict[str, Any]) -> None:
     """Let one cell import and call `run_hidden`, if it is collapsed with an answer."""
     if cell["cell_type"] == "code" and _holds_an_answer(cell):
         _hide(cell)
-        _add_import(cell)
+        _add_import(cell, end="\n\n")
 
 
 def run_hidden(digest: str, *, show_code: bool = False) -> Any:
@@ -111,9 +111,9 @@ def _hide(cell: dict[str, Any]) -> None:
     cell["source"] = _heading(source) + call
 
 
-def _add_import(cell: dict[str, Any]) -> None:
+def _add_import(cell: dict[str, Any], end: str = "\n") -> None:
     heading = _heading(cell["source"])
-    cell["source"] = f"{heading}{_IMPORT}\n{cell['source'].removeprefix(heading)}"
+    cell["source"] = f"{heading}{_IMPORT}{end}{cell['source'].removeprefix(heading)}"
 
 
 def _heading(source: str) -> str:

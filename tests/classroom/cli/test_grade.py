@@ -36,7 +36,7 @@ def test_personal_option_requires_a_secret(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("data", "sentence"),
-    [(b" \n", "is empty: write a phrase"), (b"w\xf6rter", "is not UTF-8")],
+    [(b" \n", "is empty: write random text"), (b"w\xf6rter", "is not UTF-8")],
 )
 def test_a_file_without_a_secret_is_refused(
     tmp_path: Path, data: bytes, sentence: str
