@@ -21,7 +21,6 @@ from p2pkit.classroom.cli.course import (
     secret_of,
     settings_of,
 )
-from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 if TYPE_CHECKING:
@@ -102,6 +101,7 @@ def release(
     from p2pkit.classroom.lab_files.release import release_to_all
     from p2pkit.classroom.lab_files.verify import require_unsolved
     from p2pkit.classroom.labs.lab import require_secret
+    from p2pkit.classroom.labs.wording import pluralize
 
     if student is not None and roster is not None:
         fail("pass --student or --roster, not both")
@@ -178,6 +178,7 @@ def similar(
     from p2pkit.classroom.grading.comparison import compare
     from p2pkit.classroom.grading.results import replace_file
     from p2pkit.classroom.lab_files import released
+    from p2pkit.classroom.labs.wording import pluralize
 
     settings = settings_of(
         settings_file, course=course, out=out, roster=roster, column=column, names=names

@@ -16,7 +16,6 @@ from p2pkit.classroom.cli.course import (
     secret_of,
     settings_of,
 )
-from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 if TYPE_CHECKING:
@@ -55,6 +54,7 @@ def paper(
     """
     from p2pkit.classroom.grading.results import replace_file
     from p2pkit.classroom.lab_files.rosters import roster_in
+    from p2pkit.classroom.labs.wording import pluralize
     from p2pkit.classroom.paper.sheets import key_html, make_sheet, sheets_html
     from p2pkit.classroom.paper.topics import TOPICS, require_topic
 

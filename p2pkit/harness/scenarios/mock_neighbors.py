@@ -175,6 +175,11 @@ class OneNode:
             return f"neighbor {self.neighbors.index(address)}"
         return "itself" if address == OWN_ADDRESS else f"stranger {address[0]}"
 
+    @property
+    def story(self) -> list[str]:
+        """All that has happened, as text."""
+        return self._lines(told(self.ctx.log))
+
     def last_events(self, most: int = 24) -> tuple[str, ...]:
         """Return the most recent events, as text."""
         whole = told(self.ctx.log[self._case_start :])
