@@ -72,6 +72,7 @@ nav:
       - Test a Maelstrom node: maelstrom.md
       - Test an external server: servers.md
       - Bugs found in released libraries: real-bugs.md
+  - Playground: playground.md
   - Course:
       - Overview: lectures.md
   - Labs:
