@@ -26,8 +26,12 @@ SETTLE_S = 3.0
 """Time for the messages that a method leaves in flight when it returns."""
 
 SAMPLE_ARGUMENTS: dict[Any, Any] = {
-    str: "hello", bytes: "hello", int: 1, float: 1.0, bool: True,
-}  # fmt: skip
+    str: "hello",
+    bytes: "hello",
+    int: 1,
+    float: 1.0,
+    bool: True,
+}
 
 
 def example_of(kind: type[Any], actions: Mapping[str, Action]) -> _Example:

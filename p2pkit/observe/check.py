@@ -307,7 +307,7 @@ def _holders_by_distance(
 def _judge_holders(number: int, held: list[str], want: list[str], size: int) -> Verdict:
     missing = [name for name in want if name not in held]
     extra = [name for name in held if name not in want]
-    detail = f"Held by {', '.join(held) or 'nobody'}."
+    detail = f"Held by {', '.join(held) or 'no node'}."
     if missing:
         detail = f"Missing at {', '.join(missing)}. {detail}"
     evidence = {"holders": held, "missing": missing, "extra": extra}

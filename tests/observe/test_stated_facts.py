@@ -121,7 +121,7 @@ def test_holders_reads_the_positions_of_the_full_chord(settings):
 
         assert (verdict.exact, verdict.total) == (3, 3)
         assert check.holders(cluster, key, k=4).outcome == "fails"
-        assert "Held by nobody" in check.holders(cluster, key + 1).detail
+        assert "Held by no node" in check.holders(cluster, key + 1).detail
 
 
 def test_the_textbook_chord_gets_the_oracles_of_its_distance():

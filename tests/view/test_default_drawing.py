@@ -106,9 +106,18 @@ def test_a_color_keeps_its_attribute_and_a_new_value_gets_another_hue():
 @pytest.mark.parametrize("part", ["color", "badge", "arrow"])
 def test_any_value_is_drawn_as_short_text(part):
     values = [
-        "<script>" * 999, float("nan"), -(10**5000), 10**12, b"\xff", (1, "a"), [{}],
-        Enum("Role", "LEADER").LEADER, object(), "\ud800", ("127.0.0.1", 9),
-    ]  # fmt: skip
+        "<script>" * 999,
+        float("nan"),
+        -(10**5000),
+        10**12,
+        b"\xff",
+        (1, "a"),
+        [{}],
+        Enum("Role", "LEADER").LEADER,
+        object(),
+        "\ud800",
+        ("127.0.0.1", 9),
+    ]
     with grown(**{part: "depth"}) as cluster:
         for value in values:
             cluster.run.carrier.simulation.nodes["n01"].protocol.depth = value

@@ -67,7 +67,7 @@ class LabDecisions:
         return " ".join(self._names(self._names_path()).get(key_of(label), ()))
 
     def set_owners(self, text: str, label: str) -> list[str]:
-        """Assign a label to some students, or to nobody if `text` is empty."""
+        """Assign a label to some students, or to none if `text` is empty."""
         ids = self._ids(text)
         known = self._names_path()
         path = known or self.files.path.parent / NEW_NAMES

@@ -228,7 +228,7 @@ class Chooser:
         return _Pool(group, accepted, self._comparable(accepted))
 
     def _add(self, student: str, slug: str, pool: _Pool) -> None:
-        """Record a student's history, and the attempts that count for nobody."""
+        """Record a student's history, and the attempts that count for no student."""
         for one in pool.attempts:
             if one not in pool.eligible and not pool.is_marked:
                 self.left_out[one.id] = LEFT_OUT.format(one.id)

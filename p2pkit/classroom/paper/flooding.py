@@ -31,7 +31,7 @@ def flood(rng: Rng) -> Problem | None:
         name: sorted(b if a == name else a for a, b in links if name in (a, b))
         for name in sorted(names)
     }
-    if min(map(len, neighbors.values())) < 2:  # it would have nobody to forward to
+    if min(map(len, neighbors.values())) < 2:  # such a node could not forward
         return None
     run = Run(Flooding, Settings(), rng)
     for name in names:

@@ -32,8 +32,14 @@ MAX_CHARS = 24  # of a name or a value in the legend
 MAX_BADGE_CHARS = 9
 
 CATEGORY_HUES: tuple[Hue, ...] = (
-    "blue", "orange", "green", "cyan", "pink", "yellow", "red",
-)  # fmt: skip
+    "blue",
+    "orange",
+    "green",
+    "cyan",
+    "pink",
+    "yellow",
+    "red",
+)
 ARROW_HUE: Hue = "purple"
 
 NO_FACTS = State()

@@ -45,9 +45,13 @@ Label = tuple[float, str, str, str, str]
 
 
 def mark_of(
-    at_s: float, source: str, target: str, message: Any, data: bytes,
+    at_s: float,
+    source: str,
+    target: str,
+    message: Any,
+    data: bytes,
     ids: IdFormat | None = None,
-) -> Mark:  # fmt: skip
+) -> Mark:
     """Return a message with its decoded fields, as the view draws it."""
     names = getattr(message, "__struct_fields__", ())
     fields = [(x, repr(getattr(message, x))) for x in names]

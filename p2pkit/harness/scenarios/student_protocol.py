@@ -254,9 +254,13 @@ def with_face(
     """Subclass `kind` with the attributes and methods that `spec` describes."""
     verbs = {verb: partialmethod(kind._call_plain, verb) for verb in spec.verbs}
     attributes = {
-        "codec": spec.codec, "carrier": spec.carrier, "Config": spec.config,
-        "spec": spec, **verbs, **more,
-    }  # fmt: skip
+        "codec": spec.codec,
+        "carrier": spec.carrier,
+        "Config": spec.config,
+        "spec": spec,
+        **verbs,
+        **more,
+    }
     return type(name, (kind,), attributes)
 
 

@@ -39,9 +39,15 @@ REQUEST = "request"
 REPLY = "reply"
 
 PLACES = (
-    (-1.0, 0.0), (0.1, -0.19), (0.5, 0.19), (0.55, -0.19),
-    (1.0, 0.12), (1.0, -0.14), (-0.78, 0.2), (-0.78, -0.2),
-)  # fmt: skip
+    (-1.0, 0.0),
+    (0.1, -0.19),
+    (0.5, 0.19),
+    (0.55, -0.19),
+    (1.0, 0.12),
+    (1.0, -0.14),
+    (-0.78, 0.2),
+    (-0.78, -0.2),
+)
 """Of the first asker, the nodes that it asks, and the others, clear of its arrows."""
 
 HEADERS = {

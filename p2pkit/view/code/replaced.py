@@ -27,9 +27,17 @@ _DEFINITIONS = ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef
 _RESTORED = "__restored__"  # in the copy: the names that were defined again
 
 _PURE_MODULES = (
-    "p2pkit.core.", "msgspec.", "collections.", "dataclasses.", "enum.", "functools.",
-    "math.", "re.", "_struct.", "typing.",
-)  # fmt: skip
+    "p2pkit.core.",
+    "msgspec.",
+    "collections.",
+    "dataclasses.",
+    "enum.",
+    "functools.",
+    "math.",
+    "re.",
+    "_struct.",
+    "typing.",
+)
 _PURE_BUILTINS = (
     bytes, classmethod, dict, float, frozenset, int, len, list, max, min, property,
     range, round, set, sorted, staticmethod, str, sum, tuple,

@@ -232,4 +232,4 @@ def test_infinite_loop_is_interrupted_and_reported_with_its_source(monkeypatch) 
 
     assert verdict.stopped == "add() does not come to an end: does a loop never stop?"
     assert "a += b" in verdict.own_lines or "while True" in verdict.own_lines
-    assert student_code.called(lambda: 3, "mended") == 3
+    assert student_code.called(lambda: 3, "fixed") == 3

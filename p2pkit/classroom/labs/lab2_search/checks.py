@@ -541,7 +541,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
                 "to a random one, but not back",
                 len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
                 f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
-                f"{', '.join(sorted(chosen)) or 'nobody'}",
+                f"{', '.join(sorted(chosen)) or 'no neighbor'}",
                 "choose among the neighbors without the sender",
             ),
         ),

@@ -950,8 +950,8 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(essential(rules, 0, 1), case.seed)
     crash = partial(run_crashes, lasting, case)
-    odds = case.given.get("odds", 0.7)
-    rate, healed = success_rate(case, crash, _has_closed, odds)
+    probability = case.given.get("odds", 0.7)
+    rate, healed = success_rate(case, crash, _has_closed, probability)
     runs = [one.run for one in healed]
     last = worst(healed, _has_closed).run
     right = sum(map(count_correct, runs))
