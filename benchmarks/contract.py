@@ -49,7 +49,8 @@ def run_cell(
 ) -> tuple[str, int]:
     """Run a cell's seeds; return its text in the table, and its unexplained failures.
 
-    The reason for an inherent failure is added to `reasons`, which numbers the notes.
+    The text is empty if every run holds. The reason for an inherent failure is added to
+    `reasons`, which numbers the notes.
     """
     kind, contract = rows()[row]
     options = {"name": contract.name, "nodes": asked.nodes, "carrier": asked.carrier}
@@ -72,7 +73,11 @@ def run_cell(
             line({"fails": repr(verdict), "repeat": command})
     took_s = round(process_time() - began_s, 2)
     line({"row": row, "cell": cell, "held": held, "failed": failed, "cpu_s": took_s})
-    text = f"**{held}**" if failed else str(held)
+    if held == asked.seeds:
+        return "", 0
+    text = f"**{cell}**" if failed else cell
+    if held:
+        text += f" in {asked.seeds - held} of {asked.seeds} runs"
     return text + "".join(f" ({one})" for one in sorted(notes)), failed
 
 
@@ -80,15 +85,19 @@ def markdown(
     table: dict[str, list[str]], reasons: list[str], asked: argparse.Namespace
 ) -> Iterator[str]:
     """Yield the lines of the table, its notes and its method."""
-    yield f"| protocol | within | {' | '.join(asked.cell)} |"
-    yield "|---" * (2 + len(asked.cell)) + "|"
+    alike: dict[tuple[float, str], list[str]] = {}
     for row, cells in table.items():
-        yield f"| {row} | {rows()[row][1].within_s:g} s | {' | '.join(cells)} |"
+        failures = ", ".join(filter(None, cells)) or "none"
+        alike.setdefault((rows()[row][1].within_s, failures), []).append(row)
+    yield "| protocols | recover within | disturbances that break the contract |"
+    yield "|---|---|---|"
+    for (within_s, failures), names in alike.items():
+        yield f"| {', '.join(names)} | {within_s:g} s | {failures} |"
     yield ""
     yield (
-        f"Runs in which the contract holds, of {asked.seeds} a cell, with "
-        f"{asked.nodes} nodes. A bold cell has a failure that is a bug; a number in "
-        "parentheses refers to a failure that is inherent in the protocol."
+        f"Each protocol met each of {len(asked.cell)} disturbances in {asked.seeds} "
+        f"runs, with {asked.nodes} nodes. A failure in bold is a bug. The others are "
+        "inherent in the protocol, for the reason in parentheses:"
     )
     yield ""
     yield from (f"{number}. {one}" for number, one in enumerate(reasons, 1))
