@@ -46,6 +46,7 @@ COLLAPSED = re.compile(r"# (Setup|Predict|Diagram|Plot|Check): ")
 MAX_BYTES = 1_000_000
 MAX_CELL_LINES = 45
 MAX_CORE_MINUTES = 35
+MAX_MINUTES_WITH_A_LISTING = 60
 MAX_MINUTES_WITHOUT_SLIDERS = 10
 MAX_CONCLUSION_WORDS = 30
 
@@ -121,7 +122,9 @@ def test_lecture_closing_sections_are_in_order(lecture):
 
 
 def test_a_core_lecture_fits_into_one_sitting(lecture):
-    assert lecture.stem.startswith("case") or minutes(lecture) <= MAX_CORE_MINUTES
+    limit = MAX_MINUTES_WITH_A_LISTING if lecture.stem in TEXTBOOK else MAX_CORE_MINUTES
+
+    assert lecture.stem.startswith("case") or minutes(lecture) <= limit
 
 
 def test_the_summary_has_three_to_five_short_sentences(lecture):
