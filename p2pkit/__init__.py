@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from p2pkit.observe.capture import Packets
     from p2pkit.view import space_time, still, watch
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 __all__ = [
     "Cluster", "DaskLauncher", "Packets", "__version__", "check", "space_time", "still",
     "watch",
