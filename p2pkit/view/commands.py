@@ -531,6 +531,9 @@ COMMANDS: dict[str, type[Command]] = {
 }
 """Every command, by name."""
 
+QUERY_COMMANDS = frozenset({"details", "traffic", "message", "hop"})
+"""The commands that only read, and so need not wait for the others."""
+
 
 def supported_commands(session: Session) -> list[str]:
     """Return the names of the commands that a session's cluster supports."""

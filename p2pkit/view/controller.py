@@ -126,43 +126,44 @@ class Controller:
 TICK_S = 0.05
 """Wall-clock seconds between two advances of virtual time."""
 
-JOIN_TIMEOUT_S = 5.0
-"""Maximum seconds to wait for the clock's thread."""
+HALT_TIMEOUT_S = 5.0
+"""Maximum seconds to wait for a tick that another thread has begun."""
 
 
 class Clock:
-    """A clock that advances a virtual cluster at `speed` times wall-clock speed."""
+    """A clock that advances a virtual cluster at `speed` times wall-clock speed.
+
+    Its owner calls `pump` every `TICK_S`.
+    """
 
     def __init__(self, cluster: Any, speed: float) -> None:
         self.cluster = cluster
         self.speed = speed
+        self.is_running = False
         self.error = ""  # the error that stopped the clock, if any
-        self._lock = threading.Lock()
-        self._halt = threading.Event()
-        self._thread: threading.Thread | None = None
-
-    @property
-    def is_running(self) -> bool:
-        """Whether virtual time is advancing automatically."""
-        return self._thread is not None and self._thread.is_alive()
+        self._tick_lock = threading.RLock()
 
     def run(self) -> None:
-        """Start the clock unless it is already running."""
-        with self._lock:
-            if not self.is_running:
-                self._halt = threading.Event()
-                self.error = ""
-                self._thread = threading.Thread(
-                    target=self._tick_loop, name="virtual time", daemon=True
-                )
-                self._thread.start()
+        """Start the clock."""
+        self.error = ""
+        self.is_running = True
 
     def halt(self) -> None:
         """Stop the clock, and wait until it has stopped."""
-        with self._lock:
-            self._halt.set()
-            if self._thread is not None:
-                self._thread.join(JOIN_TIMEOUT_S)
+        self.is_running = False
+        if self._tick_lock.acquire(timeout=HALT_TIMEOUT_S):
+            self._tick_lock.release()
+
+    def pump(self) -> None:
+        """Tick if the clock is running; an error stops it, and is shown in the view."""
+        with self._tick_lock:
+            if not self.is_running:
+                return
+            try:
+                self.tick()
+            except (Exception, SystemExit) as error:  # noqa: BLE001
+                self.error = f"Virtual time stopped: {error_message(error)}"
+                self.is_running = False
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -189,13 +190,6 @@ class Clock:
         journal = self.cluster.journal
         entries = journal.entries
         return float(entries[-1].after.at_s if entries else journal.started_s)
-
-    def _tick_loop(self) -> None:
-        try:
-            while not self._halt.wait(TICK_S):
-                self.tick()
-        except Exception as error:  # noqa: BLE001  # shown in the view
-            self.error = f"Virtual time stopped: {error_message(error)}"
 
 
 DOWNTIME_S = 5.0

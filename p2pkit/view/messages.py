@@ -95,6 +95,13 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
     return {"cost": cost, "notes": notes, "is_complete": report.is_complete}
 
 
+def encode_reply(command: Mapping[str, Any], answer: Mapping[str, Any]) -> str:
+    """Return the message that answers a view's command."""
+    to = command.get("from")
+    call = command.get("call")
+    return encode_json({"type": "reply", "to": to, "call": call, **answer})
+
+
 def error_message(error: BaseException) -> str:
     """Return a one-line error message for display in a view."""
     text = " ".join(str(error).split()) or type(error).__name__

@@ -1,7 +1,8 @@
 """A session: one live view of one cluster, shared by any number of tabs and cells.
 
-A thread reads the cluster's feed and forwards it to every connection without blocking.
-Commands may arrive on any connection and run in worker threads.
+A session does nothing by itself. Its owner calls `tick` to advance virtual time, and
+`pump` to forward the cluster's frames to every connection. `start` leaves both calls,
+and the commands, to the threads of `view.workers`; a browser has no threads.
 """
 
 import threading
@@ -20,16 +21,13 @@ from p2pkit.view.controller import Controller, HistoryLine
 from p2pkit.view.frame_store import FrameStore
 from p2pkit.view.layout import Position
 from p2pkit.view.picture import key_of
-from p2pkit.view.workers import QUERY_COMMANDS, Workers
-
-POLL_S = 0.1
-"""Maximum wait for frames, so that closing is noticed."""
+from p2pkit.view.workers import SessionThreads
 
 MARKS_HZ = 600.0
 """Maximum message and event markers per second requested from the cluster's feed."""
 
 TIMEOUT_S = 5.0
-"""Maximum seconds for the thread to end, or for the first scene to arrive."""
+"""Maximum seconds for the first scene to arrive."""
 
 MAX_IN_FLIGHT_SPEED = 0.1
 """Maximum virtual-time speed at which in-flight messages are drawn."""
@@ -93,13 +91,7 @@ class Session:
         self._scene = 0
         self._lock = threading.RLock()  # guards the frames and the ports
         self._feed_lock = threading.RLock()  # guards feed and controller; taken first
-        self._stop = threading.Event()
-        self._polled = threading.Condition()
-        self._poll_count = 0
-        self._workers = Workers(self.run_command)
-        self._thread = threading.Thread(
-            target=self._read_feed, name="view", daemon=True
-        )
+        self._threads: SessionThreads | None = None
         self._open(cluster, places)
 
     @property
@@ -140,9 +132,27 @@ class Session:
         self._dismiss()
 
     def start(self) -> None:
-        """Start the threads that read the cluster's frames and run commands."""
-        self._workers.start()
-        self._thread.start()
+        """Start threads that call `tick` and `pump`, and run the commands."""
+        self._threads = SessionThreads(self)
+        self._threads.start()
+
+    def tick(self) -> None:
+        """Advance virtual time by one tick, if the view's clock is running."""
+        if (clock := self.controller.clock) is not None:
+            clock.pump()
+
+    def pump(self, wait_s: float = 0.0) -> None:
+        """Send the views what has changed; end the session if its cluster is closed.
+
+        It waits up to `wait_s` for a frame. Only one thread may call it.
+        """
+        feed = self._feed
+        try:
+            self._store_frames(feed, feed.take(wait_s))
+            self.refresh()
+        except ClusterError:
+            if not self._has_new_feed(feed):
+                self.end()
 
     def attach(self, cluster: Any) -> None:
         """Show another cluster instead; a scene in virtual time starts running."""
@@ -202,28 +212,34 @@ class Session:
             self.broadcast(self.hello())
 
     def stop(self) -> None:
-        """Signal the session to end, without waiting for it."""
-        self._stop.set()
+        """Signal the session's threads to end it, without waiting for them."""
+        if self._threads is not None:
+            self._threads.stop()
 
     def close(self) -> None:
         """Stop reading the cluster's frames; open views keep what was recorded."""
-        self.stop()
-        self._workers.close()
+        if self._threads is not None:
+            self._threads.finish_commands()
         self.controller.close()
         self._feed.close()
-        if self._thread.is_alive() and self._thread is not threading.current_thread():
-            self._thread.join(TIMEOUT_S)
-        self._mark_ended()
+        if self._threads is not None:
+            self._threads.join()
+        self.end()
+
+    def end(self) -> None:
+        """Close the feed, and tell the views that no more frames will come."""
+        self._feed.close()
+        with self._lock:
+            if not self.has_ended:
+                self.has_ended = True
+                self.broadcast({"type": "ended", "text": ENDED_TEXT})
 
     def catch_up(self) -> None:
-        """Wait until all frames produced so far have been stored."""
-        with self._polled:
-            # The current poll may have started before this call, so wait for the next
-            # too.
-            wanted = self._poll_count + 2
-            self._polled.wait_for(
-                lambda: self._poll_count >= wanted or self.has_ended, TIMEOUT_S
-            )
+        """Return when all frames produced so far have been stored."""
+        if self._threads is not None:
+            self._threads.wait_for_pump()
+        else:
+            self.pump()
 
     def join(self, port: ViewConnection) -> None:
         """Send a view connection the full state, and subscribe it to updates."""
@@ -274,17 +290,29 @@ class Session:
                     text = messages.error_message(error)
                     self.broadcast({"type": "lost", "text": text})
             case {"type": "command"} if not self.has_ended:
-                self._workers.submit(message, answer)
+                if self._threads is not None:
+                    self._threads.workers.submit(message, answer)
+                else:
+                    answer(self.reply_to(message))
             case {"type": "clear"}:
                 self._dismiss()
                 self._show_path(None, NO_PATH)
             case _:
                 pass  # the port itself answers ``hello``
 
+    def reply_to(self, message: Mapping[str, Any]) -> str:
+        """Run the command in a message; return the encoded reply, or its error."""
+        try:
+            done = self.run_command(str(message.get("name")), message.get("args"))
+        except Exception as error:  # noqa: BLE001  # shown in the view that asked
+            failure = {"ok": False, "error": messages.error_message(error)}
+            return messages.encode_reply(message, failure)
+        return messages.encode_reply(message, {"ok": True, **done})
+
     def run_command(self, name: str, arguments: Any) -> dict[str, Any]:
         """Run a command of `view.commands`, and show its effect on the controls."""
         answer = commands.run_command(self, name, arguments)
-        if name not in QUERY_COMMANDS:
+        if name not in commands.QUERY_COMMANDS:
             self.refresh()
         return answer
 
@@ -436,30 +464,12 @@ class Session:
             and {"titles": menu.titles, "topics": menu.topics, "current": menu.current},
         }
 
-    def _read_feed(self) -> None:
-        try:
-            while not self._stop.is_set():
-                feed = self._feed
-                try:
-                    self._store_frames(feed, feed.take(POLL_S))
-                    self.refresh()
-                except ClusterError:
-                    if not self._has_new_feed(feed):
-                        return
-                with self._polled:
-                    self._poll_count += 1
-                    self._polled.notify_all()
-        finally:
-            self._feed.close()
-            self._mark_ended()
-            self._workers.close()
-
     def _has_new_feed(self, ended: Any) -> bool:
         """Return whether a rewind or a cluster switch replaced the ended feed."""
         with self._feed_lock:
             try:
                 return self._feed is not ended or self.follow_rewind()
-            except P2PError:  # the cluster is closed, which `_mark_ended` reports
+            except P2PError:  # the cluster is closed, which `end` reports
                 return False
 
     def _store_frames(self, feed: Any, frames: list[Frame]) -> None:
@@ -472,11 +482,3 @@ class Session:
         with self._lock:
             if feed is self._feed:
                 self.broadcast(self.frame_store.append(frames, now_s))
-
-    def _mark_ended(self) -> None:
-        with self._lock:
-            if not self.has_ended:
-                self.has_ended = True
-                self.broadcast({"type": "ended", "text": ENDED_TEXT})
-        with self._polled:
-            self._polled.notify_all()

@@ -326,10 +326,12 @@ def test_a_second_interrupt_ends_a_loop_that_the_play_button_reached(spinning, p
     spinning.begin(1, place, 0)
     clock = Clock(spinning, speed=20)
     clock.run()
+    ticking = threading.Thread(target=clock.pump, daemon=True)
+    ticking.start()
 
     with pytest.raises(KeyboardInterrupt, match="a node in another thread"):
         press_while_waiting(spinning, 2)
-    clock._thread.join(30)
+    ticking.join(30)
 
     assert "The second interrupt stopped n01 in in_call at line" in clock.error
     with pytest.warns(CrashWarning, match="n01 crashed: .* interrupted twice"):

@@ -263,7 +263,7 @@ def test_add_node_is_not_offered_with_a_fixed_topology(do):
 
 
 def test_command_to_a_closed_cluster_gets_an_error_reply(do, cluster):
-    answers, workers = queue.Queue(), Workers(do.session.run_command)
+    answers, workers = queue.Queue(), Workers(do.session.reply_to)
     workers.start()
     cluster.close()
 
@@ -276,7 +276,7 @@ def test_command_to_a_closed_cluster_gets_an_error_reply(do, cluster):
 
 
 def test_command_queue_is_bounded(do):
-    answers, workers = [], Workers(do.session.run_command)  # not started
+    answers, workers = [], Workers(do.session.reply_to)  # not started
 
     for _ in range(MAX_QUEUED_COMMANDS + 3):
         workers.submit({"name": "details", "args": {"node": "n01"}}, answers.append)
