@@ -13,6 +13,7 @@ import re
 from collections.abc import Mapping
 from functools import cache
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -70,7 +71,10 @@ def style() -> str:
 @cache
 def library() -> str:
     """Return the script of vis-network that pyvis ships: gzip, then base64."""
-    root = Path(str(import_module("pyvis").__file__)).parent
+    # Importing pyvis would load IPython, which is slow.
+    spec = find_spec("pyvis") or import_module("pyvis").__spec__
+    assert spec is not None
+    root = Path(str(spec.origin)).parent
     script = (root / "lib" / "vis-9.1.2" / "vis-network.min.js").read_bytes()
     return base64.b64encode(gzip.compress(script, mtime=0)).decode()
 
@@ -117,7 +121,7 @@ def write_page(model: dict[str, Any]) -> str:
     return page(start, rules, nonce, json.dumps(model), *PICTURE_FILES)
 
 
-# Conversion of pictures to vis-network data. Only this code uses pyvis.
+# Conversion of pictures to vis-network data. Only `vis_model` imports pyvis.
 #
 # pyvis stores nodes, edges and options in the format that vis-network expects. Its page
 # templates are not used, because they all load scripts from other hosts.
@@ -197,17 +201,24 @@ def _step_options(line: Line) -> dict[str, Any]:
 
 
 def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any]:
-    """Return a live view's initial nodes, edges and options, in pyvis format.
+    """Return a live view's initial nodes, edges and options, as vis-network takes them.
 
     The view itself sets colors and sizes and applies later changes.
     """
-    network = import_module("pyvis.network").Network(directed=True)
-    for node in scene.nodes.values():
-        place = _scaled(places.get(node.name, (0.0, 0.0)))
-        title = f"{node.name} {short(node.id)}"
-        network.add_node(node.name, label=" ", title=title, **place)
-    for a, b in dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges):
-        if a in scene.nodes and b in scene.nodes:
-            network.add_edge(a, b, id=f"{a}\n{b}", width=1, arrows="")
-    nodes, edges, *_ = network.get_network_data()
+    nodes = [
+        {
+            "id": node.name,
+            "label": " ",
+            "shape": "dot",
+            "title": f"{node.name} {short(node.id)}",
+            **_scaled(places.get(node.name, (0.0, 0.0))),
+        }
+        for node in scene.nodes.values()
+    ]
+    pairs = dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges)
+    edges = [
+        {"id": f"{a}\n{b}", "from": a, "to": b, "width": 1, "arrows": ""}
+        for a, b in pairs
+        if a in scene.nodes and b in scene.nodes
+    ]
     return {"nodes": nodes, "edges": edges, "options": OPTIONS}

@@ -159,7 +159,7 @@ class FrameStore:
         return {"type": "places", "places": places, "is_free": self._is_free}
 
     def initial_state(self, frames: Sequence[Frame]) -> dict[str, Any]:
-        """Return a view's initial state: frames, positions and the pyvis model."""
+        """Return a view's initial state: frames, positions and the first picture."""
         return {
             "film": [plain_frame(frame) for frame in frames],
             "is_free": self._is_free,

@@ -3,6 +3,8 @@
 The layout is chosen from the overlay's edge kinds, which show whether it is a ring or a
 tree, and otherwise from its shape. `Layouter` keeps positions stable while the overlay
 changes, so that a viewer does not lose track of a node when another joins.
+
+Only the force-directed layout needs numpy, so `view.forces` is imported on first use.
 """
 
 from __future__ import annotations
@@ -11,23 +13,22 @@ import itertools
 import re
 import threading
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import accumulate, pairwise
 from math import atan2, cos, hypot, inf, isqrt, pi, sin
 from typing import TYPE_CHECKING, Any
 
 import networkx as nx
-import numpy as np
-from numpy.typing import NDArray
 
 from p2pkit.core import LocalProtocolError, format_address
 from p2pkit.observe.frames import Link, Scene
 from p2pkit.observe.graph import overlay_graph
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
-from p2pkit.view.forces import force_layout, place_new, spread_evenly
 
 if TYPE_CHECKING:
+    from p2pkit.view.forces import Pairs
+
     Links = nx.Graph[str]
     Overlay = nx.DiGraph[str]
 
@@ -180,6 +181,16 @@ def _id_fraction(graph: Overlay, name: str) -> float:
     return float(id_of(graph, name) / (1 << bits))
 
 
+def _interpolate(x: float, xs: Sequence[float], ys: Sequence[float]) -> float:
+    """Return the value at `x` of a line through some points, which are sorted by x."""
+    right = bisect_right(xs, x)
+    if right == len(xs):
+        return ys[-1]
+    left = right - 1
+    slope = (ys[right] - ys[left]) / (xs[right] - xs[left])
+    return ys[left] + slope * (x - xs[left])
+
+
 def _fork_between(low: float, high: float) -> float:
     """Return the first id of the subtree that has `high` and not `low`."""
     a, b = int(low * 2**52), int(high * 2**52)
@@ -215,7 +226,7 @@ class IdAxis:
 
     def point(self, at: float, inset: float = 0.0) -> Position:
         """Return an id's position, `inset` inside the ring or below the row."""
-        stop = float(np.interp(at % 1, self._ids, self._stops))
+        stop = _interpolate(at % 1, self._ids, self._stops)
         x, y = on_circle(stop)
         return (x * (1 - inset), y * (1 - inset)) if self.is_ring else (stop, inset)
 
@@ -283,6 +294,8 @@ def grid(graph: Overlay) -> Positions:
 
 def force(graph: Overlay) -> Positions:
     """Return a force-directed layout, for unstructured overlays; see `view.forces`."""
+    from p2pkit.view.forces import force_layout
+
     names = sorted(graph, key=natural_key)
     found = force_layout(len(names), edge_indices(graph, names))
     return dict(zip(names, map(round_point, found), strict=True))
@@ -290,6 +303,8 @@ def force(graph: Overlay) -> Positions:
 
 def evened_out(where: Positions) -> Positions:
     """Spread the nodes of a small force-directed layout evenly, so that labels fit."""
+    from p2pkit.view.forces import spread_evenly
+
     if len(where) > MAX_SPREAD_NODES:
         return where
     even = spread_evenly(as_points(list(where), where))
@@ -474,6 +489,13 @@ class Layouter:
             return insert_on_circle(newcomers, id_order(graph), self.places)
         if self.layout == "loop":
             return insert_on_circle(newcomers, natural_key, self.places)
+        return self._place_by_forces(graph, newcomers)
+
+    def _place_by_forces(self, graph: Overlay, newcomers: list[str]) -> Positions:
+        import numpy as np
+
+        from p2pkit.view.forces import place_new
+
         names = sorted(graph, key=natural_key)
         is_new = set(newcomers)
         numbers = np.array([i for i, name in enumerate(names) if name in is_new])
@@ -484,6 +506,8 @@ class Layouter:
 
 def as_points(names: list[str], where: Mapping[str, Position]) -> Any:
     """Return the positions of `names` as an array; unknown nodes get the center."""
+    import numpy as np
+
     return np.array([where.get(name, (0, 0)) for name in names], np.float32)
 
 
@@ -856,8 +880,10 @@ def natural_key(name: Any) -> tuple[Any, ...]:
     return tuple((int(p), "") if p.isdigit() else (-1, p) for p in parts)
 
 
-def edge_indices(graph: Overlay, names: list[str]) -> NDArray[np.int64]:
+def edge_indices(graph: Overlay, names: list[str]) -> Pairs:
     """Return the edges as two rows of indices into `names`, each pair once."""
+    import numpy as np
+
     number = {name: i for i, name in enumerate(names)}
     ends = ((number[a], number[b]) for a, b in graph.edges if a != b)
     pairs = {(min(one), max(one)) for one in ends}

@@ -187,7 +187,7 @@ def test_closing_the_cluster_ends_the_view_with_a_message(session, cluster):
     assert late.of("hello")[0]["about"]["can"] == []
 
 
-def test_model_has_the_overlays_nodes_and_edges_in_pyvis_format(session, cluster):
+def test_model_has_the_overlays_nodes_and_edges(session, cluster):
     model = session.hello()["model"]
 
     pairs = nx.Graph(cluster.graph()).number_of_edges()
