@@ -110,21 +110,29 @@ class GuidedRun:
     """A guide that has run on a `cluster` of its own, which the caller closes.
 
     `protocol` is a class, a name, or a cluster that lends its class and its seed.
+    The guide does not override the `edited_settings` of a copy of a listing.
     """
 
-    def __init__(self, protocol: Any, seed: int | None = None) -> None:
+    def __init__(
+        self,
+        protocol: Any,
+        seed: int | None = None,
+        edited_settings: Sequence[str] = (),
+    ) -> None:
         if isinstance(protocol, Cluster):
             seed = protocol.seed if seed is None else seed
             protocol = protocol.protocol_class
         kind, self._guide = find_guide(protocol)
         self._about = describe(kind)
+        self._edited_settings = edited_settings
         seed = self._guide.options.get("seed", DEFAULT_SEED) if seed is None else seed
-        self._is_confirmed = behaves_as_listing(kind, seed)
+        hides_edit = any(name in self._guide.options for name in edited_settings)
+        self._is_confirmed = not hides_edit and behaves_as_listing(kind, seed)
         problem = ""
         if self._is_confirmed:
             self.cluster = guide_cluster(kind, self._guide, seed)
         else:
-            self.cluster, problem = small_cluster(kind, seed)
+            self.cluster, problem = small_cluster(kind, seed, edited_settings)
             self._guide = plain_guide(self._guide)
         with close_on_error(self.cluster):
             if self._is_confirmed:
@@ -173,7 +181,7 @@ class GuidedRun:
         changed = [
             f"{name} = {value}"
             for name, value in self._guide.options.items()
-            if hasattr(self.cluster.config, name)
+            if hasattr(self.cluster.config, name) and name not in self._edited_settings
         ]
         action = getattr(self._guide.action, "__name__", "run")
         action = action if self._is_confirmed else "run again"

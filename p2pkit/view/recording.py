@@ -27,20 +27,26 @@ MAX_CONTENT_BYTES = 400_000
 MAX_NODES = 100
 """Maximum cluster size for which a page holds every node's tables."""
 
+_NOT_LIVE = {"flights": None, "ticker": None}
+
 
 def as_page(session: Session, *, autoplay: bool, guide: object = None) -> str:
     """Return a session's most recent frames as an HTML page; see `LiveView.save`."""
+    return page_of(hello_of(session, autoplay=autoplay, guide=guide))
+
+
+def hello_of(session: Session, *, autoplay: bool, guide: object) -> dict[str, Any]:
+    """Return the message from which a view plays those frames without a session."""
     frames = session.frame_store.last_frames()
     hello = session.hello(live=False, frames=frames) | {"guide": guide}
-    hello["about"]["autoplay"] = autoplay
+    hello["about"] |= {"autoplay": autoplay, **_NOT_LIVE}
     nearest_first = frames if autoplay else frames[::-1]
-    hello |= _node_tables(session) | _message_contents(session, nearest_first)
-    return page_of(hello)
+    return hello | _node_tables(session) | _message_contents(session, nearest_first)
 
 
 def page_of(hello: dict[str, Any]) -> str:
     """Return a page that shows a view's ``hello`` message."""
-    hello["about"] = hello["about"] | {"flights": None, "ticker": None}
+    hello["about"] = hello["about"] | _NOT_LIVE
     rules = csp_header("p2pkit", connect="'none'")
     start = "mount(document.body, filePort(opening))"
     return page(start, rules, "p2pkit", encode_json(hello))

@@ -22,7 +22,7 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.director import director
 from p2pkit.cluster.examples import small_cluster, verdicts
 from p2pkit.cluster.live import journal
-from p2pkit.core import ClusterError, LocalProtocolError, P2PError
+from p2pkit.core import ClusterError, Crashed, LocalProtocolError, P2PError, Record
 from p2pkit.core.value_text import value_text
 from p2pkit.view.code import clusters
 from p2pkit.view.code.state import attributes_of, plain_copy
@@ -65,6 +65,7 @@ class Side:
     run: CodeRun
     config: Any = None
     findings: dict[str, Finding] = field(default_factory=dict)
+    crashes: list[Record] = field(default_factory=list)
 
 
 class Experiment:
@@ -116,6 +117,7 @@ class Experiment:
                 side.findings[subject] = Finding(_first_line(error), ok=False)
             finally:
                 if cluster is not None:
+                    side.crashes = list(cluster.trace.of(Crashed))
                     cluster.run.unreported_crashes.clear()
                     cluster.close()
         if not side.run.nodes:

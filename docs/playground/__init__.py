@@ -1,0 +1,1 @@
+"""The playground: a page of the site on which a visitor edits and runs a listing."""

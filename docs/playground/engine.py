@@ -1,0 +1,274 @@
+"""The playground's Python, which runs in a web worker and starts no thread.
+
+The page sends ``run`` (`choice`, `source`, `seed`), ``view`` (a `message` of the live
+view) and ``tick``. A run is answered by ``status`` for each phase, ``code`` (the lines
+that ran, or what an edit changed), ``verdict`` and ``overlay`` (a new live view).
+``view``, ``print`` and ``error`` may come at any time, and ``done`` ends every answer.
+"""
+
+import io
+import json
+import random
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import (
+    AbstractContextManager,
+    ExitStack,
+    contextmanager,
+    nullcontext,
+    redirect_stderr,
+    redirect_stdout,
+)
+from functools import lru_cache
+from typing import Any
+
+from docs.playground import visitor
+from docs.playground.catalog import CHOICES, Choice
+from p2pkit.cluster import Cluster
+from p2pkit.cluster.director import director
+from p2pkit.cluster.examples import small_cluster
+from p2pkit.core import Crashed, Record
+from p2pkit.core.errors import CrashWarning
+from p2pkit.core.guide import Guide
+from p2pkit.protocols.registry import describe, require_protocol
+from p2pkit.view import recording
+from p2pkit.view.code.clusters import simulation_of
+from p2pkit.view.code.comparison import LIMITS, Experiment, Side, changed_defaults
+from p2pkit.view.code.differences import Comparison, story_of_example
+from p2pkit.view.code.session import CodeSession
+from p2pkit.view.code.tracer import LineTracer
+from p2pkit.view.guides import GuidedRun
+from p2pkit.view.messages import Settings, encode_json
+from p2pkit.view.session import Session
+
+MAX_PRINTED_CHARS = 20_000
+"""Of a run's operation, and again of its live view."""
+
+Message = dict[str, Any]
+
+
+class Engine:
+    """Answers the page's messages, which are JSON texts, by calling `send`."""
+
+    def __init__(self, send: Callable[[str], object]) -> None:
+        self._send = send
+        self._output = _Output(lambda text: self._post("print", text=text))
+        self._live: LiveRun | None = None
+
+    def handle(self, text: str) -> None:
+        """Handle one message; an error in the visitor's code is sent, not raised."""
+        message = json.loads(text)
+        result: Message = {}
+        try:
+            with _printing_to(self._output):
+                if message["type"] == "run":
+                    choice = CHOICES[message["choice"]]
+                    digest = self._run(choice, message["source"], message["seed"])
+                    result = {"digest": digest} if digest else {}
+                elif self._live is not None:
+                    self._live.handle(message.get("message"))
+                    self._report(self._live.take_crashes())
+        except BaseException as error:  # noqa: BLE001  # also `Runaway` and `exit()`
+            reason, line = visitor.explain(error)
+            self._post("error", text=reason, line=line)
+            self.close()
+        self._post("done", **result)
+
+    def close(self) -> None:
+        """End the live view, if there is one."""
+        live = self._live
+        self._live = None
+        if live is not None:
+            with _printing_to(_Output.discarding()):
+                live.close()
+
+    def _post(self, kind: str, **fields: Any) -> None:
+        self._send(encode_json({"type": kind, **fields}))
+
+    def _run(self, choice: Choice, source: str, seed: int) -> str | None:
+        """Run a source; return the digest of its messages, unless it had to stop."""
+        self.close()
+        self._output.renew()
+        random.seed(seed)  # for code that does not use its node's generator
+        is_edited = source != choice.source
+        self._post("status", text="Running a typical operation")
+        kind = visitor.load_class(source) if is_edited else choice.kind
+        require_protocol(kind, kind.__name__)
+        settings = tuple(changed_defaults(choice.kind, kind))
+        side = self._show_code(choice, kind, seed, settings)
+        self._post("verdict", **_verdict(side))
+        if self._report_failure(side):
+            return None
+
+        self._post("status", text="Preparing the live view")
+        with _printing_to(_Output.discarding()):  # it would repeat the operation's
+            self._live = LiveRun(kind, seed, settings, self._send)
+        self._output.renew()
+        if crashes := self._live.take_crashes():
+            self._report([] if side.crashes else crashes)
+        self._post("overlay")
+        digests = side.operation.end[0], simulation_of(self._live.cluster).wire_digest
+        return "".join(f"{one:08x}" for one in digests)
+
+    def _show_code(
+        self, choice: Choice, kind: type[Any], seed: int, settings: tuple[str, ...]
+    ) -> Side:
+        """Send the lines that a class ran, beside the listing's if it is edited."""
+        side = original = _original_side(choice.kind, seed, settings)
+        if is_edited := kind is not choice.kind:
+            side = Experiment(None, seed, None, settings).run(kind, original)
+            story = Comparison(original, side, seed).story()
+        else:
+            story = story_of_example(original)
+        hello = CodeSession(story).hello(live=False)
+        self._post("code", hello=hello, is_edited=is_edited)
+        return side
+
+    def _report_failure(self, side: Side) -> bool:
+        """Send the error of a run; return whether a live view would be pointless."""
+        if (last := side.findings.get("the run")) is not None and last.ok:
+            self._report(side.crashes)
+            return False
+        reason = (last or side.findings["joining"]).text
+        self._post("error", text=reason, line=visitor.line_in(reason))
+        return True
+
+    def _report(self, crashes: Sequence[Record]) -> None:
+        for record in crashes[:1]:
+            event: Any = record.event
+            text = f"{record.node} crashed: {event.error}"
+            self._post("error", text=text, line=visitor.line_in(event.traceback))
+
+
+@lru_cache(maxsize=4)  # every edit is compared with it
+def _original_side(kind: Any, seed: int, settings: tuple[str, ...]) -> Side:
+    return Experiment(None, seed, None, settings).run(kind)
+
+
+def _verdict(side: Side) -> Message:
+    checks = [
+        {"claim": subject, "ok": one.ok, "text": one.text}
+        for subject, one in side.findings.items()
+        if one.ok is False or (one.ok and subject not in ("joining", "the run"))
+    ]
+    failed = [str(one["claim"]) for one in checks if not one["ok"]]
+    text = f"All {len(checks)} checks hold."
+    if failed:
+        text = f"Failed, {len(failed)} of {len(checks)}: {'; '.join(failed)}."
+    return {"ok": not failed, "text": text, "checks": checks}
+
+
+class LiveRun:
+    """A class's guide, or else its typical operation, in a session that is pumped.
+
+    It is also the session's connection to the page's view.
+    """
+
+    def __init__(
+        self,
+        kind: type[Any],
+        seed: int,
+        edited_settings: Sequence[str],
+        send: Callable[[str], object],
+    ) -> None:
+        self._send = send
+        self._kind = kind
+        self._reported = 0  # crashes
+        with ExitStack() as stack, self._guard():
+            if isinstance(describe(kind).guide, Guide):
+                guide = GuidedRun(kind, seed, edited_settings)
+                self.cluster: Cluster = stack.enter_context(guide.cluster)
+                places = guide.places if guide.given_places else None
+                self.session = Session(self.cluster, None, Settings(), places=places)
+                self.session.guide = guide.message
+            else:
+                cluster, _ = small_cluster(kind, seed, edited_settings)
+                self.cluster = stack.enter_context(cluster)
+                self.session = Session(self.cluster, None, Settings())
+                if director(self.cluster).prepare_example().ok:
+                    director(self.cluster).run_example()
+            stack.callback(self.session.close)
+            self.session.pump()
+            self.close = stack.pop_all().close
+
+    def _guard(self) -> AbstractContextManager[object]:
+        """Return a block in which an endless loop of the visitor's raises `Runaway`."""
+        if self._kind.__module__ != visitor.MODULE:
+            return nullcontext()
+        tracer = LineTracer(self._kind, limits=LIMITS)
+        tracer.remaining = 0
+        return tracer
+
+    def send(self, text: str) -> None:
+        """Pass a message of the session to the view."""
+        self._send(f'{{"type":"view","message":{text}}}')
+
+    def handle(self, message: Message | None) -> None:
+        """Handle a message of the view, or else a tick."""
+        with self._guard():
+            if message is None:
+                self.session.tick()
+            elif message.get("type") == "hello":
+                self.session.join(self)
+            else:
+                self.session.handle_message(message, self.send)
+            self.session.pump()
+
+    def take_crashes(self) -> Sequence[Record]:
+        """Return the crashes since the last call."""
+        crashes = self.cluster.trace.of(Crashed)
+        new = crashes[self._reported :]
+        self._reported = len(crashes)
+        return new
+
+
+class _Output(io.TextIOBase):
+    """A stream that passes on a limited amount of text."""
+
+    def __init__(self, on_text: Callable[[str], object]) -> None:
+        self._on_text = on_text
+        self.renew()
+
+    @classmethod
+    def discarding(cls) -> "_Output":
+        return cls(lambda _: None)
+
+    def renew(self) -> None:
+        self._room = MAX_PRINTED_CHARS
+
+    def write(self, text: str) -> int:
+        if text and self._room > 0:
+            self._on_text(text[: self._room])
+            self._room -= len(text)
+            if self._room <= 0:
+                self._on_text("\n(Further output is left out.)\n")
+        return len(text)
+
+
+@contextmanager
+def _printing_to(output: Any) -> Iterator[None]:
+    with redirect_stdout(output), redirect_stderr(output), warnings.catch_warnings():
+        warnings.simplefilter("ignore", CrashWarning)  # a crash is sent as an error
+        yield
+
+
+def replies(name: str, source: str, seed: int) -> list[Message]:
+    """Return the messages with which a new engine answers a run."""
+    texts: list[str] = []
+    engine = Engine(texts.append)
+    run = {"type": "run", "choice": name, "source": source, "seed": seed}
+    engine.handle(json.dumps(run))
+    engine.close()
+    return [json.loads(one) for one in texts]
+
+
+def recorded(name: str) -> Message:
+    """Return the ``hello`` of a listing's guide, which plays without Python."""
+    choice = CHOICES[name]
+    live = LiveRun(choice.kind, choice.seed, (), lambda _: None)
+    try:
+        return recording.hello_of(
+            live.session, autoplay=False, guide=live.session.guide
+        )
+    finally:
+        live.close()
