@@ -14,7 +14,7 @@ KIT = [
     if path.parent == tree.PACKAGE
     or path.relative_to(tree.PACKAGE).parts[0] in tree.KIT
 ]
-LISTING = tree.PACKAGE / "textbook" / "kademlia.py"
+LISTINGS = [tree.ROOT / one for one in re.findall(r"p2pkit/textbook/\w+\.py", TEXT)]
 
 
 def lines_of(files):
@@ -23,11 +23,11 @@ def lines_of(files):
 
 @pytest.mark.parametrize(
     ("subject", "files"),
-    [("kit", KIT), ("whole package", FILES), ("textbook.md)", [LISTING])],
-    ids=["kit", "package", "listing"],
+    [("kit", KIT), ("whole package", FILES), ("five listings", LISTINGS)],
+    ids=["kit", "package", "listings"],
 )
 def test_code_size_stated_in_the_readme_is_a_fair_rounding(subject, files):
-    (stated,) = re.findall(rf"{re.escape(subject)} has about ([\d,]+) lines", TEXT)
+    (stated,) = re.findall(rf"{subject} ha(?:s|ve) about ([\d,]+) lines", TEXT)
 
     assert int(stated.replace(",", "")) == pytest.approx(lines_of(files), rel=0.1)
 
