@@ -66,9 +66,10 @@ CHOICES = {
                 "alpha = 3",
             ),
             Edit(
-                "Learn nothing from incoming requests. Who gets to know a new node?",
-                "self.spawn(self._update_bucket(contact_at(sender)))",
-                "pass",
+                "Store a value only at the closest node. Does get find it, and is that "
+                "enough?",
+                "key)[: self.config.k]\n        answers",
+                "key)[:1]\n        answers",
             ),
         ),
     ),
@@ -83,13 +84,14 @@ CHOICES = {
                 "self.successors",
             ),
             Edit(
-                "Accept only the first predecessor. What becomes of the ring?",
-                "if old is None or is_between(node.id, old.id, self.ctx.me.id):",
-                "if old is None:",
+                "Try the known node that is farthest from the key first. Is the answer "
+                "wrong, or only late?",
+                "distance(node.id, key))",
+                "-distance(node.id, key))",
             ),
             Edit(
-                "Store a value only at the last successor in the list. Does get find "
-                "it, and is that enough?",
+                "Store a value only at the last successor in the list. Can get still "
+                "find it?",
                 "successors[: self.config.replicas]",
                 "successors[-1:]",
             ),
@@ -113,7 +115,7 @@ CHOICES = {
                 "self.contacts[0]",
             ),
             Edit(
-                "Reply that every rumor is news. What does politeness cost?",
+                "Reply that every rumor is news. When do the nodes stop?",
                 "was_news=self.learned_in[rumor] == self._round()",
                 "was_news=True",
             ),
@@ -125,7 +127,7 @@ CHOICES = {
         _source(flooding),
         (
             Edit(
-                "Forward every copy of a query, not only the first. What changes?",
+                "Forward every copy of a query, not only the first. Do more copies find more?",
                 "if query.id in self.came_from:",
                 "if False:",
             ),
@@ -153,7 +155,7 @@ CHOICES = {
                 "min(self.links)",
             ),
             Edit(
-                "Check back at every step. Which messages become more?",
+                "Check back at every step. Does the walk change, or only its cost?",
                 "CHECK_EVERY = 4",
                 "CHECK_EVERY = 1",
             ),

@@ -9,6 +9,7 @@ that ran, or what an edit changed), ``verdict`` and ``overlay`` (a new live view
 import io
 import json
 import random
+import sys
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import (
@@ -30,7 +31,7 @@ from p2pkit.cluster.examples import small_cluster
 from p2pkit.core import Crashed, Record
 from p2pkit.core.errors import CrashWarning
 from p2pkit.core.guide import Guide
-from p2pkit.protocols.registry import describe, require_protocol
+from p2pkit.protocols.registry import describe, listing_of, require_protocol
 from p2pkit.view import recording
 from p2pkit.view.code.clusters import simulation_of
 from p2pkit.view.code.comparison import LIMITS, Experiment, Side, changed_defaults
@@ -43,6 +44,19 @@ from p2pkit.view.session import Session
 
 MAX_PRINTED_CHARS = 20_000
 """Of a run's operation, and again of its live view."""
+
+_PHASE_CLAIMS = {
+    "joining": "the nodes join and converge",
+    "preparation": "the operation can be prepared",
+    "operation": "the operation succeeds",
+    "the run": "the run ends",
+}
+"""The findings that are no oracle's, and are listed only if they fail."""
+
+_KEEP_NAMES = (
+    "The pictures and checks read the listing's attributes: keep their names and "
+    "types, or delete the line that sets description."
+)
 
 Message = dict[str, Any]
 
@@ -59,6 +73,7 @@ class Engine:
         """Handle one message; an error in the visitor's code is sent, not raised."""
         message = json.loads(text)
         result: Message = {}
+        recursion_limit = sys.getrecursionlimit()
         try:
             with _printing_to(self._output):
                 if message["type"] == "run":
@@ -72,6 +87,8 @@ class Engine:
             reason, line = visitor.explain(error)
             self._post("error", text=reason, line=line)
             self.close()
+        finally:
+            sys.setrecursionlimit(recursion_limit)
         self._post("done", **result)
 
     def close(self) -> None:
@@ -95,27 +112,32 @@ class Engine:
         kind = visitor.load_class(source) if is_edited else choice.kind
         require_protocol(kind, kind.__name__)
         settings = tuple(changed_defaults(choice.kind, kind))
-        side = self._show_code(choice, kind, seed, settings)
+        original = _original_side(choice.kind, seed, settings)
+        side = self._run_beside(original, kind, seed, settings)
         self._post("verdict", **_verdict(side))
         if self._report_failure(side):
             return None
 
         self._post("status", text="Preparing the live view")
+        # Only a copy of the chosen listing is known to differ from its own.
+        is_copy = listing_of(kind) is listing_of(choice.kind)
+        differs = is_copy and _digest_of(side) != _digest_of(original)
         with _printing_to(_Output.discarding()):  # it would repeat the operation's
-            self._live = LiveRun(kind, seed, settings, self._send)
+            self._live = LiveRun(self._send, kind, seed, settings, differs=differs)
         self._output.renew()
-        if crashes := self._live.take_crashes():
-            self._report([] if side.crashes else crashes)
+        crashes = self._live.take_crashes()
+        if not side.crashes:
+            self._report(crashes)
         self._post("overlay")
-        digests = side.operation.end[0], simulation_of(self._live.cluster).wire_digest
+        digests = _digest_of(side), simulation_of(self._live.cluster).wire_digest
         return "".join(f"{one:08x}" for one in digests)
 
-    def _show_code(
-        self, choice: Choice, kind: type[Any], seed: int, settings: tuple[str, ...]
+    def _run_beside(
+        self, original: Side, kind: type[Any], seed: int, settings: Sequence[str]
     ) -> Side:
         """Send the lines that a class ran, beside the listing's if it is edited."""
-        side = original = _original_side(choice.kind, seed, settings)
-        if is_edited := kind is not choice.kind:
+        side = original
+        if is_edited := kind is not original.kind:
             side = Experiment(None, seed, None, settings).run(kind, original)
             story = Comparison(original, side, seed).story()
         else:
@@ -137,7 +159,10 @@ class Engine:
         for record in crashes[:1]:
             event: Any = record.event
             text = f"{record.node} crashed: {event.error}"
-            self._post("error", text=text, line=visitor.line_in(event.traceback))
+            line = visitor.line_in(event.traceback)
+            if line is None and "textbook" in event.traceback:
+                text = f"{text}. {_KEEP_NAMES}"
+            self._post("error", text=text, line=line)
 
 
 @lru_cache(maxsize=4)  # every edit is compared with it
@@ -145,16 +170,21 @@ def _original_side(kind: Any, seed: int, settings: tuple[str, ...]) -> Side:
     return Experiment(None, seed, None, settings).run(kind)
 
 
+def _digest_of(side: Side) -> int:
+    """Return the digest of all messages up to the end of the operation."""
+    return int(side.operation.end[0])
+
+
 def _verdict(side: Side) -> Message:
     checks = [
-        {"claim": subject, "ok": one.ok, "text": one.text}
+        {"claim": _PHASE_CLAIMS.get(subject, subject), "ok": one.ok, "text": one.text}
         for subject, one in side.findings.items()
-        if one.ok is False or (one.ok and subject not in ("joining", "the run"))
+        if one.ok is False or (one.ok and subject not in _PHASE_CLAIMS)
     ]
     failed = [str(one["claim"]) for one in checks if not one["ok"]]
     text = f"All {len(checks)} checks hold."
     if failed:
-        text = f"Failed, {len(failed)} of {len(checks)}: {'; '.join(failed)}."
+        text = f"Failed: expected that {', and that '.join(failed)}."
     return {"ok": not failed, "text": text, "checks": checks}
 
 
@@ -166,17 +196,21 @@ class LiveRun:
 
     def __init__(
         self,
+        send: Callable[[str], object],
         kind: type[Any],
         seed: int,
-        edited_settings: Sequence[str],
-        send: Callable[[str], object],
+        edited_settings: Sequence[str] = (),
+        *,
+        differs: bool = False,
     ) -> None:
         self._send = send
         self._kind = kind
         self._reported = 0  # crashes
-        with ExitStack() as stack, self._guard():
+        with ExitStack() as stack:
             if isinstance(describe(kind).guide, Guide):
-                guide = GuidedRun(kind, seed, edited_settings)
+                guide = GuidedRun(
+                    kind, seed, edited_settings, is_known_to_differ=differs
+                )
                 self.cluster: Cluster = stack.enter_context(guide.cluster)
                 places = guide.places if guide.given_places else None
                 self.session = Session(self.cluster, None, Settings(), places=places)
@@ -265,7 +299,7 @@ def replies(name: str, source: str, seed: int) -> list[Message]:
 def recorded(name: str) -> Message:
     """Return the ``hello`` of a listing's guide, which plays without Python."""
     choice = CHOICES[name]
-    live = LiveRun(choice.kind, choice.seed, (), lambda _: None)
+    live = LiveRun(lambda _: None, choice.kind, choice.seed)
     try:
         return recording.hello_of(
             live.session, autoplay=False, guide=live.session.guide

@@ -4,6 +4,7 @@ The refusals here explain what cannot work in a browser's virtual time. They are
 defense: the page's sandbox is.
 """
 
+import ast
 import builtins
 import linecache
 import re
@@ -48,7 +49,9 @@ def load_class(source: str) -> type[Any]:
     """Run a source in a new module, and return the last protocol that it defines."""
     lines = [f"{one}\n" for one in re.split(r"\r\n|\r|\n", source)]
     linecache.cache[FILE] = len(source), None, lines, FILE
-    code = compile(source, FILE, "exec", dont_inherit=True)
+    tree = ast.parse(source, FILE)
+    _refuse_patches(tree)
+    code = compile(tree, FILE, "exec", dont_inherit=True)
     module = ModuleType(MODULE)
     sys.modules[MODULE] = module  # where annotations are resolved
     replaced = {"__import__": _import, "input": _input}
@@ -68,6 +71,29 @@ def load_class(source: str) -> type[Any]:
         )
         raise LocalProtocolError(reason)
     return protocols[-1]
+
+
+def _refuse_patches(tree: ast.Module) -> None:
+    """Raise if the source sets an attribute of something that it has imported."""
+    nodes = list(ast.walk(tree))
+    imported = {
+        one.asname or one.name.partition(".")[0]
+        for one in nodes
+        if isinstance(one, ast.alias)
+    }
+    for one in nodes:
+        match one:
+            case ast.Name(name, ast.Store()) | ast.arg(name) | ast.ClassDef(name):
+                imported.discard(name)  # it may mean something else
+    for one in nodes:
+        if isinstance(one, ast.Attribute) and not isinstance(one.ctx, ast.Load):
+            target = ast.unparse(one)
+            if target.partition(".")[0] in imported:
+                reason = (
+                    f"changing {target} would also change the original and all later "
+                    f"runs, at line {one.lineno} of {FILE}: define your own instead"
+                )
+                raise LocalProtocolError(reason)
 
 
 @contextmanager

@@ -110,7 +110,8 @@ class GuidedRun:
     """A guide that has run on a `cluster` of its own, which the caller closes.
 
     `protocol` is a class, a name, or a cluster that lends its class and its seed.
-    The guide does not override the `edited_settings` of a copy of a listing.
+    The guide does not override the `edited_settings` of a copy of a listing. A copy that
+    `is_known_to_differ` from its listing needs no rehearsal.
     """
 
     def __init__(
@@ -118,6 +119,8 @@ class GuidedRun:
         protocol: Any,
         seed: int | None = None,
         edited_settings: Sequence[str] = (),
+        *,
+        is_known_to_differ: bool = False,
     ) -> None:
         if isinstance(protocol, Cluster):
             seed = protocol.seed if seed is None else seed
@@ -127,7 +130,8 @@ class GuidedRun:
         self._edited_settings = edited_settings
         seed = self._guide.options.get("seed", DEFAULT_SEED) if seed is None else seed
         hides_edit = any(name in self._guide.options for name in edited_settings)
-        self._is_confirmed = not hides_edit and behaves_as_listing(kind, seed)
+        differs = is_known_to_differ or hides_edit
+        self._is_confirmed = not differs and behaves_as_listing(kind, seed)
         problem = ""
         if self._is_confirmed:
             self.cluster = guide_cluster(kind, self._guide, seed)
