@@ -115,7 +115,7 @@ CHOICES = {
                 "self.contacts[0]",
             ),
             Edit(
-                "Reply that every rumor is news. When do the nodes stop?",
+                "Reply that every rumor is news. When do nodes stop?",
                 "was_news=self.learned_in[rumor] == self._round()",
                 "was_news=True",
             ),
@@ -127,7 +127,8 @@ CHOICES = {
         _source(flooding),
         (
             Edit(
-                "Forward every copy of a query, not only the first. Do more copies find more?",
+                "Forward every copy of a query, not only the first. Do more copies "
+                "find more?",
                 "if query.id in self.came_from:",
                 "if False:",
             ),

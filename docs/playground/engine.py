@@ -11,6 +11,7 @@ import json
 import random
 import sys
 import warnings
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import (
     AbstractContextManager,
@@ -115,6 +116,8 @@ class Engine:
         original = _original_side(choice.kind, seed, settings)
         side = self._run_beside(original, kind, seed, settings)
         self._post("verdict", **_verdict(side))
+        for reason, count in _rejected_messages(side).items():
+            self._post("print", text=f"Rejected on arrival ({count:,}): {reason}\n")
         if self._report_failure(side):
             return None
 
@@ -173,6 +176,16 @@ def _original_side(kind: Any, seed: int, settings: tuple[str, ...]) -> Side:
 def _digest_of(side: Side) -> int:
     """Return the digest of all messages up to the end of the operation."""
     return int(side.operation.end[0])
+
+
+def _rejected_messages(side: Side) -> Counter[str]:
+    """Count messages that no handler saw, such as for a field of the wrong type."""
+    simulation = side.operation.tracer.simulation
+    rejected = Counter[str]()
+    nodes = simulation.nodes.values() if simulation else ()
+    for node in nodes:
+        rejected.update(node.counters.rejected)
+    return rejected
 
 
 def _verdict(side: Side) -> Message:

@@ -110,8 +110,8 @@ class GuidedRun:
     """A guide that has run on a `cluster` of its own, which the caller closes.
 
     `protocol` is a class, a name, or a cluster that lends its class and its seed.
-    The guide does not override the `edited_settings` of a copy of a listing. A copy that
-    `is_known_to_differ` from its listing needs no rehearsal.
+    The guide does not override the `edited_settings` of a copy of a listing. A copy
+    that `is_known_to_differ` from its listing needs no rehearsal.
     """
 
     def __init__(

@@ -248,3 +248,15 @@ def test_closing_the_cluster_stops_the_view_threads(cluster):
         one.join(30)
     assert threads
     assert not any(one.is_alive() for one in threads)
+
+
+def test_a_session_without_threads_ends_with_its_cluster(cluster):
+    session = Session(cluster, None, Settings())
+    cluster.kill(2)
+    session.catch_up()
+    assert session.frame_store.film.scene().nodes["n02"].state == "dead"
+
+    cluster.close()
+    session.pump()
+
+    assert session.has_ended

@@ -1,0 +1,210 @@
+"""The playground's Python, on CPython; test_playground.py runs it in a browser."""
+
+import json
+import sys
+import threading
+
+import pytest
+
+from docs.playground import engine
+from docs.playground.catalog import CHOICES
+
+EMPTY = CHOICES["empty"].source
+HANDLER = "self.heard = message.text"
+IMPORT = "from p2pkit.core import"
+
+
+class Page:
+    """Talks to an engine as the page does."""
+
+    def __init__(self):
+        self._texts = []
+        self.engine = engine.Engine(self._texts.append)
+
+    def post(self, kind, **fields):
+        self._texts.clear()
+        self.engine.handle(json.dumps({"type": kind, **fields}))
+        answer = [json.loads(one) for one in self._texts]
+        assert answer[-1]["type"] == "done"
+        return answer
+
+    def run(self, source, choice="empty"):
+        return self.post("run", choice=choice, source=source, seed=CHOICES[choice].seed)
+
+    def view(self, kind, **fields):
+        return self.post("view", message={"type": kind, **fields})
+
+    def command(self, name, **arguments):
+        answer = self.view("command", name=name, args=arguments)
+        [reply] = of(to_view(answer), "reply")
+        assert reply["ok"], reply
+        return answer
+
+
+def of(messages, kind):
+    return [one for one in messages if one["type"] == kind]
+
+
+def to_view(messages):
+    return [one["message"] for one in of(messages, "view")]
+
+
+@pytest.fixture
+def page(monkeypatch):
+    def refuse(_):
+        raise RuntimeError("a browser starts no thread")
+
+    monkeypatch.setattr(threading.Thread, "start", refuse)
+    page = Page()
+    yield page
+    page.engine.close()
+
+
+def test_a_listing_opens_with_its_guide_and_then_runs_live(page):
+    answer = page.run(CHOICES["gossip"].source, "gossip")
+
+    assert of(answer, "verdict")[0]["ok"]
+    assert not of(answer, "code")[0]["is_edited"]
+    [hello] = to_view(page.view("hello"))
+    assert hello["guide"]["slides"]
+    assert len(hello["guide"]["slides"]) == len(
+        engine.recorded("gossip")["guide"]["slides"]
+    )
+
+    began_s = hello["about"]["now_s"]
+    assert not to_view(page.post("tick"))
+    page.command("act", action="publish", node="n03")
+    page.command("run", on=True, speed=4)
+    shown = to_view([one for _ in range(10) for one in page.post("tick")])
+    frames = [frame for one in of(shown, "frames") for frame in one["frames"]]
+    assert any(frame["marks"] for frame in frames)
+    assert frames[-1]["at_s"] == pytest.approx(began_s + 2)
+
+    [hello] = of(to_view(page.command("rewind", at_s=began_s + 0.1)), "hello")
+    assert hello["about"]["now_s"] == pytest.approx(began_s + 0.1)
+
+
+def test_every_suggested_edit_has_one_place_in_its_listing():
+    for choice in CHOICES.values():
+        assert [choice.source.count(one.old) for one in choice.edits] == [1, 1, 1]
+
+
+def dht_edit(*values):
+    return pytest.param(*values, marks=pytest.mark.thorough)  # joining takes seconds
+
+
+@pytest.mark.parametrize(
+    ("name", "index", "holds", "effect"),
+    [
+        dht_edit("kademlia", 0, False, "FAILS (holds for 14 of 20)"),
+        dht_edit("kademlia", 1, True, "4 FindNode, 4 FindValue"),
+        dht_edit("kademlia", 2, False, "got the value. It is stored at n05."),
+        dht_edit("chord", 0, True, "9 FindSuccessor"),
+        dht_edit("chord", 1, True, "18 FindSuccessor"),
+        dht_edit("chord", 2, False, "got the value. It is stored at n08."),
+        ("gossip", 0, True, "has reached 8 of 10"),
+        ("gossip", 1, True, "has reached 2 of 10"),
+        ("gossip", 2, False, "After 30 rounds"),
+        ("flooding", 0, False, "got 0 hits"),
+        ("flooding", 1, True, "20 Query"),
+        ("flooding", 2, False, "got 0 hits"),
+        ("walks", 0, False, "got 0 hits"),
+        ("walks", 1, True, "14 Check, 14 CheckReply, 19 Query"),
+        ("walks", 2, True, "46 Query"),
+        ("empty", 0, True, "18 Hello"),
+        ("empty", 1, True, "heard_from"),
+        ("empty", 2, True, "7 Hello"),
+    ],
+)
+def test_a_suggested_edit_has_a_visible_effect(page, name, index, holds, effect):
+    choice = CHOICES[name]
+    edit = choice.edits[index]
+
+    answer = page.run(choice.source.replace(edit.old, edit.new), name)
+
+    story = of(answer, "code")[0]["hello"]["code"]
+    chapter, step = story["opens"]
+    assert story["chapters"][chapter]["difference"] == step
+    _, edited_step = story["chapters"][chapter]["steps"][step]
+    edited_outcomes = [row[2] for row in story["outcomes"]]
+    assert effect in str([edited_outcomes, edited_step and edited_step["effects"]])
+    assert effect not in edit.text
+    assert of(answer, "verdict")[0]["ok"] == holds
+    assert not of(answer, "error")
+    assert of(answer, "overlay")
+
+
+def test_the_live_view_keeps_an_edited_default_that_the_guide_sets(page):
+    source = CHOICES["gossip"].source.replace("float = 0.2", "float = 0.4")
+
+    page.run(source, "gossip")
+
+    assert page.engine._live.cluster.config.round_s == 0.4
+
+
+@pytest.mark.parametrize(
+    ("place", "code", "text"),
+    [
+        (HANDLER, "x = = 1", "SyntaxError: invalid syntax"),
+        (HANDLER, "message.txt", "n01 crashed: AttributeError"),
+        (HANDLER, "import time; time.sleep(1)", "await self.sleep(seconds)"),
+        (HANDLER, "input()", "no keyboard"),
+        (HANDLER, "raise SystemExit", "SystemExit"),
+        (HANDLER, "while True: pass", "receive seems to loop forever"),
+        (IMPORT, "1 / 0", "ZeroDivisionError"),
+        (IMPORT, "while True: pass", "seems to loop forever"),
+        (IMPORT, "import socket", "real sockets need an install"),
+        (IMPORT, "import no_such", "the playground has no module no_such"),
+        (IMPORT, "import p2pkit.core as c; c.Protocol.x = 1", "all later runs"),
+    ],
+)
+def test_an_error_names_its_line(page, place, code, text):
+    source = EMPTY.replace(place, code if place == HANDLER else f"{code}\n{place}")
+
+    [error] = of(page.run(source), "error")
+
+    assert text in error["text"]
+    assert source.splitlines()[error["line"] - 1].strip() == code
+
+
+def test_a_class_may_be_renamed_but_not_deleted(page):
+    assert of(page.run(EMPTY.replace("Greeter", "Mine")), "overlay")
+
+    [error] = of(page.run(EMPTY.partition("class Greeter")[0]), "error")
+
+    assert "defines no protocol" in error["text"]
+    assert page.post("tick") == [{"type": "done"}]
+
+
+@pytest.mark.parametrize("code", ["1 / 0", "while True: pass"])
+def test_an_error_in_the_live_view_names_its_line(page, code):
+    source = f"{EMPTY}\n    def fail(self):\n        {code}\n"
+    assert not of(page.run(source), "error")
+
+    answer = page.view("command", name="act", args={"action": "fail", "node": "n02"})
+
+    assert of(answer, "error")[0]["line"] == len(source.splitlines())
+
+
+def test_printing_is_shown_once_and_limited(page):
+    def printed(code):
+        answer = page.run(EMPTY.replace(HANDLER, code))
+        return "".join(one["text"] for one in of(answer, "print"))
+
+    assert printed("print(message.text)") == "hello\nhello\n"
+    assert "Rejected on arrival" in printed("self.greet(3)")
+    assert len(printed("print('x' * 10**6)")) < 1.1 * engine.MAX_PRINTED_CHARS
+
+
+def test_a_run_leaves_nothing_behind(page):
+    source = EMPTY.replace("Hello(text)", "Hello(f'{random.random()}{len(SEEN)}')")
+    source = source.replace(HANDLER, "SEEN.append(sender)")
+    source += "import random, sys\nSEEN = []\nsys.setrecursionlimit(5000)\n"
+    recursion_limit = sys.getrecursionlimit()
+
+    first = page.run(source)
+    page.run(EMPTY.replace(HANDLER, "while True: pass"))
+
+    assert page.run(source) == first
+    assert first[-1]["digest"] != page.run(EMPTY)[-1]["digest"]
+    assert sys.getrecursionlimit() == recursion_limit
