@@ -37,7 +37,7 @@ class Choice(NamedTuple):
     """A listing that a visitor can edit."""
 
     title: str
-    kind: type[Any]
+    kind: Any  # the protocol class
     source: str
     edits: tuple[Edit, ...]
     seed: int = DEFAULT_SEED

@@ -217,7 +217,8 @@ class LiveRun:
         differs: bool = False,
     ) -> None:
         self._send = send
-        self._kind = kind
+        self._tracer = LineTracer(kind, limits=LIMITS)
+        self._tracer.remaining = 0  # it only counts
         self._reported = 0  # crashes
         with ExitStack() as stack:
             if isinstance(describe(kind).guide, Guide):
@@ -240,11 +241,10 @@ class LiveRun:
 
     def _guard(self) -> AbstractContextManager[object]:
         """Return a block in which an endless loop of the visitor's raises `Runaway`."""
-        if self._kind.__module__ != visitor.MODULE:
+        if self._tracer.kind.__module__ != visitor.MODULE:
             return nullcontext()
-        tracer = LineTracer(self._kind, limits=LIMITS)
-        tracer.remaining = 0
-        return tracer
+        self._tracer.inputs = 0
+        return self._tracer
 
     def send(self, text: str) -> None:
         """Pass a message of the session to the view."""

@@ -78,7 +78,9 @@ def test_a_listing_opens_with_its_guide_and_then_runs_live(page):
     shown = to_view([one for _ in range(10) for one in page.post("tick")])
     frames = [frame for one in of(shown, "frames") for frame in one["frames"]]
     assert any(frame["marks"] for frame in frames)
-    assert frames[-1]["at_s"] == pytest.approx(began_s + 2)
+    assert to_view(page.view("hello"))[0]["about"]["now_s"] == pytest.approx(
+        began_s + 2
+    )
 
     [hello] = of(to_view(page.command("rewind", at_s=began_s + 0.1)), "hello")
     assert hello["about"]["now_s"] == pytest.approx(began_s + 0.1)
