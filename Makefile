@@ -21,18 +21,18 @@ unexport PYTHONDONTWRITEBYTECODE
 USUAL := not (thorough or installs or site)
 FAST := not slow and $(USUAL)
 SLOW := slow and $(USUAL)
-# Every test belongs to exactly one of these three groups.
-SERIAL := (alone or browser)
-WAITING := sockets and not $(SERIAL)
-COMPUTING := not sockets and not $(SERIAL)
+# Every test is marked `alone`, or belongs to exactly one of these three groups.
+COMPUTING := not (sockets or browser or alone)
+WAITING := sockets and not (browser or alone)
+BROWSING := browser and not alone
 
-# Runs the tests that match the marker expression $(1). CPU-bound tests get one core
-# each. Tests of processes and sockets mostly wait, so three files run at a time. Serial
-# tests need the whole machine.
+# Runs the groups' tests that match the marker expression $(1). CPU-bound tests and
+# browsers get one core each. Tests of processes and sockets mostly wait, so three files
+# run at a time.
 define run_tests
 $(BIN)/pytest -m "$(1) and $(COMPUTING)" -n 2 --dist worksteal $(2)
 $(BIN)/pytest -m "$(1) and $(WAITING)" -n 3 --dist loadfile
-$(BIN)/pytest -m "$(1) and $(SERIAL)"
+$(BIN)/pytest -m "$(1) and $(BROWSING)" -n 2 --dist loadfile
 endef
 
 SMOKE_TESTS := $(addprefix tests/,core faults sim docs/test_examples.py)
@@ -114,6 +114,7 @@ test: style
 test-all: env
 	$(MAKE) --no-print-directory -j 2 nbgrader types
 	$(call run_tests,$(SLOW),--timeout=300)
+	$(BIN)/pytest -m "alone and $(USUAL)"
 	$(MAKE) --no-print-directory course
 
 course: env
@@ -123,7 +124,8 @@ course: env
 thorough: nbgrader $(VENV)/.raft
 	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
 	$(BIN)/pytest -m "thorough and not installs and $(COMPUTING)" -n 2 --dist worksteal
-	$(BIN)/pytest -m "thorough and not installs and (sockets or $(SERIAL))"
+	$(BIN)/pytest -m "thorough and not installs and (sockets or browser or alone)"
+	$(BIN)/pytest -m "thorough and installs" tests/package/test_versions.py
 	$(BIN)/pytest -m thorough -n 3 --dist worksteal $(LECTURE_TESTS)
 	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(SOLVED_LABS)
 	$(MAKE) --no-print-directory windows-test

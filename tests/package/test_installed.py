@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+import sys
 from contextlib import suppress
 from urllib.request import urlopen
 
@@ -11,6 +12,7 @@ import pytest
 from p2pkit import __version__
 from p2pkit._origin import commit
 from tests.package.environments import (
+    CONSTRAINTS,
     ENVIRONMENT,
     check_demo,
     git,
@@ -25,9 +27,13 @@ pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")
-def installed(wheel, tmp_path_factory):
+def installed(uv, wheel, tmp_path_factory):
     """The `bin` folder of a new environment with the wheel and its student extra."""
-    return pip_install(f"{wheel}[student]", tmp_path_factory.mktemp("student"))
+    folder = tmp_path_factory.mktemp("student")
+    uv("venv", "--python", sys.executable, folder)
+    wanted = "-c", CONSTRAINTS, f"{wheel}[student]"
+    uv("pip", "install", "--python", folder / "bin/python", *wanted)
+    return folder / "bin"
 
 
 @pytest.fixture(scope="module", params=["wheel", "git URL"])

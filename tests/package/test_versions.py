@@ -11,6 +11,7 @@ import pytest
 
 from tests.package.environments import check_demo, run, run_readme_example
 from tests.repository import tree
+from tests.support.sizes import large
 
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
 
@@ -21,6 +22,11 @@ PYTHONS = {
     "highest": os.environ.get("P2PKIT_NEWEST_PYTHON", sys.executable),
 }
 TEST_TOOLS = "hypothesis", "psutil", "pytest-timeout", "pytest-xdist"
+
+# The other tests below show that the lowest versions install, import and run.
+only_highest_in_ci = pytest.mark.parametrize(
+    "programs", [large("lowest-direct"), "highest"], indirect=True
+)
 
 
 @pytest.fixture(scope="module", params=PYTHONS)
@@ -37,6 +43,7 @@ def programs(request, uv, wheel, tmp_path_factory):
     return folder / "bin"
 
 
+@only_highest_in_ci
 def test_smoke_tests_pass(programs):
     # Unpinned libraries warn about each other; only warnings in our code are errors.
     options = "-o filterwarnings=error:::p2pkit.*"
@@ -62,6 +69,7 @@ def test_first_lecture_runs(programs, tmp_path):
     run(programs / "pytest", *nbval, lecture, cwd=tmp_path)
 
 
+@only_highest_in_ci
 def test_code_that_depends_on_internals_of_python_or_a_library_works(programs):
     tests = (
         "tests/classroom/lectures/test_torrent_client.py",

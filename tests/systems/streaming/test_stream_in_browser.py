@@ -55,6 +55,7 @@ def line(child, event):
     return next(x for x in map(json.loads, child.stdout) if x["event"] == event)
 
 
+@pytest.mark.alone  # the video plays in real time
 @needs("ffmpeg")
 @pytest.mark.parametrize(
     ("way", "viewers", "seconds"),
