@@ -52,6 +52,7 @@ def test_attack_captures_the_key_and_each_defense_takes_effect(nodes, seed):
         assert director(cluster).counts["crashed"] == 0
 
 
+@pytest.mark.slow
 def test_attacker_with_k_subnets_defeats_the_per_subnet_limit(cluster):
     director(cluster).act("set_defenses", one_per_subnet=True)
 
@@ -115,6 +116,7 @@ def test_address_defenses_are_refused_where_nodes_share_an_address():
             director(net).act("set_defenses", one_per_subnet=True)
 
 
+@pytest.mark.slow
 def test_a_rewind_undoes_the_defense_and_keeps_the_attack(cluster):
     after(cluster, "start_attack", 4, sybils=8)
     moment_s, meters = cluster.now(), cluster.run.frame_builder.read_meters()
@@ -208,6 +210,7 @@ def test_attackers_that_report_before_they_are_registered_are_drawn(cluster, cap
     assert "the drawing failed" not in caplog.text
 
 
+@pytest.mark.slow
 def test_the_picture_has_the_nodes_that_a_lookup_accepts_and_no_expired_copy(cluster):
     def drawn():
         looks = cluster.run.frame_builder.scene.looks

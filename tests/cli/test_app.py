@@ -46,6 +46,7 @@ def test_command_summaries_are_not_truncated(p2pkit):
     assert listed.count("\n") > len(COMMANDS)
 
 
+@pytest.mark.slow
 def test_the_help_of_bench_names_every_experiment(p2pkit):
     words = re.findall(r"[\w-]+", p2pkit("bench", "--help").stdout)
 

@@ -35,6 +35,7 @@ def test_denied_namespace_is_reported_with_its_step_and_advice(monkeypatch):
     assert advice.endswith('Or use network="host", the default')
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="Linux alone has packet sockets")
 def test_packet_sockets_are_probed_on_host_and_private_networks(monkeypatch):
     monkeypatch.setenv("P2PKIT_WITHOUT", "packet-sockets")

@@ -21,6 +21,7 @@ print(NodePlan.of("kademlia", None, ["10.7.0.1:6881"], None, None, True).listen)
 """
 
 
+@pytest.mark.slow
 @needs_private_network
 @pytest.mark.skipif(not shutil.which("ip"), reason="apt install iproute2")
 def test_call_listens_on_the_address_that_routes_to_its_bootstrap_node():

@@ -69,6 +69,7 @@ def test_kademlia_nodes_refresh_at_different_times():
         assert all("FindNode" in one.counters.sent for one in cluster)
 
 
+@pytest.mark.slow
 def test_a_subnet_limit_holds():
     with converged(protocols.Kademlia, 300, max_per_net=1) as cluster:
         for node in cluster.snapshot().nodes:

@@ -14,6 +14,7 @@ from tests.docs.surface import find
 from tests.repository import tree
 
 FILES = tree.repository_files()
+FILE_NAMES = [f"/{tree.name_of(path)}" for path in FILES]
 DOC_FOLDERS = tuple(tree.ROOT / room for room in ("docs", "notebooks", "labs"))
 PAGES = [
     path
@@ -63,14 +64,13 @@ def test_documented_files_and_folders_exist(page: Path) -> None:
 
 
 def test_referenced_source_files_and_listings_exist(page: Path) -> None:
-    names = [f"/{tree.name_of(path)}" for path in FILES]
     # A bare file name may refer to a file that the reader creates.
     is_lecture = page.suffix == ".ipynb"
     missing = [
         one
         for one in found_in(page, SOURCE)
         if ("/" in one or is_lecture)
-        and not any(name.endswith(f"/{one}") for name in names)
+        and not any(name.endswith(f"/{one}") for name in FILE_NAMES)
     ]
 
     assert missing == []

@@ -90,6 +90,7 @@ def test_trial():
     assert 'value="inconclusive"' in (pytester.path / "out.xml").read_text()
 
 
+@pytest.mark.slow
 def test_each_parameter_gets_its_report_also_without_a_cache(pytester, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(pytester.path))
     pytester.makepyfile(

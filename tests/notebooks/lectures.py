@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from copy import deepcopy
+from functools import cache
 from pathlib import Path
 from textwrap import dedent
 
@@ -25,7 +27,9 @@ assert _said.getvalue().endswith(" is right.\\n"), _said.getvalue()
 """Code that runs an exercise's check cell, and fails unless the answer is right."""
 
 
+@cache
 def read(lecture: Path) -> nbformat.NotebookNode:
+    """Return a lecture, which all callers share: copy it before changing it."""
     return nbformat.read(lecture, as_version=4)
 
 
@@ -62,7 +66,7 @@ def answer_checks(lecture: Path) -> dict[int, str]:
 
 def under_test(lecture: Path, seed: int) -> nbformat.NotebookNode:
     """Return a lecture with this seed, followed by the code of its solutions."""
-    book = read(lecture)
+    book = deepcopy(read(lecture))
     code = [one for one in book.cells if one.cell_type == "code"]
     code[0].source, count = re.subn(
         rf"(?m)^SEED = {STORED_SEED}\b", f"SEED = {seed}", code[0].source

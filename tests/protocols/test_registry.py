@@ -151,6 +151,7 @@ print(*{x.split(".")[2] for x in sys.modules if x.startswith("p2pkit.protocols."
     assert set(loaded.split()) == {"kademlia", *shared}
 
 
+@pytest.mark.slow
 def test_the_trial_of_a_registered_protocol_runs_by_its_name(folder, capsys):
     declares = """    description = Description(trial="my_own:TRIAL")
 TRIAL = WHOLE["kademlia"].of(First)

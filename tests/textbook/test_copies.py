@@ -38,6 +38,7 @@ def sentences(kind):
     return [one.text for one in run.slides]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", LISTINGS)
 def test_an_unchanged_copy_gets_the_guide(paste, module):
     copy = paste(module)
@@ -122,6 +123,7 @@ def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
     assert any("the rest were dropped" in one for one in sentences(kind))
 
 
+@pytest.mark.slow
 def test_nodes_that_cannot_converge_say_so_after_few_messages(monkeypatch):
     monkeypatch.setattr("p2pkit.cluster.joining.FRUITLESS_MESSAGES", 200)
 

@@ -69,6 +69,7 @@ def test_each_step_of_a_rumor_has_its_states_while_others_spread(name, is_action
     assert colored(outcome, REMOVED) == informed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["lookup", slow("put")])
 @pytest.mark.parametrize("name", ["chord", "textbook-chord"])
 def test_the_distance_left_on_a_ring_only_falls(name, action):

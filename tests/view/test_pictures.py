@@ -264,6 +264,7 @@ def test_a_png_shows_paths_kinds_and_names_with_dollar_signs(tmp_path):
     assert plain != with_path
 
 
+@pytest.mark.slow
 def test_the_same_overlay_gives_the_same_bytes():
     graph = overlay_of_pairs(60, topologies.regular(60, 4, 1))
 

@@ -69,6 +69,7 @@ def test_grading_without_a_secret_says_that_hidden_seeds_can_be_computed(
     assert run.stdout.startswith("0 graded (0 unchanged), 1 not graded")
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_empty_folder_is_an_error(tmp_path: Path) -> None:
     run = grade(tmp_path, "--out", tmp_path / "out")
@@ -77,6 +78,7 @@ def test_empty_folder_is_an_error(tmp_path: Path) -> None:
     assert f"nothing to grade in {tmp_path}" in run.stderr
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_missing_path_is_reported(tmp_path: Path) -> None:
     run = grade(tmp_path / "nosub", "--out", tmp_path / "out")
@@ -130,6 +132,7 @@ def test_non_regular_files_are_reported_without_blocking(
     assert all(f"p2pkit: {line}\n" in run.stderr for line in report)
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_report_lists_missing_submissions_and_unknown_students(
     tmp_path: Path,

@@ -143,6 +143,7 @@ def test_an_installed_course_is_copied_once(here, checkout, tmp_path, monkeypatc
     assert not (copy / "labs/source").exists()
 
 
+@pytest.mark.slow
 def test_on_jupyterhub_the_course_is_copied_and_no_server_starts(
     checkout, monkeypatch, capsys
 ):

@@ -58,6 +58,7 @@ def test_each_student_of_a_roster_gets_a_folder_and_a_ticket(tmp_path: Path) -> 
     run = labs(
         "release",
         *LABS,
+        "lab1_gossip",
         "--roster",
         str(roster),
         "--into",
@@ -120,9 +121,9 @@ def test_invalid_request_prints_a_one_line_error(
 
 
 def test_rejects_a_student_id_with_path_traversal(tmp_path: Path) -> None:
-    run = labs(
-        "release", *LABS, "--student", "../ada", "--into", str(tmp_path), secret="words"
-    )
+    options = "--student", "../ada", "--into", str(tmp_path)
+
+    run = labs("release", *LABS, "lab0_wire", *options, secret="words")
 
     assert run.exit_code == 1
     assert "is not a valid student id" in run.stderr

@@ -33,6 +33,7 @@ def test_overlay_survives_mass_failure_only_with_repair():
     assert without["largest"] >= without["reached"]
 
 
+@pytest.mark.slow
 def test_first_broadcast_floods_and_later_ones_use_the_tree():
     rows = experiments.tree_growth(3, nodes=60, broadcasts=4, active=4)
 

@@ -12,6 +12,7 @@ pytest.importorskip("pandas")
 SMALL = {"nodes": 9, "lookups": 3}
 
 
+@pytest.mark.slow
 def test_result_rows_are_determined_by_the_seed():
     assert one_run(1, **SMALL) == one_run(1, **SMALL)
     assert one_run(1, nodes=40, lookups=9) != one_run(2, nodes=40, lookups=9)

@@ -56,6 +56,7 @@ def test_cost_outwaits_a_slow_broadcast():
     assert (flood["reached"], flood["payloads"]) == (30, 31)
 
 
+@pytest.mark.slow
 def test_failed_calls_do_not_shift_later_ones_into_an_open_hole():
     assert keep_alive(40, calls=100)[0] == pytest.approx(30 / 40, abs=0.03)
 

@@ -57,6 +57,7 @@ def test_flood_reach_in_a_tree_matches_ritters_formula(degree: int) -> None:
         assert (row["reached"], row["messages"]) == (law, law)
 
 
+@pytest.mark.slow
 def test_random_walkers_stop_at_their_next_check_in_after_the_first_hit() -> None:
     walks = {name: rule for name, rule in rules((8, 1)).items() if "walk" in name}
 
@@ -163,6 +164,7 @@ def test_square_root_replication_beats_uniform_and_proportional() -> None:
     assert fmean(steps["square-root"]) < fmean(steps["uniform"])
 
 
+@pytest.mark.slow
 def test_results_depend_only_on_the_seed() -> None:
     def run(seed: int) -> list[dict[str, object]]:
         return compare(seed, (0.05,), rules((4,)), searches=4, nodes=120)

@@ -71,6 +71,7 @@ def test_the_question_stands_above_its_answer(term):
     assert "An introduction." not in page
 
 
+@pytest.mark.slow
 def test_next_student_keeps_what_was_typed(term):
     teacher = Teacher()
     teacher.enter(Comment="For Ada", Points="3")
@@ -108,6 +109,7 @@ def test_a_value_that_arrives_after_the_click_is_its_own_students(term, typed, s
     assert teacher["Points"].value == saved
 
 
+@pytest.mark.slow
 def test_pending_answers_come_question_by_question(term):
     source = json.loads(answered("=== BEGIN MARK SCHEME ===\n**Two** for loss"))
     source["cells"][0]["source"] += "\n=== END MARK SCHEME ==="
@@ -144,6 +146,7 @@ def test_an_answer_in_a_new_cell_stands_with_its_question(term):
     assert ">(in a new cell above)\nUp\n\n(in a new cell below)\nDown</pre>" in page
 
 
+@pytest.mark.slow
 def test_days_late_and_final_points_hold_until_they_are_cleared(term):
     teacher = Teacher()
     teacher.enter(Student="ben", Points="10", Days_late="0")
@@ -157,6 +160,7 @@ def test_days_late_and_final_points_hold_until_they_are_cleared(term):
     assert term.points() == {"ada": None, "ben": 59}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("choice", "points"), [(1, 17), (2, 17), (3, 22)])
 def test_an_override_of_another_attempt_is_moved_or_removed(term, choice, points):
     use_overrides(term, f"student,lab,adjust\nada,{SLUG},-5\n")
@@ -171,6 +175,7 @@ def test_an_override_of_another_attempt_is_moved_or_removed(term, choice, points
     assert term.points()["ada"] == points
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", ["", "name;id\r\nSomeone, Else;ben\r\n"])
 def test_unassigned_work_gets_its_student(term, table):
     if table:
@@ -188,6 +193,7 @@ def test_unassigned_work_gets_its_student(term, table):
     assert "Mine." in teacher.enter(Student="cy")
 
 
+@pytest.mark.slow
 def test_the_labs_due_date_and_pairs_reach_the_grades(term):
     teacher = Teacher()
     teacher.enter(Due="2026-11-07", Pairs="ben, cy")
@@ -200,6 +206,7 @@ def test_the_labs_due_date_and_pairs_reach_the_grades(term):
     assert teacher["Pairs"].value == "ben cy"
 
 
+@pytest.mark.slow
 def test_an_extension_lifts_the_penalty_until_it_is_removed(term):
     teacher = Teacher()
     teacher.enter(Student="ben", Points="10")
@@ -359,6 +366,7 @@ def test_does_not_adopt_a_table_that_the_grader_does_not_read(term):
     assert "the grader does not read it" in Teacher().html()
 
 
+@pytest.mark.slow
 def test_a_workbook_is_read_but_not_rewritten(term):
     book = openpyxl.Workbook()
     book.active.append(["student", "lab", "check", "points"])

@@ -37,9 +37,8 @@ CHEATS = [
     *on_the_grader.CHEATS,
 ]
 REPRESENTATIVE = {
-    "forged outputs", "edited checks", "patched kit", "os._exit", "fork bomb",
-    "reads the hidden checks", "outside sockets", "forged answers", "forged address",
-    "invalid JSON", "deep JSON", "another lab",
+    "forged outputs", "os._exit", "reads the hidden checks", "forged answers",
+    "forged address", "invalid JSON", "deep JSON", "another lab",
 }  # fmt: skip
 """A few cheats of each kind for `make test`; grading one takes most of a second."""
 

@@ -113,6 +113,7 @@ def test_verify_reports_a_check_that_a_library_function_passes(course: Course) -
     assert proof.problems == (taken,)
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_a_solution_is_graded(course: Course) -> None:
     data = course.source_path(SLUG).read_bytes()

@@ -156,6 +156,7 @@ def test_solution_is_verified_for_the_requested_number_of_students() -> None:
     assert added == solutions | wrong
 
 
+@pytest.mark.slow
 def test_one_try_too_few_costs_the_same_with_two_tries_and_with_three() -> None:
     lab = find(LAB_0)
     tries = [lab.parameters(ticket_of(one, "")).tries for one in extreme_students(lab)]

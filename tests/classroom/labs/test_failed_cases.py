@@ -75,6 +75,7 @@ def test_a_replay_has_the_lectures_layout_and_names_nodes_by_their_ids() -> None
     assert [one.name for one in peers] == [f"{one.id:08x}" for one in peers]
 
 
+@pytest.mark.slow
 def test_a_replay_shows_the_students_lines_and_none_of_the_base_class() -> None:
     replay = edited("lab4_kademlia", *NO_FIND_VALUE).replay("4.1")
 

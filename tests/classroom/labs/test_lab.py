@@ -154,6 +154,7 @@ def test_verdict_report_includes_evidence_and_escapes_html() -> None:
     assert "<code>size</code>" in page
 
 
+@pytest.mark.slow
 def test_pictures_are_inlined_without_network_requests() -> None:
     overlay = Overlay("who <heard> it", {"n0": "heard", "n1": "not"}, (("n0", "n1"),))
     chart = Chart("what is left", "seconds", "texts", (Curve("a", ((0, 1), (1, 0))),))

@@ -35,6 +35,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(VALUES)
 def test_tokens_cover_every_byte_of_any_bencoded_value(value: object) -> None:
     data = bencode(value)  # type: ignore[arg-type]

@@ -63,6 +63,7 @@ def test_no_pattern_replaces_the_work(topic, pattern):
     assert 3 <= sum(map(pattern, problems)) <= 13
 
 
+@pytest.mark.slow
 def test_a_sheet_shows_no_answer_or_reason():
     sheet = make_sheet("quiz", "ada", "", TOPICS, "words")
     text = by_hand.plain(sheets_html("quiz", [sheet]))

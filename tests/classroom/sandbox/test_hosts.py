@@ -147,6 +147,7 @@ def test_nodes_of_one_run_share_no_globals() -> None:
     assert len(set(hosts[0])) == 5
 
 
+@pytest.mark.slow
 @needs_sandbox
 def test_restarted_node_sees_no_globals_from_before_the_crash() -> None:
     fates = (Fate(0.5, 2, "kill"), Fate(1.0, 2, "start"))

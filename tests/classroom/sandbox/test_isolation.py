@@ -98,6 +98,7 @@ def test_kernel_denies_access_to_outside_resources(subject: SandboxSubject) -> N
     assert wrong == {}
 
 
+@pytest.mark.slow
 def test_threads_and_new_machine_code_are_refused(subject: SandboxSubject) -> None:
     for name in ESCAPES:
         with pytest.raises(StudentError):
@@ -153,6 +154,7 @@ def test_process_failure_is_reported_and_later_calls_still_work(
         assert subject.call("fine") == "fine"
 
 
+@pytest.mark.slow
 def test_unprintable_exception_is_still_reported() -> None:
     source = """
 class Evil(Exception):
@@ -165,6 +167,7 @@ def f():
         SandboxSubject(sandbox).call("f")
 
 
+@pytest.mark.slow
 def test_sandbox_output_is_counted_and_discarded() -> None:
     source = "def f():\n    for _ in range(1000): print('x' * 1000)\n    return 1\n"
     with sandbox_of(source) as sandbox:
@@ -173,6 +176,7 @@ def test_sandbox_output_is_counted_and_discarded() -> None:
         assert sandbox.notices == {"it prints while it runs": 1}
 
 
+@pytest.mark.slow
 def test_unavailable_module_fails_only_the_code_that_uses_it() -> None:
     source = """
 import matplotlib.pyplot as plt
@@ -261,6 +265,7 @@ def test_every_unlisted_syscall_is_denied() -> None:
             subject.call("other_face")
 
 
+@pytest.mark.slow
 def test_total_reply_size_is_limited() -> None:
     source = "def long(): return bytes(1_040_000)\n"
     with sandbox_of(source) as sandbox:

@@ -67,6 +67,7 @@ def test_a_run_is_the_same_in_the_sandbox_and_in_a_notebook() -> None:
     assert counts == [here.ask(i, "count") for i in range(12)]
 
 
+@pytest.mark.slow
 def test_sandboxed_nodes_run_in_a_virtual_cluster_with_faults() -> None:
     with sandbox_of(protocol("self.heard += 1")) as sandbox:
         kind = SandboxSubject(sandbox).protocol("Node", SPEC)
@@ -77,6 +78,7 @@ def test_sandboxed_nodes_run_in_a_virtual_cluster_with_faults() -> None:
             assert (cluster[0].count(), cluster[1].state) == (0, "dead")
 
 
+@pytest.mark.slow
 def test_nodes_share_no_global_and_no_attribute_of_their_class() -> None:
     source = GOSSIP + (
         "\nseen = []\n"
@@ -213,6 +215,7 @@ def test_endless_timers_and_endless_loops_end_the_check() -> None:
         assert sandbox.account.calls < 20  # the first loop used up the CPU budget
 
 
+@pytest.mark.slow
 def test_result_that_overrides_eq_is_converted_to_plain_data() -> None:
     body = (
         "class Any(int):\n    def __eq__(self, other): return True\nself.heard = Any(7)"

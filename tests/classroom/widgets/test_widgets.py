@@ -324,6 +324,7 @@ def test_a_plot_with_other_axes_has_no_ghost(draw):
     assert "Gray" not in move(Explore(draw, a=["bytes", "hops"]).widget(), 1)
 
 
+@pytest.mark.slow
 def test_outdated_slider_computation_is_canceled_and_never_shown():
     began, moved, runs, seen = threading.Event(), threading.Event(), [], []
 
@@ -374,6 +375,7 @@ def test_sliders_that_do_not_fit_the_function_are_refused(sliders, said):
         Explore(titled, **sliders)
 
 
+@pytest.mark.slow
 def test_using_a_widget_runs_no_cell_hooks(tmp_path, monkeypatch, start_kernel):
     start_kernel()
     shown = []

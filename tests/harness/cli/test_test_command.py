@@ -27,6 +27,7 @@ def test_passing_trial_prints_a_summary(tmp_path, capsys):
     )
 
 
+@pytest.mark.slow
 def test_failing_trial_is_shown_shrunk_to_one_step(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)  # the report is written here
 

@@ -137,6 +137,7 @@ def test_completes_paxos():
     assert result.states > 1000
 
 
+@pytest.mark.slow
 def test_a_claim_may_fail_while_messages_are_in_flight():
     assert explore(planted.correct)
 

@@ -313,6 +313,7 @@ def test_final_reads_wait_for_a_slow_repair_only_if_declared_eventual():
     assert play(eventually(claim)).holds
 
 
+@pytest.mark.slow
 def test_shrinking_does_not_end_at_a_run_that_is_only_slow(monkeypatch):
     monkeypatch.setattr("p2pkit.harness.trials.shrinking.TRIES", 0)
     trial = growing(RepairsOnlyOne)

@@ -79,6 +79,7 @@ def test_nemesis_draws_it_unless_cuts_are_switched_off(cut):
     assert ("shatter" in drawn) == cut
 
 
+@pytest.mark.slow
 def test_its_failure_shrinks_and_replays():
     needed = Step(0.5, "shatter", (0,), 100.0)
     plan = [Step(0.1, "shatter", (1,), 0.01), needed]

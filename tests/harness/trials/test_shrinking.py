@@ -85,6 +85,7 @@ class Tokens(Local):
             raise P2PError(token)
 
 
+@pytest.mark.slow
 def test_a_failure_that_needs_a_clients_state_survives_shrinking(capsys):
     def client(rng):
         token = (yield "login").result

@@ -53,6 +53,7 @@ def keyed(protocol, keys):
     return Trial(protocol, workload(keys, 0), [claim], chaos=Nemesis()).seeds(12, 1)
 
 
+@pytest.mark.slow
 def test_a_key_whose_reads_always_hang_is_inconclusive():
     found = keyed(HangsOnOneKey, 2)
     assert found.outcome == "inconclusive"
@@ -215,6 +216,7 @@ def test_calls_of_an_invariant_do_not_dilute_a_budget(carrier):
     assert found.detail == "2.0 messages per call, but the limit is 1."
 
 
+@pytest.mark.slow
 def test_calls_of_an_invariant_do_not_hide_that_few_calls_succeed():
     calls = {"greet": lambda rng: rng.random() > 0.02}
     make = partial(Trial, Greeter, calls, [], rate_hz=200)

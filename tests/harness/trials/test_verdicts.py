@@ -144,6 +144,7 @@ class Refuses(Local):
         raise LocalProtocolError(reason)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [Mute, Refuses])
 @pytest.mark.parametrize(
     "claim",

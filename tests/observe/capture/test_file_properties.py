@@ -87,6 +87,7 @@ def check(reading: Reading, size: int) -> None:
     assert len(reading.endpoints.source) == len(reading)
 
 
+@pytest.mark.slow
 @given(damaged(), st.sampled_from([None, "kademlia", "gnutella", "swim"]))
 def test_damaged_file_is_read_consistently_or_rejected(
     data: bytes, protocol: str | None

@@ -44,6 +44,7 @@ def heartbeat(size: int) -> bytes:
     return Heartbeats.codec.encode(Heartbeat(bytes(20), known))
 
 
+@pytest.mark.slow
 @given(st.integers(100, 400), st.integers(1, 180), st.randoms(use_true_random=False))
 def test_fragments_are_reassembled_in_any_order(
     size: int, eighths: int, rng: random.Random
@@ -102,6 +103,7 @@ def test_ledger_counts_one_message_and_one_ip_header_per_fragment(
     assert len(packets) > 2
 
 
+@pytest.mark.slow
 def test_incomplete_fragments_are_discarded(tmp_path: Path) -> None:
     packets = [
         fragment_v4(files.udp(heartbeat(300), A, B), i, 1480)[0] for i in range(2_000)

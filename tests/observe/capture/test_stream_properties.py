@@ -5,6 +5,7 @@ import tempfile
 from itertools import pairwise
 from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -48,6 +49,7 @@ sequences = st.integers(0, 2**32 - 1)
 cuts = st.lists(st.integers(0, 3_000), max_size=12)
 
 
+@pytest.mark.slow
 @given(indexes, cuts, cuts, sequences, st.randoms(use_true_random=False))
 def test_reordered_duplicate_and_overlapping_segments_are_reassembled(
     said: list[int],

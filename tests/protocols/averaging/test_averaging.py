@@ -144,6 +144,7 @@ def test_partner_assignment_is_a_symmetric_matching(players):
         )
 
 
+@pytest.mark.slow
 def test_partners_are_uniformly_distributed():
     count = [0] * 9
     for number in range(8000):

@@ -43,6 +43,7 @@ def test_concurrent_overwrites_all_succeed_and_leave_one_value(start):
     assert len({node.get(5) for node in cluster}) == 1
 
 
+@pytest.mark.slow
 def test_chord_node_that_has_left_neither_reads_nor_writes(start):
     cluster = start(Chord, 4, seed=3)
     put_all(cluster[0], b"old")

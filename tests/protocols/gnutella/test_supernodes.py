@@ -39,6 +39,7 @@ def sent(cluster: Cluster, kind: str) -> int:
     return tally.messages if tally else 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_few_nodes_become_ultrapeers_and_the_rest_leaves(seed: int) -> None:
     with network(60, seed) as cluster:
@@ -63,6 +64,7 @@ def test_few_nodes_become_ultrapeers_and_the_rest_leaves(seed: int) -> None:
         assert all((other, one) in linked for one, other in linked)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_only_high_bandwidth_nodes_become_ultrapeers(seed: int) -> None:
     lines = {"speeds_kbit": (56, 56, 10_000), "min_speed_kbit": 1000}

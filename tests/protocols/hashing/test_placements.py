@@ -170,6 +170,7 @@ def test_rejects_invalid_counts():
         jump(42, 0)
 
 
+@pytest.mark.slow
 def test_only_jump_hash_and_modulo_hashing_depend_on_node_order():
     keys = some_keys(300, seed=7)
     for way in ALL_SCHEMES:

@@ -1,5 +1,6 @@
 """Consistent hashing moves as few keys as possible under any membership change."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -20,6 +21,7 @@ hashes = st.integers(0, (1 << 64) - 1)
 KEYS = some_keys(150, seed=7)
 
 
+@pytest.mark.slow
 @given(names, st.text(min_size=9, max_size=9))
 def test_adding_a_node_moves_keys_only_to_that_node(nodes, newcomer):
     for before in (Ring(nodes, points=8), Rendezvous(nodes), Jump(nodes)):

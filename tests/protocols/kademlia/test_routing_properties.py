@@ -144,7 +144,7 @@ class Buckets(RuleBasedStateMachine):
         assert {entry.contact.id for entry in self.table} <= self.ever
 
 
-TestBuckets = Buckets.TestCase
+TestBuckets = pytest.mark.slow(Buckets.TestCase)
 TestBuckets.settings = settings(max_examples=60, stateful_step_count=60)
 
 
@@ -162,6 +162,7 @@ def test_bucket_never_exceeds_k_entries(steps):
         assert len(bucket.replacements) <= 4
 
 
+@pytest.mark.slow
 @given(
     st.randoms(use_true_random=False),
     st.integers(1, 60),

@@ -193,6 +193,7 @@ def test_rendezvous_is_distributed_and_survives_public_node_failures():
         assert {cluster.routers.path(11, i) for i in range(12, 40)} == {"direct"}
 
 
+@pytest.mark.slow
 def test_allocation_is_refreshed_for_an_hour_and_released_when_idle():
     with nat_cluster(Rumor, 3, {"symmetric": [1, 2]}, round_s=3600) as cluster:
         for _ in range(40):  # permissions, the allocation and the nonce all expire

@@ -174,6 +174,7 @@ def test_discovery_distinguishes_an_error_reply_from_a_timeout(refused, error, s
     assert said in str(asked.error)
 
 
+@pytest.mark.slow
 def test_authenticated_random_requests_never_crash_the_relay():
     harness = RelayHarness(other="192.0.2.9:3479")
     rng = harness.rng

@@ -27,6 +27,7 @@ def test_gap_in_a_captured_stream_loses_only_the_affected_torrent_block(fill, lo
     assert [one.data for one in found][0 not in lost :] == [x[4:] for x in blocks[1:]]
 
 
+@pytest.mark.slow
 def test_all_packets_are_dissected_unless_a_limit_is_given():
     packets = Packets.sample("kademlia")
 

@@ -100,6 +100,7 @@ def test_any_range_is_read_from_the_leaves_that_hold_it() -> None:
             assert len(leaves) == (end - 1) // 4 - start // 4 + 1
 
 
+@pytest.mark.slow
 def test_lookup_in_a_sharded_folder_reads_few_blocks() -> None:
     folder, blocks = {f"{n:0200}": b"%d" % n for n in range(1200)}, Blocks()
     root = add(folder, blocks)

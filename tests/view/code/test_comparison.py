@@ -68,6 +68,7 @@ def test_other_lines_with_the_same_effects_are_no_difference(greeted, old, new, 
     assert why in headline
 
 
+@pytest.mark.slow
 def test_runs_with_the_edited_default_of_a_setting():
     kind = edited(inspect.getsource(rumor), "k: int = 2", "k: int = 1").Rumor
 
@@ -130,6 +131,7 @@ def test_stops_an_edit_that_fails_or_never_ends(greeted, monkeypatch, old, new, 
     assert shown in compared(greeted, old, new)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "edit"),
     [

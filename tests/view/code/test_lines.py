@@ -133,6 +133,7 @@ def test_restores_another_trace_function(cluster):
         sys.settrace(before)
 
 
+@pytest.mark.slow
 def test_records_a_bounded_number_of_steps_after_each_call():
     loop = (
         "class Ticker(Echo):\n"

@@ -59,11 +59,13 @@ def test_krpc_message_round_trips(message: Any) -> None:
     assert bytes(KRPC(data)) == rebuilt(KRPC(data)) == data
 
 
+@pytest.mark.slow
 @given(st.one_of(memberlist.SINGLE, memberlist.TABLES))
 def test_memberlist_message_round_trips(message: Any) -> None:
     assert round_trips(Swim, message)
 
 
+@pytest.mark.slow
 @given(st.lists(memberlist.SINGLE, min_size=1, max_size=20))
 def test_compound_message_round_trips(parts: list[Any]) -> None:
     assert round_trips(Swim, swim.Compound(tuple(parts)))
