@@ -16,6 +16,7 @@ from p2pkit.faults import Always, Turnover
 from p2pkit.observe.snapshot import total
 from tests.cluster.viewer import Viewer
 from tests.support.pinger import Ping, Pinger
+from tests.support.sizes import large
 
 pytestmark = pytest.mark.sockets
 
@@ -107,7 +108,7 @@ def test_a_host_that_crashes_leaves_its_last_report() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("processes", "seed"), [(2, 1), (4, 2)])
+@pytest.mark.parametrize(("processes", "seed"), [(2, 1), large(4, 2)])
 def test_counters_equal_the_captures_ledger(
     processes: int, seed: int, tmp_path: Path
 ) -> None:

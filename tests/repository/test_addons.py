@@ -12,9 +12,11 @@ from pathlib import Path
 import pytest
 
 import p2pkit.protocols
+from tests.support.sizes import large
 
 ROOT = Path(__file__).parents[2]
 SYSTEMS = [one.parent.name for one in sorted(ROOT.glob("p2pkit/systems/*/__init__.py"))]
+DELETED_IN_CI = "bittorrent", "storage"
 ADDONS = "systems", "classroom", "harness", "aio"
 TEXTBOOK = [one for one in p2pkit.protocols.PROTOCOLS if one.startswith("textbook-")]
 
@@ -120,7 +122,9 @@ def test_command_line_offers_only_installed_features(kit_alone):
     assert "grading" not in kit_alone("-m", "p2pkit", "doctor", "--json")
 
 
-@pytest.mark.parametrize("system", SYSTEMS)
+@pytest.mark.parametrize(
+    "system", [one if one in DELETED_IN_CI else large(one) for one in SYSTEMS]
+)
 @pytest.mark.slow
 def test_deleting_a_system_removes_only_its_own_protocols(tmp_path, system):
     python = copy_without(tmp_path, f"systems/{system}")

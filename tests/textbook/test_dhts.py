@@ -8,12 +8,14 @@ from p2pkit import Cluster, check, protocols
 from p2pkit.core import RequestTimeout
 from p2pkit.textbook import Chord, Kademlia
 from p2pkit.textbook.chord import is_between
-from tests.support.sizes import slow
+from tests.support.sizes import large, slow
 
 REPAIR_S = {Kademlia: 4000, Chord: 300}
 RUNS = [
     (16, 1),
-    *(pytest.param(64, seed, marks=pytest.mark.slow) for seed in (1, 2, 3)),
+    slow(64, 1),
+    large(64, 2),
+    large(64, 3),
 ]
 
 

@@ -7,6 +7,7 @@ import pytest
 from p2pkit import Cluster, Packets, watch
 from p2pkit.classroom import listing
 from p2pkit.protocols import PROTOCOLS
+from tests.support.sizes import large
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
@@ -104,7 +105,7 @@ CHANGES = {
 
 
 @pytest.mark.browser
-@pytest.mark.parametrize("file", USES)
+@pytest.mark.parametrize("file", [x if x == "kademlia" else large(x) for x in USES])
 def test_a_pasted_and_changed_listing_runs_with_its_picture(file, visitor):
     (use, _, chart), (old, new, is_changed) = USES[file], CHANGES[file]
     with (

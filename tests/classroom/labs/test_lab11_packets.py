@@ -79,7 +79,7 @@ class Guarded(Node):
 
 
 @needs_sandbox
-@pytest.mark.slow
+@pytest.mark.thorough
 @pytest.mark.timeout(300)  # all hidden cases at full size
 def test_solution_of_another_design_earns_every_point_from_the_grader() -> None:
     path: Path = COURSE.source_path(LAB.slug).with_name("second_solution.toml")

@@ -306,12 +306,25 @@ ROWS = (
     "anti-entropy", "swim", "cyclon", "hyparview", "plumtree", "gossipsub",
 )  # fmt: skip
 
-COSTLY = {
+IN_CI = {
+    "short-outage": ("chord", "rumor", "swim"),
+    "long-outage": ("kademlia", "gnutella:floods", "gossipsub"),
+    "partition-45s": ("anti-entropy", "swim", "plumtree"),
+    "partition-10m": ("chord", "supernodes", "hyparview"),
     "partition-2h": ("kademlia", "cyclon"),
+    "restart-some": ("gnutella:walks", "rumor", "gossipsub"),
+    "restart-all": ("kademlia", "rumor", "plumtree"),
+    "bootstrap-loss": ("gnutella:floods", "swim", "hyparview"),
+    "growth": ("cyclon", "plumtree"),
+    "leaves": ("kademlia", "anti-entropy", "gnutella:walks"),
+    "churn": ("chord", "supernodes", "gossipsub"),
     "nemesis": ("chord", "cyclon"),
+    "slow-uplinks": ("gnutella:floods", "gnutella:walks", "hyparview"),
     "long-links": ("kademlia", "chord"),
+    "lost-disks": ("anti-entropy", "supernodes", "swim"),
+    "turnover": ("chord", "plumtree"),
 }
-"""Cells that only these rows run in CI."""
+"""The cells that CI runs: each row has at least three. `make thorough` has the rest."""
 
 SOCKETS_IN_CI = {"short-outage": ("chord",), "restart-all": ("kademlia", "hyparview")}
 
@@ -330,7 +343,7 @@ def require_contract(row, cell, **options):
     assert verdict or "inherent" in verdict.evidence, verdict
 
 
-@pytest.mark.parametrize(("row", "cell"), list(cells(DISTURBANCES, COSTLY)))
+@pytest.mark.parametrize(("row", "cell"), list(cells(DISTURBANCES, IN_CI)))
 def test_keeps_the_contract(row, cell):
     require_contract(row, cell)
 

@@ -24,6 +24,7 @@ from tests.harness import planted
 from tests.harness.planted import backed_up, monitored, stored
 from tests.harness.registers import Local
 from tests.repository import tree
+from tests.support.sizes import large
 
 ALL = {
     "kill": 1, "pause": 1, "slow": 1, "clock": 1, "clock_step": 1, "cut": 1, "mute": 1,
@@ -64,8 +65,14 @@ def name_of(value):
     return getattr(value, "__name__", "")
 
 
+SLOW_TO_SHRINK = planted.FileSnapshotWithoutSync, planted.FileOverwrittenInPlace
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("protocol", BUGS, ids=name_of)
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    "protocol", [large(x) if x in SLOW_TO_SHRINK else x for x in BUGS], ids=name_of
+)
 def test_a_fault_finds_its_bug_and_the_run_shrinks_and_replays(protocol):
     make, do, _ = BUGS[protocol]
     trial = make(protocol, chaos=Chaos(**{do: 3}, lasts_s=20.0), rate_hz=5)
