@@ -7,6 +7,7 @@ result is reused while its lecture and the package are unchanged.
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 import sys
 import tempfile
@@ -125,12 +126,21 @@ def remove_unused(scenes: list[str]) -> None:
             (DONE / path.stem).unlink(missing_ok=True)
 
 
+def make_pool() -> ProcessPoolExecutor:
+    """Return a pool in which each job gets a new process."""
+    if sys.platform != "linux":
+        return ProcessPoolExecutor(max_tasks_per_child=1)
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload([record.__module__, "nbclient"])  # a second per job
+    return ProcessPoolExecutor(mp_context=context, max_tasks_per_child=1)
+
+
 def main() -> None:
     """Build the pages that are missing or out of date."""
     scenes = list(dict.fromkeys([*PROTOCOLS, *SCENES]))
     jobs = [one for one in (*lectures.LECTURES, *scenes) if not is_current(one)]
     failed = 0
-    with ProcessPoolExecutor(max_tasks_per_child=1) as pool:
+    with make_pool() as pool:
         running = {pool.submit(build, one): Path(one).name for one in jobs}
         for future in tqdm(as_completed(running), total=len(running), disable=None):
             if error := future.exception():
