@@ -96,7 +96,8 @@ def test_a_capture_and_a_sybil_attack_run_without_add_ons(kit_alone):
 
 
 @pytest.mark.parametrize(
-    "name", ["kademlia", "chord", "rumor", "gnutella", "textbook-kademlia"]
+    "name",
+    ["kademlia", *map(large, ("chord", "rumor", "gnutella")), "textbook-kademlia"],
 )
 @pytest.mark.slow
 def test_a_demo_runs_without_add_ons(kit_alone, name):

@@ -125,7 +125,7 @@ def test_a_notebook_refuses_an_answer_from_the_textbook():
 @pytest.mark.slow
 @pytest.mark.skipif(bool(isolation.why_no_seccomp()), reason="there is no sandbox")
 def test_the_grader_refuses_an_answer_from_the_textbook():
-    grader = Grader(COURSE, "lab3_chord", Policy("a secret"))
+    grader = Grader(COURSE, "lab3_chord", Policy("a secret"), ["1.1"])
     grader.hidden = shrink("lab3_chord", grader.hidden)
     notebook = released(grader.source)
     [cell] = [one for one in notebook.cells if "def within(" in one.source]

@@ -74,6 +74,7 @@ def node(notebook: dict[str, Any], argv: list[str]) -> Iterator[Any]:
         yield running
 
 
+@pytest.mark.thorough
 def test_solution_of_another_design_earns_every_point(notebook: dict[str, Any]) -> None:
     lab, path = find(SLUG), COURSE.source_path(SLUG).with_name("second_solution.txt")
     hidden = valid_cases(COURSE.source(SLUG), lab)

@@ -30,6 +30,7 @@ from p2pkit.protocols import (
 )
 from p2pkit.protocols.fixed_view import FixedView
 from p2pkit.protocols.registry import describe
+from tests.support.sizes import large
 
 
 class Text(Message, frozen=True):
@@ -362,7 +363,7 @@ LARGE_IN_CI = ("restart-some",)
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("row", ["kademlia", "chord"])
+@pytest.mark.parametrize("row", [large("kademlia"), "chord"])
 @pytest.mark.parametrize(
     "cell",
     [
