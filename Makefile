@@ -48,7 +48,7 @@ NBVAL := --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240 
 
 .PHONY: help env lab nbgrader test test-all course thorough quick smoke lint style types \
 	conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test \
-	windows-test clean
+	windows-test playground playground-test clean
 
 help:
 	@echo "make lab          JupyterLab with the lectures and labs (ARGS=--no-browser is passed on)"
@@ -61,6 +61,7 @@ help:
 	@echo "make lint         ruff, Deno, mypy and the repository's conventions; make fmt formats"
 	@echo "make notebooks    run the lectures, store their outputs, redraw the README's and the gallery's pictures"
 	@echo "make docs         the site, in site/"
+	@echo "make playground   only the playground, in build/playground/; make playground-test tests it"
 	@echo "make image        the Docker image; make docker-test tests it"
 	@echo "make wheel-test   install the wheel into an empty environment and try it"
 	@echo "make windows-test install on a Windows Python under Wine and try it"
@@ -191,10 +192,18 @@ browser: env
 # Reuses the lectures that `make test` and `make course` have executed.
 docs-build: $(VENV)/.docs
 	$(BIN)/python -m docs.book.execute
+	$(BIN)/python -m docs.book.playground --optional
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 
 docs: docs-build
 	$(BIN)/pytest -m site tests/site
+
+# Needs npm, but not the lectures.
+playground: env
+	$(BIN)/python -m docs.book.playground
+
+playground-test: playground
+	$(BIN)/pytest -m site tests/site/test_playground.py
 
 bench: $(VENV)/.bench
 	$(BIN)/python -m benchmarks $(ARGS)

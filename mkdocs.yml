@@ -8,6 +8,7 @@ exclude_docs: |
   *.py
   !/real_bugs/*.py
   __pycache__/
+  /playground/
 hooks: [docs/book/hooks.py]
 extra_css: [assets/book.css]
 extra_javascript: [assets/book.js]

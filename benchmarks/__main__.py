@@ -63,6 +63,7 @@ NAMES = (
     "live",
     "rewind",
     "sliders",
+    "playground",
 )
 
 

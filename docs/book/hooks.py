@@ -1,9 +1,10 @@
-"""mkdocs hooks that add the lectures, the labs, the gallery and the reference."""
+"""mkdocs hooks that add the lectures, labs, gallery, reference and playground."""
 
 from __future__ import annotations
 
 import json
 import re
+import shutil
 import sys
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ from mkdocs.structure.files import File, Files
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from docs.book import BUILT, ROOT, reference
+from docs.book import BUILT, PLAYGROUND, ROOT, reference
 from docs.book.notebooks import Page
 from p2pkit.classroom.lectures.course import (
     PARTS,
@@ -110,6 +111,12 @@ def on_page_content(html: str, page: Any, **_: Any) -> str:
     """Put a notebook's outputs into its rendered page."""
     notebook = _notebooks.get(page.file.src_uri)
     return notebook.with_outputs(html) if notebook else html
+
+
+def on_post_build(config: Any) -> None:
+    """Put the playground, if it was built, in place of the page that stands for it."""
+    if (PLAYGROUND / "playground.html").is_file():
+        shutil.copytree(PLAYGROUND, config.site_dir, dirs_exist_ok=True)
 
 
 def _redirect(address: str) -> str:

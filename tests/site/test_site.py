@@ -1,20 +1,19 @@
 """Tests of the built site in Chromium, with external hosts blocked (`make docs`)."""
 
-import functools
 import html
 import re
-import threading
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import unquote
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 
+from docs.book import PLAYGROUND
 from p2pkit.classroom.lectures.course import subject_of
 from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols import PROTOCOLS
 from tests.docs.surface import COMMAND, find, public_names
 from tests.notebooks.lectures import LECTURES, ROOT
+from tests.site.server import serving
 from tests.support.browser import CHROMIUM
 from tests.support.solutions import files_in, leaks
 
@@ -38,18 +37,10 @@ TERMS = {
 }
 
 
-class Quiet(SimpleHTTPRequestHandler):
-    def log_message(self, *_):
-        pass
-
-
 @pytest.fixture(scope="module")
 def site():
-    handler = functools.partial(Quiet, directory=SITE)
-    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
-        threading.Thread(target=server.serve_forever).start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
+    with serving(SITE) as host:
+        yield host.url
 
 
 @pytest.fixture
@@ -63,7 +54,7 @@ def tab(visitor):
 def pages():
     for path in SITE.rglob("*.html"):
         if (
-            path.parent.name not in ("recordings", "gallery", "guides")
+            path.parent.name not in ("recordings", "gallery", "guides", "playground")
             and path.name != "404.html"
         ):
             yield path, path.read_text("utf-8")
@@ -77,6 +68,13 @@ def test_site_has_every_lecture_and_scene_but_no_solutions():
     for name in (*PROTOCOLS, *SCENES):
         assert (SITE / f"gallery/{name}.html").is_file()
     assert leaks(texts) == []
+
+
+def test_site_has_the_playground_if_it_was_built():
+    page = (SITE / "playground.html").read_text("utf-8")
+
+    assert ('id="editor"' in page) == (PLAYGROUND / "playground.html").is_file()
+    assert 'href="playground.html"' in (SITE / "kit.html").read_text("utf-8")
 
 
 def test_no_link_is_dead_and_nothing_loads_from_another_host():

@@ -153,7 +153,7 @@ export class Guide {
     if (this.slide.question) return "Click a node to answer, or press Next.";
     if (this.isReaders) return this.held.ended?.text ?? KILL_HINT;
     if (this.slide.sent.length) return "Click an arrow to open its packet.";
-    return this.isLast && !this.isLive ? WITHOUT_PYTHON : this.settings;
+    return this.isLast && !this.isLive ? this.view.port.withoutPython ?? WITHOUT_PYTHON : this.settings;
   }
 
   // Real buttons, so that a keyboard and a screen reader reach the nodes too.

@@ -1,0 +1,113 @@
+"""Build the playground in build/playground/, from where `hooks` copies it to the site.
+
+It needs npm and the package index once; the downloads are kept. With ``--optional``,
+their absence leaves the playground out, unless P2PKIT_REQUIRE_PLAYGROUND is set.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from docs.book import PLAYGROUND, ROOT
+from docs.book.playground_packages import (
+    DownloadError,
+    browser_wheels,
+    licenses,
+    npm_packages,
+    write_archive,
+)
+from docs.playground import catalog, engine
+from p2pkit.view import browser
+from p2pkit.view.messages import encode_json
+
+SOURCE = ROOT / "docs" / "playground"
+
+PYODIDE_FILES = (
+    "pyodide.mjs",
+    "pyodide.asm.mjs",
+    "pyodide.asm.wasm",
+    "pyodide-lock.json",
+    "python_stdlib.zip",
+)
+ACE_FILES = (
+    "ace.js",
+    "ext-searchbox.js",
+    "mode-python.js",
+    "theme-github_dark.js",
+    "theme-github_light_default.js",
+)
+
+
+def build() -> None:
+    """Write playground.html, and the folder of its files."""
+    shutil.rmtree(PLAYGROUND, ignore_errors=True)
+    modules = npm_packages(SOURCE / "package.json")
+    wheels = browser_wheels(catalog.WHEELS)
+    folder = PLAYGROUND / "playground"
+    shutil.copytree(SOURCE / "static", folder)
+    for name in PYODIDE_FILES:
+        shutil.copyfile(modules / "pyodide" / name, folder / name)
+    ace = modules / "ace-builds" / "src-min-noconflict"
+    scripts = [(ace / name).read_bytes() for name in ACE_FILES]
+    (folder / "ace.js").write_bytes(b"\n".join(scripts))
+    write_archive(folder / "packages.zip", wheels, catalog.WORKER_FILES)
+    compiler = ["node", SOURCE / "bytecode.mjs", modules / "pyodide"]
+    subprocess.run([*compiler, folder / "packages.zip"], check=True)
+    (folder / "licenses.txt").write_text(licenses(modules, wheels), "utf-8")
+    write_frames(folder)
+    write_catalog(folder)
+    # Last, because this file says that the playground is complete.
+    shutil.copyfile(SOURCE / "page.html", PLAYGROUND / "playground.html")
+
+
+def write_frames(folder: Path) -> None:
+    """Write the sandboxed pages. Their origin is opaque, so they embed their script."""
+    frames = SOURCE / "frames"
+    sandbox = (frames / "sandbox.html").read_text("utf-8")
+    script = (frames / "sandbox.js").read_text("utf-8")
+    (folder / "sandbox.html").write_text(sandbox.replace("@SCRIPT@", script), "utf-8")
+    shutil.copyfile(frames / "worker.js", folder / "worker.js")
+    # In a block, so that its names do not collide with those of the view.
+    start = "{\n" + (frames / "view.js").read_text("utf-8") + "}"
+    policy = browser.csp_header("p2pkit", connect="'none'")
+    (folder / "view.html").write_text(browser.page(start, policy, "p2pkit"), "utf-8")
+
+
+def write_catalog(folder: Path) -> None:
+    """Write the listings, their recordings, and the sizes of the worker's files."""
+    (folder / "recorded").mkdir()
+    choices = {}
+    for name, choice in catalog.CHOICES.items():
+        edits = [{"text": x.text, "old": x.old, "new": x.new} for x in choice.edits]
+        choices[name] = {
+            "title": choice.title,
+            "source": choice.source,
+            "seed": choice.seed,
+            "edits": edits,
+        }
+        recording = encode_json(engine.recorded(name))
+        (folder / "recorded" / f"{name}.json").write_text(recording, "utf-8")
+    names = (*PYODIDE_FILES, "packages.zip")
+    sizes = {name: (folder / name).stat().st_size for name in names}
+    text = json.dumps({"choices": choices, "sizes": sizes})
+    (folder / "catalog.json").write_text(text, "utf-8")
+
+
+def main() -> None:
+    """Build the playground, or say why it is left out."""
+    is_optional = "--optional" in sys.argv[1:]
+    try:
+        build()
+    except DownloadError as error:
+        if not is_optional or os.environ.get("P2PKIT_REQUIRE_PLAYGROUND"):
+            sys.exit(f"cannot build the playground: {error}")
+        sys.stderr.write(f"The site leaves out the playground: {error}\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,149 @@
+// Runs the visitor's code, and routes Python's replies to the views, the report and the editor.
+
+import { byId } from "./dom.js";
+import { downloadJson } from "./download.js";
+import { Python } from "./python.js";
+import { clearReport, showError, showPrinted, showStatus, showVerdict } from "./report.js";
+import { Views } from "./views.js";
+
+const { document } = globalThis;
+
+const TICK_MS = 50;
+const READY = "Python is ready. Press Run.";
+const OUTDATED = "Edited since this run. Press Run.";
+
+export class Runner {
+  constructor(sizes, scheme, editor) {
+    this.editor = editor;
+    this.python = new Python(sizes, this);
+    this.views = new Views(scheme, (message) => this.isLive && this.python.send({ type: "view", message }));
+    this.run = null; // the latest, with what is known about it
+    this.isLive = false; // whether Python has a session for the overlay's view
+    setInterval(() => this.tick(), TICK_MS);
+  }
+
+  // Forgets the run, and plays the recording of a listing, which needs no Python.
+  async showRecording(choice) {
+    this.reset();
+    this.views.reset("Recording of the original");
+    if (this.python.state === "idle" || this.python.state === "busy") showStatus(READY);
+    const wanted = this.recording = downloadJson(`recorded/${choice}.json`);
+    try {
+      const hello = await wanted;
+      if (this.recording === wanted) this.views.overlay.deliver(hello);
+    } catch ({ message }) {
+      if (this.recording === wanted) showError(`The recording is missing: ${message}.`);
+    }
+  }
+
+  start(request) {
+    this.reset();
+    this.run = { source: request.source, isRunning: true };
+    byId("result").dataset.state = "running";
+    if (this.python.state !== "loading") showStatus("Running", "unknown");
+    this.python.send({ type: "run", ...request });
+  }
+
+  reset() {
+    this.python.cancel();
+    this.endSession();
+    this.run = null;
+    this.editor.clearError();
+    clearReport();
+    delete byId("result").dataset.state;
+    delete byId("result").dataset.digest;
+  }
+
+  endSession() {
+    if (this.isLive) this.views.overlay.deliver({ type: "ended", text: "This run has ended." });
+    this.isLive = false;
+  }
+
+  noteEdit() {
+    if (!this.run) return;
+    this.run.isOutdated = true;
+    if (!this.run.isRunning && this.python.state !== "loading") showStatus(OUTDATED);
+  }
+
+  tick() {
+    const isWatched = this.views.selected === this.views.overlay && !document.hidden;
+    if (this.isLive && isWatched && this.python.state === "idle") this.python.send({ type: "tick" });
+  }
+
+  // --- what Python reports ---------------------------------------------------------
+
+  onDownload(loaded_bytes, total_bytes) {
+    showStatus(`Loading Python (${Math.round(total_bytes / 1e6)} MB)`, loaded_bytes / total_bytes);
+  }
+
+  onStarting() {
+    showStatus(this.run?.isRunning ? "Starting Python for your run" : "Starting Python", "unknown");
+  }
+
+  onReady() {
+    showStatus(READY);
+  }
+
+  onLost(text) {
+    this.endSession();
+    showError(text);
+    showStatus("Stopped.");
+    if (this.run) this.run.isRunning = false;
+    byId("result").dataset.state = "failed";
+  }
+
+  onReply(message) {
+    switch (message.type) {
+      case "status":
+        return showStatus(message.text, "unknown");
+      case "print":
+        return showPrinted(message.text);
+      case "error":
+        return this.onError(message);
+      case "code":
+        return this.onCode(message);
+      case "verdict":
+        return showVerdict(message);
+      case "overlay":
+        return this.onOverlay();
+      case "view":
+        return this.views.overlay.deliver(message.message);
+      case "done":
+        return this.run.isRunning && this.onFinished(message);
+    }
+  }
+
+  onError({ text, line }) {
+    const hasLine = Number.isInteger(line) && line > 0;
+    showError(hasLine ? `Line ${line}: ${text}` : text);
+    if (hasLine && this.editor.source === this.run.source) this.editor.markError(line, String(text));
+    this.run.hasError = true;
+  }
+
+  onCode({ hello, is_edited }) {
+    const { lines } = this.views;
+    lines.open(is_edited ? "What the edit changed" : "Lines that ran");
+    lines.deliver(hello);
+    this.views.select(is_edited ? lines : this.views.overlay);
+  }
+
+  onOverlay() {
+    this.recording = null;
+    this.isLive = true;
+    this.views.overlay.open("Guide and live view");
+    this.python.send({ type: "view", message: { type: "hello" } });
+  }
+
+  onFinished({ digest }) {
+    const { run } = this;
+    run.isRunning = false;
+    const result = byId("result");
+    result.dataset.state = this.isLive ? "finished" : "failed";
+    if (digest) result.dataset.digest = digest; // of all messages, to compare with a run on CPython
+    if (!this.isLive) showStatus("The run failed. This is an earlier picture.");
+    else if (run.isOutdated) showStatus(OUTDATED);
+    else showStatus(run.hasError ? "Finished with an error." : "Finished.");
+    // On a narrow screen, the result is below the editor.
+    byId(run.hasError ? "error" : "result").scrollIntoView({ block: "nearest" });
+  }
+}

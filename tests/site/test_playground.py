@@ -1,0 +1,280 @@
+"""The playground in Chromium, with other hosts refused (`make playground-test`)."""
+
+import os
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+
+from docs.book import PLAYGROUND
+from docs.playground import engine
+from docs.playground.catalog import CHOICES
+from tests.site.playground_tab import LIMIT_MS, PAGE, PlaygroundTab
+from tests.site.server import serving
+from tests.support.browser import CHROMIUM
+
+pytestmark = [
+    pytest.mark.site,
+    pytest.mark.timeout(400),
+    pytest.mark.skipif(
+        not (
+            os.environ.get("P2PKIT_REQUIRE_PLAYGROUND") or (CHROMIUM and PAGE.exists())
+        ),
+        reason="needs Chromium, and npm for make playground",
+    ),
+]
+
+MAX_DOWNLOAD_BYTES = 25_000_000
+EMPTY = CHOICES["empty"].source
+
+# Tries to leave the sandbox, and returns the names of the ways that are open.
+PROBE = """async (url) => {
+    const settled = (target, event) => new Promise((resolve, reject) => {
+        target[event] = resolve;
+        target.onerror = reject;
+    });
+    const request = `fetch("${url}/", {mode: "no-cors"})`;
+    const child = `${request}.then(() => postMessage(1), () => postMessage(0))`;
+    const ways = {
+        fetch: () => fetch(`${url}/`, {mode: "no-cors"}),
+        worker: async () => {
+            const worker = new Worker(`data:text/javascript,${child}`);
+            if (!(await settled(worker, "onmessage")).data) throw Error("refused");
+        },
+        database: () => settled(indexedDB.open("probe"), "onsuccess"),
+        cache: () => caches.open("probe"),
+        storage: () => localStorage.length,
+        page: () => parent.document.title,
+        // These fail on any static host, so only its count of connections tells.
+        socket: () => settled(new WebSocket(url.replace("http", "ws")), "onopen"),
+        module: () => import(`${url}/module.js`),
+    };
+    const open = [];
+    for (const [name, way] of Object.entries(ways)) {
+        try { await way(); open.push(name); } catch {}
+    }
+    return open;
+}"""
+
+# The page hears Python only during a request, so the answer waits for the next tick.
+PROBE_IN_PYTHON = '''
+import js
+js.eval("""(%s)("%s").then((open) => {
+    const text = `<img src=x> open: [${open}]`;
+    const report = () => postMessage(JSON.stringify({type: "print", text}));
+    const handle = onmessage;
+    onmessage = (event) => { onmessage = handle; report(); handle(event); };
+})""")
+'''
+
+
+@pytest.fixture(scope="module")
+def host():
+    assert PAGE.is_file(), "the playground is not built; run make playground"
+    with serving(PLAYGROUND.parent) as host:
+        yield host
+
+
+@pytest.fixture
+def other_host(tmp_path):
+    with serving(tmp_path) as host:
+        yield host
+
+
+@pytest.fixture(scope="module")
+def loaded(browser, host):
+    """One tab for all tests that need Python, because it takes seconds to start."""
+    page = PlaygroundTab(browser, host)
+    page.tab.clock.install()
+    before_bytes = host.sent_bytes
+    page.open("")
+    page.wait_for("status", "Python is ready")
+    page.downloaded_bytes = host.sent_bytes - before_bytes
+    yield page
+    page.tab.close()
+
+
+@pytest.fixture
+def page(loaded):
+    yield loaded
+    assert loaded.errors == []
+    assert loaded.refused == []
+
+
+@pytest.fixture
+def without_python(browser, host):
+    page = PlaygroundTab(browser, host)
+    page.tab.route("**/worker.js", lambda route: route.abort())
+    yield page
+    page.tab.close()
+    assert page.errors == []
+
+
+def digest_on_cpython(name, source, seed):
+    return engine.replies(name, source, seed)[-1]["digest"]
+
+
+def test_the_first_visit_downloads_at_most_25_mb(page):
+    interpreter = PLAYGROUND / "playground" / "pyodide.asm.wasm"
+
+    assert interpreter.stat().st_size < page.downloaded_bytes <= MAX_DOWNLOAD_BYTES
+
+
+@pytest.mark.parametrize("name", CHOICES)
+def test_a_listing_and_its_edit_send_the_same_messages_as_on_cpython(page, name):
+    choice = CHOICES[name]
+    page.open(name)
+
+    original = page.run()
+    assert original == digest_on_cpython(name, choice.source, choice.seed)
+    assert "checks hold" in page.text("verdict")
+    page.view("overlay").wait_for()
+
+    page.suggest(0)
+    edited = page.run()
+    expected = {x["type"]: x for x in engine.replies(name, page.source, choice.seed)}
+    assert edited == expected["done"]["digest"]
+    assert edited != original
+    assert expected["verdict"]["text"] in page.text("verdict")
+    _, added = expected["code"]["hello"]["code"]["edit"][-1]
+    page.view("lines").locator(".p2p-added", has_text=added).first.wait_for()
+    assert page.text("error") == ""
+    page.tab.click("#restore")
+
+
+def test_the_live_view_takes_commands_with_the_visitors_seed(page):
+    page.open("empty")
+    page.tab.fill("#seed", "8")
+    page.tab.press("#seed", "Control+Enter")
+    assert page.finish() == digest_on_cpython("empty", EMPTY, 8)
+
+    view = page.view("overlay")
+    view.locator(".p2p-canvas").press("ArrowRight")
+    view.get_by_role("button", name="Kill", exact=True).click()
+
+    view.locator(".p2p-caption", has_text="1 dead").wait_for(state="attached")
+    page.tab.click("#restore")
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [("x = = 1", "SyntaxError"), ("while True: pass", "loop forever")],
+)
+def test_an_error_marks_its_line(page, line, message):
+    page.open("empty")
+    page.source = f"{EMPTY}{line}\n"
+
+    assert page.run() is None
+    assert message in page.text("error")
+    assert page.marked_lines() == [EMPTY.count("\n") + 1]
+
+    page.tab.click("#restore")
+    assert page.marked_lines() == []
+
+
+def test_a_links_code_waits_for_run_and_stays_in_the_sandbox(page, other_host):
+    source = EMPTY + PROBE_IN_PYTHON % (PROBE, other_host.url)
+    page.open("empty")
+    page.source = source
+    fragment = page.link()
+    page.tab.click("#restore")
+
+    page.open(fragment)
+    assert page.source == source
+    assert "comes from a link" in page.text("notice")
+    assert page.tab.get_attribute("#result", "data-state") is None
+
+    page.run()
+    page.tab.click("#overlay-tab")
+    assert page.text("error") == ""
+    page.wait_for("printed", "open:")
+    assert page.text("printed") == "<img src=x> open: []"
+    assert other_host.connections == 0
+
+
+def test_a_loop_that_python_cannot_stop_is_stopped_and_the_next_run_works(page):
+    page.open("empty")
+    page.source = f"{EMPTY}print('looping')\nsum(range(10**15))\n"
+    page.tab.click("#run")
+    page.wait_for("printed", "looping")
+
+    page.tab.clock.fast_forward(LIMIT_MS)
+
+    page.wait_for("error", "endless loop")
+    page.tab.click("#restore")
+    assert page.run() == digest_on_cpython("empty", EMPTY, CHOICES["empty"].seed)
+
+
+def test_the_probe_finds_the_ways_out_of_an_ordinary_page(visitor, other_host):
+    visitor.tab.goto(other_host.url)
+
+    found = visitor.tab.evaluate(PROBE, other_host.url)
+
+    assert found == ["fetch", "worker", "database", "cache", "storage", "page"]
+    assert other_host.connections > 1
+    assert "/module.js" in other_host.requests
+
+
+def test_the_view_reaches_neither_the_page_nor_a_host(without_python, other_host):
+    page = without_python
+    page.open("chord")
+    frame = page.tab.query_selector("#overlay iframe").content_frame()
+
+    assert frame.evaluate(PROBE, other_host.url) == []
+    assert other_host.connections == 0
+
+    with page.tab.expect_console_message(lambda one: "frame-src" in one.text):
+        frame.evaluate("(url) => void setTimeout(() => location = url)", other_host.url)
+    # Chromium connects in advance, even for a navigation that it then refuses.
+    assert other_host.requests == []
+
+
+def test_the_guide_plays_without_python_and_a_failed_download_is_named(without_python):
+    page = without_python
+    page.open("kademlia")
+
+    page.view("overlay").get_by_role("button", name="Next").click()
+
+    page.view("overlay").get_by_text("2 of").wait_for()
+    page.wait_for("error", "cannot download worker.js")
+    violations = Axe().run(page.tab).response["violations"]
+    assert [x["id"] for x in violations if x["impact"] in ("serious", "critical")] == []
+
+
+def test_edits_survive_a_reload_and_a_link_does_not_replace_them(without_python):
+    page = without_python
+    page.open("chord")
+    page.source = "# the lecturer's: é ✓\n"
+    page.tab.fill("#seed", "12")
+    fragment = page.link()
+    page.source = "# my own\n"
+    page.tab.fill("#seed", "3")
+
+    page.open(fragment)
+    assert page.source == "# the lecturer's: é ✓\n"
+    assert page.tab.input_value("#seed") == "12"
+    page.source = "# my solution\n"
+    page.reload()
+    assert page.source == "# my solution\n"
+
+    page.open(fragment[:-3])
+    assert "damaged or cut off" in page.text("notice")
+    assert page.source == "# my own\n"
+    assert page.tab.input_value("#seed") == "3"
+
+
+def test_without_storage_the_page_works_and_warns(without_python):
+    page = without_python
+    page.tab.add_init_script(
+        "Object.defineProperty(window, 'localStorage', {get() { throw Error(); }})"
+    )
+    page.open("chord")
+
+    page.suggest(0)
+
+    assert "does not store your edit" in page.text("notice")
+
+
+def test_opened_from_a_folder_it_says_how_to_serve_it(visitor):
+    visitor.tab.goto(PAGE.as_uri())
+
+    assert "python -m http.server" in visitor.tab.inner_text("body")
