@@ -1,7 +1,8 @@
 """The playground in Chromium: time to the first run and of an edit, beside CPython's.
 
 The first run counts from the request for the page, over loopback, or from the start of
-a fresh interpreter. Needs `make playground`.
+a fresh interpreter. Playwright polls, which adds up to 0.5 s to a time in the browser.
+Needs `make playground`.
 """
 
 from __future__ import annotations

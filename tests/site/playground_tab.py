@@ -31,7 +31,9 @@ class PlaygroundTab:
         if self.tab.url == f"{self.url}#{fragment}":
             return
         if self.tab.url.startswith(self.url):
-            self.view("overlay").evaluate("(root) => delete root.dataset.drawn")
+            # In a tab that is not selected, a view may never have been drawn.
+            old = self.tab.frame_locator("#overlay iframe").locator(".p2pkit")
+            old.evaluate("(root) => root.dataset.outdated = 'yes'")
         self.tab.goto(f"{self.url}#{fragment}")
         self.view("overlay").wait_for()
 
@@ -40,7 +42,8 @@ class PlaygroundTab:
         self.view("overlay").wait_for()
 
     def view(self, name):
-        return self.tab.frame_locator(f"#{name} iframe").locator(".p2pkit[data-drawn]")
+        frame = self.tab.frame_locator(f"#{name} iframe")
+        return frame.locator(".p2pkit[data-drawn]:not([data-outdated])")
 
     def wait_for(self, element, text):
         self.tab.locator(f"#{element}", has_text=text).wait_for()

@@ -12,7 +12,12 @@ const NOT_STORED = "This browser does not store your edit, so a reload loses it.
 const FROM_LINK = "This code comes from a link. It runs only when you press Run, in a sandbox without network. ";
 const FROM_LINK_EDITED = "This is your edit of a link's code. Restore original shows the link's own. ";
 
-const say = (...parts) => byId("notice").replaceChildren(...parts);
+// The same notice is not set again, or a screen reader would repeat it at every key.
+function say(...parts) {
+  const notice = byId("notice");
+  const text = parts.map((part) => part.textContent ?? part).join("");
+  if (text !== notice.textContent) notice.replaceChildren(...parts);
+}
 
 export class Workspace {
   constructor(choices, onEdit) {
@@ -51,6 +56,8 @@ export class Workspace {
     this.editor.open(source);
     this.suggestions.show(this.choices[choice]);
     const back = make("a", { href: `#${choice}`, textContent: "Leave the link" });
+    this.lastingNotice = isLink ? [FROM_LINK, back] : [];
+    say();
     if (isLink) say(draft ? FROM_LINK_EDITED : FROM_LINK, back);
     else say(problem ?? (draft ? "This is your edit from an earlier visit." : ""));
   }
@@ -63,7 +70,9 @@ export class Workspace {
   noteEdit() {
     const draft = { source: this.editor.source, seed: byId("seed").value };
     const isOriginal = draft.source === this.original.source && draft.seed === String(this.original.seed);
-    if (!saveDraft(this.fragment, isOriginal ? null : draft) && !isOriginal) say(NOT_STORED);
+    const isStored = saveDraft(this.fragment, isOriginal ? null : draft);
+    if (isStored || isOriginal) say(...this.lastingNotice); // any other, such as a copied link, is outdated
+    else say(NOT_STORED);
     this.suggestions.update();
     this.onEdit();
   }
@@ -83,6 +92,7 @@ export class Workspace {
     } catch ({ message }) {
       return say(message);
     }
+    say();
     const field = make("input", { value: link, readOnly: true, ariaLabel: "Link", onfocus: () => field.select() });
     try {
       await navigator.clipboard.writeText(link.href);
