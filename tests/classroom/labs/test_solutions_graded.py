@@ -17,7 +17,7 @@ from tests.classroom.labs.solutions import (
     failed_checks,
     shrink,
 )
-from tests.support.sizes import thorough
+from tests.support.sizes import slow, thorough
 
 pytestmark = pytest.mark.usefixtures("one_processor")
 
@@ -29,15 +29,8 @@ GRADED_IN_CI = {
 }
 """Labs that are graded in seconds, with their marks. They cover every kind of check."""
 
-CHECKED = {
-    "lab3_chord": thorough,
-    "lab4_kademlia": thorough,
-    "lab7_sybil_eclipse": thorough,
-    "lab9_volunteers": (),
-    "lab10_chain": (),
-    "lab12_break_it": thorough,
-}
-"""The marks of labs that are checked without the sandbox; the others are slow."""
+FAST_TO_CHECK = "lab9_volunteers", "lab10_chain"
+"""Labs that are checked in seconds without the sandbox; the others are slow."""
 
 needs_sandbox = pytest.mark.skipif(
     isolation.why_no_seccomp() != "", reason=isolation.why_no_seccomp()
@@ -46,8 +39,7 @@ needs_sandbox = pytest.mark.skipif(
 
 @pytest.mark.timeout(120)  # all checks of a lab
 @pytest.mark.parametrize(
-    "slug",
-    [pytest.param(x, marks=CHECKED.get(x, pytest.mark.slow)) for x in COURSE.slugs],
+    "slug", [one if one in FAST_TO_CHECK else slow(one) for one in COURSE.slugs]
 )
 def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
     lab, source = find(slug), personalized(COURSE.source(slug), "")
