@@ -129,8 +129,10 @@ CHOICES = {
             Edit(
                 "Forward every copy of a query, not only the first. Do more copies "
                 "find more?",
-                "if query.id in self.came_from:",
-                "if False:",
+                "if query.id in self.came_from:\n"
+                "            return\n"
+                "        self.came_from[query.id] = sender",
+                "self.came_from.setdefault(query.id, sender)",
             ),
             Edit(
                 "Also send a query back to where it came from. Does it circle forever?",

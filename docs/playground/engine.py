@@ -1,8 +1,8 @@
 """The playground's Python, which runs in a web worker and starts no thread.
 
 The page sends ``run`` (`choice`, `source`, `seed`), ``view`` (a `message` of the live
-view) and ``tick``. A run is answered by ``status`` for each phase, ``code`` (the lines
-that ran, or what an edit changed), ``verdict`` and ``overlay`` (a new live view).
+view) and ``tick``. A run is answered by ``status`` as it progresses, ``code`` (the
+lines that ran, or what an edit changed), ``verdict`` and ``overlay`` (a new live view).
 ``view``, ``print`` and ``error`` may come at any time, and ``done`` ends every answer.
 """
 
@@ -46,6 +46,9 @@ from p2pkit.view.session import Session
 MAX_PRINTED_CHARS = 20_000
 """Of a run's operation, and again of its live view."""
 
+INPUTS_PER_STATUS = 200
+"""Messages and timers between two reports; the page stops a run that sends none."""
+
 _PHASE_CLAIMS = {
     "joining": "the nodes join and converge",
     "preparation": "the operation can be prepared",
@@ -59,6 +62,11 @@ _KEEP_NAMES = (
     "types, or delete the line that sets description."
 )
 
+_INPUT_LIMIT = "messages and timers"
+"""The last words of the tracer's error when it stops a run."""
+
+_STORM_ADVICE = "Look for messages that multiply or never end, or for a short timer."
+
 Message = dict[str, Any]
 
 
@@ -69,6 +77,7 @@ class Engine:
         self._send = send
         self._output = _Output(lambda text: self._post("print", text=text))
         self._live: LiveRun | None = None
+        self._inputs = 0
 
     def handle(self, text: str) -> None:
         """Handle one message; an error in the visitor's code is sent, not raised."""
@@ -107,6 +116,7 @@ class Engine:
         """Run a source; return the digest of its messages, unless it had to stop."""
         self.close()
         self._output.renew()
+        self._inputs = 0
         random.seed(seed)  # for code that does not use its node's generator
         is_edited = source != choice.source
         self._post("status", text="Running a typical operation")
@@ -138,23 +148,36 @@ class Engine:
     def _run_beside(
         self, original: Side, kind: type[Any], seed: int, settings: Sequence[str]
     ) -> Side:
-        """Send the lines that a class ran, beside the listing's if it is edited."""
+        """Send the lines that a class ran, beside the listing's if it is an edit."""
         side = original
-        if is_edited := kind is not original.kind:
-            side = Experiment(None, seed, None, settings).run(kind, original)
+        if kind is not original.kind:
+            experiment = Experiment(None, seed, None, settings, self._count_input)
+            side = experiment.run(kind, original)
+        if is_edited := _is_edit_of(original.kind, kind):
             story = Comparison(original, side, seed).story()
         else:
-            story = story_of_example(original)
+            story = story_of_example(side)
         hello = CodeSession(story).hello(live=False)
         self._post("code", hello=hello, is_edited=is_edited)
         return side
 
+    def _count_input(self) -> None:
+        self._inputs += 1
+        if self._inputs % INPUTS_PER_STATUS == 0:
+            self._post("status", text=f"Running: {self._inputs:,} messages and timers")
+
     def _report_failure(self, side: Side) -> bool:
         """Send the error of a run; return whether a live view would be pointless."""
-        if (last := side.findings.get("the run")) is not None and last.ok:
+        joining = side.findings["joining"]
+        last = side.findings.get("the run", joining)
+        # A live view would join again, with no limit on its messages.
+        is_joining_stopped = _INPUT_LIMIT in joining.text
+        if last.ok and not is_joining_stopped:
             self._report(side.crashes)
             return False
-        reason = (last or side.findings["joining"]).text
+        reason = joining.text if is_joining_stopped else last.text
+        if reason.endswith(_INPUT_LIMIT):
+            reason = f"The run was {reason}. {_STORM_ADVICE}"
         self._post("error", text=reason, line=visitor.line_in(reason))
         return True
 
@@ -163,7 +186,8 @@ class Engine:
             event: Any = record.event
             text = f"{record.node} crashed: {event.error}"
             line = visitor.line_in(event.traceback)
-            if line is None and "textbook" in event.traceback:
+            is_in_description = "textbook" in event.traceback or "description" in text
+            if line is None and is_in_description:
                 text = f"{text}. {_KEEP_NAMES}"
             self._post("error", text=text, line=line)
 
@@ -171,6 +195,13 @@ class Engine:
 @lru_cache(maxsize=4)  # every edit is compared with it
 def _original_side(kind: Any, seed: int, settings: tuple[str, ...]) -> Side:
     return Experiment(None, seed, None, settings).run(kind)
+
+
+def _is_edit_of(original: type[Any], kind: type[Any]) -> bool:
+    """Return whether a class is an edit of another, not a protocol of its own."""
+    listing = listing_of(kind)
+    is_copy = listing is not None and listing is listing_of(original)
+    return kind is not original and (is_copy or kind.__name__ == original.__name__)
 
 
 def _digest_of(side: Side) -> int:
@@ -281,13 +312,13 @@ class _Output(io.TextIOBase):
         return cls(lambda _: None)
 
     def renew(self) -> None:
-        self._room = MAX_PRINTED_CHARS
+        self._remaining_chars = MAX_PRINTED_CHARS
 
     def write(self, text: str) -> int:
-        if text and self._room > 0:
-            self._on_text(text[: self._room])
-            self._room -= len(text)
-            if self._room <= 0:
+        if text and self._remaining_chars > 0:
+            self._on_text(text[: self._remaining_chars])
+            self._remaining_chars -= len(text)
+            if self._remaining_chars <= 0:
                 self._on_text("\n(Further output is left out.)\n")
         return len(text)
 

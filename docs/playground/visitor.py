@@ -34,6 +34,11 @@ _NO_THREADS = (
     "a browser has no threads or processes: run an async def method in the "
     "background with self.spawn(...)"
 )
+_NO_MODULE = (
+    "the playground has no module {}: it has most of the standard library, "
+    "p2pkit.core, msgspec, networkx and numpy; anything else needs an install, as do "
+    "clusters on real sockets"
+)
 _REFUSED_MODULES = {
     **dict.fromkeys(("socket", "socketserver", "ssl"), _NO_NETWORK),
     **dict.fromkeys(("multiprocessing", "subprocess", "threading"), _NO_THREADS),
@@ -131,11 +136,7 @@ def _import(name: str, *args: Any, **kwargs: Any) -> ModuleType:
     try:
         return builtins.__import__(name, *args, **kwargs)
     except ModuleNotFoundError as error:
-        reason = (
-            f"the playground has no module {error.name or name}: it has most of the "
-            "standard library, p2pkit.core, msgspec, networkx and numpy"
-        )
-        raise ModuleNotFoundError(reason) from None
+        raise ModuleNotFoundError(_NO_MODULE.format(error.name or name)) from None
 
 
 def _sleep(_seconds: float) -> NoReturn:
@@ -161,6 +162,8 @@ def explain(error: BaseException) -> tuple[str, int | None]:
         return f"{name}: {error.msg}", error.lineno
     is_ours = isinstance(error, (P2PError, Runaway))
     text = str(error) if is_ours else f"{name}: {message_of(error)}"
+    if isinstance(error, ModuleNotFoundError) and error.name:  # p2pkit imports it
+        text = _NO_MODULE.format(error.name)
     return text, line_in("".join(traceback.format_exception(error)))
 
 

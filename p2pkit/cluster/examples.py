@@ -19,7 +19,7 @@ from p2pkit.cluster.director import director
 from p2pkit.cluster.live.plain_story import plain_guide
 from p2pkit.cluster.live.slides import Part
 from p2pkit.cluster.virtual import ChainedTap
-from p2pkit.core import Address, ClusterError, Crashed, Node, P2PError
+from p2pkit.core import Address, ClusterError, Crashed, Node, P2PError, RequestTimeout
 from p2pkit.core.errors import CrashWarning, close_on_error
 from p2pkit.core.guide import Guide
 from p2pkit.core.state import state_of
@@ -60,7 +60,7 @@ def _fixed_options(seed: int) -> dict[str, Any]:
 
 
 class _ForgivingCluster(Cluster):
-    """A cluster that stays open if nodes crash while they join."""
+    """A cluster that stays open if nodes crash or hang while they join."""
 
     join_error = ""
 
@@ -69,6 +69,8 @@ class _ForgivingCluster(Cluster):
             super()._join(nodes)
         except ClusterError as error:
             self.join_error = str(error)
+        except RequestTimeout:
+            self.join_error = "A node has not joined: its bootstrap does not return."
 
 
 def small_cluster(

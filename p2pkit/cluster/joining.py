@@ -43,6 +43,9 @@ FRUITLESS_MESSAGES = 1_500
 """Per node: after so many messages without progress, rounds of maintenance slow down
 in virtual time, such that as many again use up the timeout. The DHTs need under 50."""
 
+JOIN_MESSAGES = 50
+"""A repeated join counts as so many messages, since it may fail without sending any."""
+
 
 def join(
     run: ClusterRun,
@@ -225,13 +228,17 @@ class _Backoff:
         self._fewest_lacking = inf
         self._progress_s = 0.0
         self._sent_at_progress = 0
+        self._joins = 0
 
     def pause(self, lacking: int) -> None:
         """Pause before a round if that is due; `lacking` nodes have not converged."""
         carrier = self._run.carrier
         if not isinstance(carrier, VirtualCarrier):
             return
-        sent = carrier.messages_sent()
+        self._joins += sum(
+            x.state == "alive" and not x.joined for x in self._run.records
+        )
+        sent = carrier.messages_sent() + JOIN_MESSAGES * self._joins
         if lacking < self._fewest_lacking:
             self._fewest_lacking = lacking
             self._progress_s = carrier.now()

@@ -8,7 +8,7 @@ from axe_playwright_python.sync_playwright import Axe
 from docs.book import PLAYGROUND
 from docs.playground import engine
 from docs.playground.catalog import CHOICES
-from tests.site.playground_tab import LIMIT_MS, PAGE, PlaygroundTab
+from tests.site.playground_tab import EDITOR, LIMIT_MS, PAGE, PlaygroundTab
 from tests.site.server import serving
 from tests.support.browser import CHROMIUM
 
@@ -171,6 +171,16 @@ def test_an_error_marks_its_line(page, line, message):
     assert page.marked_lines() == []
 
 
+def test_a_run_that_fails_shows_its_own_lines_undimmed(page):
+    page.open("empty")
+    page.source = EMPTY.replace("self.heard = message.text", "while True: pass")
+
+    assert page.run() is None
+    assert page.text("status") == "The run failed."
+    assert page.tab.locator(".outdated").get_attribute("id") == "overlay"
+    page.tab.click("#restore")
+
+
 def test_a_links_code_waits_for_run_and_stays_in_the_sandbox(page, other_host):
     source = EMPTY + PROBE_IN_PYTHON % (PROBE, other_host.url)
     page.open("empty")
@@ -260,6 +270,34 @@ def test_edits_survive_a_reload_and_a_link_does_not_replace_them(without_python)
     assert "damaged or cut off" in page.text("notice")
     assert page.source == "# my own\n"
     assert page.tab.input_value("#seed") == "3"
+
+
+def test_a_reload_keeps_the_edit_of_its_own_tab(without_python):
+    page = without_python
+    page.open("chord")
+    page.source = "# this tab's\n"
+    with page.tab.expect_popup() as opened:
+        page.tab.evaluate("open(location, '_blank', 'noopener')")
+    other = opened.value
+    other.locator("#editor", has_text="this tab's").wait_for()
+    other.evaluate(f"{EDITOR}.insert('# the other')")
+    other.close()
+
+    page.reload()
+
+    assert page.source == "# this tab's\n"
+
+
+def test_on_a_phone_run_brings_its_status_into_view(without_python):
+    page = without_python
+    page.tab.set_viewport_size({"width": 390, "height": 600})
+    page.tab.goto(page.url)  # a view is not drawn while it is out of sight
+    page.wait_for("error", "cannot download")
+    page.tab.route("**/worker.js", lambda route: None)  # a slow download
+
+    page.tab.click("#run")
+
+    assert 0 <= page.tab.locator("#status").bounding_box()["y"] < 100
 
 
 def test_without_storage_the_page_works_and_warns(without_python):

@@ -107,7 +107,7 @@ def dht_edit(*values):
         ("gossip", 0, True, "has reached 8 of 10"),
         ("gossip", 1, True, "has reached 2 of 10"),
         ("gossip", 2, False, "After 30 rounds"),
-        ("flooding", 0, False, "got 0 hits"),
+        ("flooding", 0, False, "got 3 hits"),
         ("flooding", 1, True, "20 Query"),
         ("flooding", 2, False, "got 0 hits"),
         ("walks", 0, False, "got 0 hits"),
@@ -157,6 +157,7 @@ def test_the_live_view_keeps_an_edited_default_that_the_guide_sets(page):
         (IMPORT, "while True: pass", "seems to loop forever"),
         (IMPORT, "import socket", "real sockets need an install"),
         (IMPORT, "import no_such", "the playground has no module no_such"),
+        (IMPORT, "raise ModuleNotFoundError(name='zmq')", "needs an install"),
         (IMPORT, "import p2pkit.core as c; c.Protocol.x = 1", "all later runs"),
     ],
 )
@@ -176,6 +177,40 @@ def test_a_class_may_be_renamed_but_not_deleted(page):
 
     assert "defines no protocol" in error["text"]
     assert page.post("tick") == [{"type": "done"}]
+
+
+def test_a_protocol_of_ones_own_is_not_compared_with_the_template(page):
+    [code] = of(page.run(EMPTY.replace("Greeter", "Mine")), "code")
+
+    assert not code["is_edited"]
+    assert len(code["hello"]["code"]["sides"]) == 1
+
+
+@pytest.mark.parametrize(
+    "method",
+    [
+        "def receive(self, sender, message): self.greet('again')",
+        "async def bootstrap(self, contacts):\n"
+        "        while True: await self.sleep(0.1)",
+    ],
+)
+def test_a_storm_reports_its_progress_and_is_stopped(page, monkeypatch, method):
+    monkeypatch.setattr("p2pkit.view.code.comparison.MIN_INPUTS", 300)
+    monkeypatch.setattr("p2pkit.sim.simulation.BATCH_EVENTS", 250)
+
+    answer = page.run(f"{EMPTY}\n    {method}\n")
+
+    assert of(answer, "status")[1]["text"] == "Running: 200 messages and timers"
+    assert "Look for messages that multiply" in of(answer, "error")[0]["text"]
+    assert not of(answer, "overlay")
+
+
+def test_a_renamed_attribute_of_a_listing_is_explained(page):
+    source = CHOICES["flooding"].source.replace("self.links", "self.peers")
+
+    [error] = of(page.run(source, "flooding"), "error")
+
+    assert "keep their names" in error["text"]
 
 
 @pytest.mark.parametrize("code", ["1 / 0", "while True: pass"])

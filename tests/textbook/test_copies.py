@@ -11,7 +11,7 @@ import pytest
 from p2pkit import Cluster, check, textbook
 from p2pkit.cluster.director import director
 from p2pkit.cluster.examples import behaves_as_listing, small_cluster, verdicts
-from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol
+from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol, RequestTimeout
 from p2pkit.protocols import describe
 from p2pkit.textbook.description import KADEMLIA
 from p2pkit.view.guides import GuidedRun
@@ -137,6 +137,32 @@ def test_nodes_that_cannot_converge_say_so_after_few_messages(monkeypatch):
 
         assert cluster.run.carrier.messages_sent() < 1000 * len(cluster)
         assert len(cluster.alive) == 10
+
+
+def test_a_join_that_fails_without_a_message_is_retried_few_times():
+    joins = []
+
+    class Lonely(textbook.Flooding):
+        async def bootstrap(self, contacts):
+            joins.append(self)
+            if contacts:
+                raise RequestTimeout("no contact answered")
+
+    cluster, problem = small_cluster(Lonely, seed=7)
+    with cluster:
+        assert "has not converged" in problem
+        assert len(joins) < 100 * len(cluster)
+
+
+def test_a_small_cluster_names_a_join_that_never_ends():
+    class Patient(textbook.Flooding):
+        async def bootstrap(self, contacts):
+            await self.sleep(1e6)
+
+    cluster, problem = small_cluster(Patient, seed=7)
+    cluster.close()
+
+    assert "bootstrap does not return" in problem
 
 
 @pytest.mark.parametrize("name", textbook.__all__)

@@ -6,9 +6,9 @@ import { parseMessage, sandboxedFrame } from "./frame.js";
 
 const { document } = globalThis;
 
-// A phase of a run may take this long, or on a slow device as long as Python took to start.
+// A run may report no progress for this long, or on a slow device as long as Python took to start.
 // The engine itself stops most endless loops earlier, and names their line.
-const PHASE_S = 20;
+const MAX_SILENCE_S = 20;
 const MAX_START_S = 180;
 
 export class Python {
@@ -60,21 +60,21 @@ export class Python {
     this.state = "busy";
     this.isWanted = true;
     this.sandbox.port.postMessage(JSON.stringify(this.requests.shift()));
-    this.watchPhase();
+    this.watchProgress();
   }
 
   receive(message) {
     if (this.state === "loading") return this.receiveWhileLoading(message);
     if (message.type === "crash") return this.replace(`Python crashed: ${message.text}`);
     if (this.state !== "busy") return;
-    if (message.type === "status") this.watchPhase();
+    if (message.type === "status" && this.isWanted) this.watchProgress();
     if (this.isWanted) this.listener.onReply(message);
     if (message.type === "done") this.becomeIdle();
   }
 
   receiveWhileLoading({ type, text }) {
     if (type !== "ready") return this.giveUp(text);
-    this.phase_s = Math.max(PHASE_S, Math.round((performance.now() - this.startedAt) / 1000));
+    this.silence_s = Math.max(MAX_SILENCE_S, Math.round((performance.now() - this.startedAt) / 1000));
     this.listener.onReady();
     this.becomeIdle();
   }
@@ -85,9 +85,10 @@ export class Python {
     this.sendNext();
   }
 
-  watchPhase() {
-    const reason = `Stopped after ${this.phase_s} s without progress. Look for an endless loop, and press Run again.`;
-    this.watch(this.phase_s, () => this.replace(reason));
+  watchProgress() {
+    const reason =
+      `Stopped after ${this.silence_s} s without progress. Look for an endless loop or a long computation.`;
+    this.watch(this.silence_s, () => this.replace(reason));
   }
 
   watch(limit_s, onTimeout) {

@@ -12,6 +12,9 @@ const TICK_MS = 50;
 const READY = "Python is ready. Press Run.";
 const OUTDATED = "Edited since this run. Press Run.";
 
+// On a narrow screen, the result is below the editor.
+const reveal = (id) => byId(id).scrollIntoView({ block: "nearest" });
+
 export class Runner {
   constructor(sizes, scheme, editor) {
     this.editor = editor;
@@ -41,7 +44,9 @@ export class Runner {
     this.run = { source: request.source, isRunning: true };
     byId("result").dataset.state = "running";
     if (this.python.state !== "loading") showStatus("Running", "unknown");
+    this.views.markOutdated();
     this.python.send({ type: "run", ...request });
+    reveal("result");
   }
 
   reset() {
@@ -88,6 +93,7 @@ export class Runner {
     this.endSession();
     showError(text);
     showStatus("Stopped.");
+    if (this.run) reveal("error");
     if (this.run) this.run.isRunning = false;
     byId("result").dataset.state = "failed";
   }
@@ -124,13 +130,15 @@ export class Runner {
     const { lines } = this.views;
     lines.open(is_edited ? "What the edit changed" : "Lines that ran");
     lines.deliver(hello);
-    this.views.select(is_edited ? lines : this.views.overlay);
+    this.views.select(lines);
+    Object.assign(this.run, { hasLines: true, isComparison: is_edited });
   }
 
   onOverlay() {
     this.recording = null;
     this.isLive = true;
     this.views.overlay.open("Guide and live view");
+    if (!this.run.isComparison) this.views.select(this.views.overlay);
     this.python.send({ type: "view", message: { type: "hello" } });
   }
 
@@ -140,10 +148,9 @@ export class Runner {
     const result = byId("result");
     result.dataset.state = this.isLive ? "finished" : "failed";
     if (digest) result.dataset.digest = digest; // of all messages, to compare with a run on CPython
-    if (!this.isLive) showStatus("The run failed. This is an earlier picture.");
+    if (!this.isLive) showStatus(run.hasLines ? "The run failed." : "The run failed. This is an earlier picture.");
     else if (run.isOutdated) showStatus(OUTDATED);
     else showStatus(run.hasError ? "Finished with an error." : "Finished.");
-    // On a narrow screen, the result is below the editor.
-    byId(run.hasError ? "error" : "result").scrollIntoView({ block: "nearest" });
+    if (run.hasError) reveal("error");
   }
 }

@@ -1,6 +1,7 @@
 // What the browser keeps between visits. Every access can throw: storage may be turned off, or full.
 //
 // A draft is stored under the fragment that it began from, so a link and the visitor's own edit never share one.
+// Each tab also keeps its own copy, so that a reload does not replace it with another tab's.
 
 const { location } = globalThis;
 
@@ -8,24 +9,27 @@ const SITE = new URL(".", location).pathname; // several sites may share a host
 
 const draftKey = (fragment) => `${SITE}playground#${fragment}`;
 
-function read(key) {
+function read(storage, key) {
   try {
-    return JSON.parse(globalThis.localStorage.getItem(key));
+    return JSON.parse(globalThis[storage].getItem(key));
   } catch {
     return null;
   }
 }
 
 export function loadDraft(fragment) {
-  const draft = read(draftKey(fragment));
+  const key = draftKey(fragment);
+  const draft = read("sessionStorage", key) ?? read("localStorage", key);
   return typeof draft?.source === "string" && typeof draft.seed === "string" ? draft : null;
 }
 
 // Stores a draft, or removes it if that is null. Returns whether it worked.
 export function saveDraft(fragment, draft) {
   try {
-    if (draft) globalThis.localStorage.setItem(draftKey(fragment), JSON.stringify(draft));
-    else globalThis.localStorage.removeItem(draftKey(fragment));
+    for (const storage of [globalThis.sessionStorage, globalThis.localStorage]) {
+      if (draft) storage.setItem(draftKey(fragment), JSON.stringify(draft));
+      else storage.removeItem(draftKey(fragment));
+    }
     return true;
   } catch {
     return false;
@@ -34,5 +38,5 @@ export function saveDraft(fragment, draft) {
 
 // "slate" or "default", if the visitor has used the theme switch of the site's other pages.
 export function chosenScheme() {
-  return read(`${SITE}.__palette`)?.color?.scheme;
+  return read("localStorage", `${SITE}.__palette`)?.color?.scheme;
 }

@@ -20,6 +20,7 @@ class Tab {
   open(label) {
     this.button.textContent = label;
     this.button.hidden = false;
+    this.element.classList.remove("outdated");
     this.port.postMessage("open");
   }
 
@@ -43,6 +44,11 @@ export class Views {
       tab.button.setAttribute("aria-pressed", tab === selected);
       tab.element.inert = tab !== selected;
     }
+  }
+
+  // Dims each view until it is opened again.
+  markOutdated() {
+    for (const tab of this.tabs) tab.element.classList.add("outdated");
   }
 
   // Leaves only an empty overlay.

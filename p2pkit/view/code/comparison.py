@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import warnings
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
@@ -72,6 +72,7 @@ class Experiment:
     """What each class does: the calls of a `model` cluster, or a typical operation.
 
     The latter does not override the `edited_settings`, whose defaults are the edit.
+    `on_input` is called for each message and timer.
     """
 
     def __init__(
@@ -80,10 +81,12 @@ class Experiment:
         seed: int,
         layout: clusters.Layout,
         edited_settings: Sequence[str] = (),
+        on_input: Callable[[], object] = lambda: None,
     ) -> None:
         self.seed = seed
         self._model = model
         self._layout = layout
+        self._on_input = on_input
         self._edited_settings = edited_settings
         self._entries = list(model.journal.entries) if model is not None else []
         self._joins = len(list(takewhile(clusters.is_joining, self._entries)))
@@ -99,8 +102,8 @@ class Experiment:
         if original is not None:
             inputs = original.joining.tracer.inputs + original.operation.tracer.inputs
             limits = limits._replace(inputs=max(MIN_INPUTS, MAX_INPUT_RATIO * inputs))
-        joining = LineTracer(kind, limits=limits)
-        operation = LineTracer(kind, limits=limits)
+        joining = LineTracer(kind, limits=limits, on_input=self._on_input)
+        operation = LineTracer(kind, limits=limits, on_input=self._on_input)
         joining.remaining = operation.remaining = MAX_STEPS
         side = Side(kind, Phase(joining), Phase(operation), CodeRun(operation, []))
         cluster = None
@@ -149,7 +152,7 @@ class Experiment:
         tracer = side.operation.tracer
         simulation = clusters.simulation_of(cluster)
         tracer.follow(simulation)
-        guard = LineTracer(side.kind, limits=limits)
+        guard = LineTracer(side.kind, limits=limits, on_input=self._on_input)
         guard.remaining = 0
         side.config = cluster.config
         side.joining.end = _state_of(cluster)

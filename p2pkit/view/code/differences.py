@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Any
@@ -163,6 +164,8 @@ class Comparison:
         return bool(old.tracer.has_gap or new.tracer.has_gap) and old.end != new.end
 
     def _why_alike(self, joining: Story, operation: Story) -> str:
+        if unused := next(self._unused_defaults(), None):
+            return f": it calls {unused}, so the edited default is unused"
         if self._edit.kind != "code":
             if any(self._changed_values()):
                 return ""
@@ -178,6 +181,18 @@ class Comparison:
             for one in self._narrators
         )
         return ": the edited lines did not run" if is_whole and are_statements else ""
+
+    def _unused_defaults(self) -> Iterator[str]:
+        """Yield the arguments of the run's calls whose parameter has a new default."""
+        old, new = (_defaults_of(side.kind) for side in self._sides)
+        for step in self._sides[1].operation.tracer.steps:
+            if step.cause.kind != "call":
+                continue
+            method, arguments = step.cause.value
+            for name, value in (arguments or {}).items():
+                key = method, name
+                if key in old and key in new and old[key] != new[key] != value:
+                    yield f"{method} with {name} = {value_text(value)}"
 
     def _edit_lines(self) -> list[list[str]]:
         values = list(self._changed_values())
@@ -231,6 +246,16 @@ class Comparison:
 def _is_news(subject: str, finding: Finding) -> bool:
     is_routine = subject == "preparation" or finding.text == "returns None"
     return finding.ok is False or not is_routine
+
+
+def _defaults_of(kind: type[Any]) -> dict[tuple[str, str], Any]:
+    """Return the defaults of a class's parameters, by method and name."""
+    return {
+        (method.__name__, name): plain_copy(one.default)
+        for method in methods_of(kind)
+        for name, one in inspect.signature(method).parameters.items()
+        if one.default is not one.empty
+    }
 
 
 def _values_of(side: Side, listing: Listing) -> dict[str, Any]:

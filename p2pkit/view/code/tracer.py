@@ -126,6 +126,8 @@ class LineTracer:
         Returns the time of the run; by default that of `simulation`.
     contexts : sequence of type
         The classes of the nodes' contexts, if they are not the simulation's.
+    on_input : callable, optional
+        Called for each message and timer that is traced.
 
     Attributes
     ----------
@@ -151,6 +153,7 @@ class LineTracer:
         now: Callable[[], float] | None = None,
         contexts: Sequence[type[Any]] = (SimContext, SimStreamContext),
         limits: Limits | None = None,
+        on_input: Callable[[], object] = lambda: None,
     ) -> None:
         self.kind = kind
         self.steps = deque[Step](maxlen=MAX_STEPS)
@@ -162,6 +165,7 @@ class LineTracer:
         self.simulation: Simulation | None = None
         self._now = now or self._simulated_s
         self._limits = limits
+        self._on_input = on_input
         self._is_simulated = SimContext in contexts
         methods = methods_of(kind)
         self._namespaces = [one.__globals__ for one in methods]
@@ -184,6 +188,7 @@ class LineTracer:
         self._copies: dict[int, tuple[object, dict[str, Any]]] = {}
         self._entry: FrameType | Step | None = None  # what delivers the step's input
         self._depth = self._lines = 0
+        self._loop_heads: set[tuple[int, int]] = set()  # depth and line, past the limit
         self._is_async_call = False
 
     def _hook(self, function: Any, handler: Handler) -> None:
@@ -280,6 +285,7 @@ class LineTracer:
     def _enter(self, frame: FrameType, cause: Cause) -> Any:
         self._begin_step(cause)
         self.inputs += 1
+        self._on_input()
         self._entry = frame
         return self._in_entry
 
@@ -352,10 +358,17 @@ class LineTracer:
             self._add(Effect("result", (name, plain_copy(value))))
 
     def _stop_loop(self, frame: FrameType, limit: int) -> None:
-        """Raise at the head of a loop, where a ``try`` in its body cannot catch it."""
+        """Raise at the head of a loop, where a ``try`` in its body cannot catch it.
+
+        It is the outermost loop that still turns, since those inside it may be sound.
+        """
         code = frame.f_code
         line = linecache.getline(code.co_filename, frame.f_lineno).strip()
-        if line.startswith("while ") or self._lines > 2 * limit:
+        place = self._depth, frame.f_lineno
+        if line.startswith("while "):
+            self._loop_heads.add(place)
+        is_outermost = place == min(self._loop_heads, default=None)
+        if (is_outermost and self._lines > 1.1 * limit) or self._lines > 2 * limit:
             reason = (
                 f"stopped after {limit:,} lines in one step: {code.co_name} seems to "
                 f"loop forever, at line {frame.f_lineno}: {line}"
@@ -422,6 +435,7 @@ class LineTracer:
         self._step = self._instance = None
         self._is_async_call = False
         self._lines = 0
+        self._loop_heads.clear()
         if step is None:
             return
         if instance is not None:

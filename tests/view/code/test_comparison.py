@@ -78,6 +78,14 @@ def test_runs_with_the_edited_default_of_a_setting():
     assert "- k = 2\n+ k = 1" in text
 
 
+def test_says_that_a_call_overrides_an_edited_default():
+    kind = edited_flooding("ttl: int = 7", "ttl: int = 1")
+
+    text = repr(code_view(kind, original=Flooding))
+
+    assert "it calls search with ttl = 3, so the edited default is unused" in text
+
+
 def test_says_that_an_edited_line_did_not_run():
     kind = edited_flooding("self.files[name] = data", "self.files[name] = name")
     with small(Flooding) as cluster:
@@ -120,6 +128,12 @@ def test_shows_the_operation_after_a_difference_in_joining(greeted):
             "await self.sleep(1.5)",
             "while True:\n            try: len(text)\n            except: pass",
             "greet seems to loop forever",
+        ),
+        (
+            APPENDS,
+            "while True:\n            n = 20\n            while n:\n"
+            "                n -= 1",
+            ": while True:",
         ),
         ("await self.sleep(1.5)", "while True: await self.sleep(0)", "more than 100"),
     ],
