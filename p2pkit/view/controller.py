@@ -161,9 +161,11 @@ class Clock:
                 return
             try:
                 self.tick()
-            except (Exception, SystemExit) as error:  # noqa: BLE001
+            except BaseException as error:
                 self.error = f"Virtual time stopped: {error_message(error)}"
                 self.is_running = False
+                if not isinstance(error, (Exception, SystemExit)):
+                    raise  # an interrupt is also meant for the caller
 
     @contextmanager
     def locked(self) -> Iterator[None]:

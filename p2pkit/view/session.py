@@ -99,6 +99,12 @@ class Session:
         """The cluster being shown."""
         return self.controller.cluster
 
+    @property
+    def is_clock_running(self) -> bool:
+        """Whether `tick` has anything to do."""
+        clock = self.controller.clock
+        return clock is not None and clock.is_running
+
     def _open(self, cluster: Any, places: Mapping[str, Position] | None = None) -> None:
         feed = cluster.frames(marks_hz=MARKS_HZ)
         with close_on_error(feed):
@@ -383,6 +389,8 @@ class Session:
 
     def refresh(self) -> None:
         """Send any changes to the controls, the history and in-flight messages."""
+        if self._threads is not None and self.is_clock_running:
+            self._threads.resume_ticks()
         with self._feed_lock:
             self.follow_rewind()
             desk = self.controller

@@ -36,6 +36,7 @@ class SessionThreads:
         self.workers = Workers(session.reply_to)
         self._session = session
         self._stop = threading.Event()
+        self._resume = threading.Event()
         self._pumped = threading.Condition()
         self._pump_count = 0
         self._threads = [
@@ -52,6 +53,11 @@ class SessionThreads:
     def stop(self) -> None:
         """Signal the threads to end the session, without waiting for them."""
         self._stop.set()
+        self._resume.set()
+
+    def resume_ticks(self) -> None:
+        """Wake the thread for `tick`, which sleeps while no clock is running."""
+        self._resume.set()
 
     def finish_commands(self) -> None:
         """Stop, and wait for the commands that are running."""
@@ -88,7 +94,11 @@ class SessionThreads:
 
     def _tick(self) -> None:
         while not self._stop.wait(TICK_S):
-            self._session.tick()
+            with suppress(BaseException):  # the clock has stopped, and shows why
+                self._session.tick()
+            if not self._session.is_clock_running:
+                self._resume.wait()
+                self._resume.clear()
 
 
 class Workers:

@@ -1,5 +1,6 @@
 """A session sends all clients the same updates, and late ones the full state."""
 
+import asyncio
 import json
 import threading
 
@@ -248,6 +249,27 @@ def test_closing_the_cluster_stops_the_view_threads(cluster):
         one.join(30)
     assert threads
     assert not any(one.is_alive() for one in threads)
+
+
+@pytest.mark.parametrize("error", [ValueError, asyncio.CancelledError])
+def test_play_works_again_after_an_error_stopped_the_clock(session, cluster, error):
+    def fail():
+        raise error
+
+    def wait_until(claim):
+        client.wait_for(lambda one: one["type"] == "about" and claim(one["changes"]))
+
+    client = FakeClient()
+    session.join(client)
+    cluster.run.carrier.call_at(cluster.now() + 0.01, fail)
+    session.run_command("run", {"on": True})
+    wait_until(lambda changes: error.__name__ in changes.get("error", ""))
+    assert not session.is_clock_running
+    stopped_s = cluster.now()
+
+    session.run_command("run", {"on": True})
+
+    wait_until(lambda changes: changes.get("now_s", 0) > stopped_s)
 
 
 def test_a_session_without_threads_ends_with_its_cluster(cluster):
