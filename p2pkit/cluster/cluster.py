@@ -205,6 +205,8 @@ class Cluster:
         If an argument is invalid.
     """
 
+    _silent_rounds: float = inf  # see `settle`
+
     @resolves_keywords
     def __init__(
         self,
@@ -360,7 +362,8 @@ class Cluster:
         run = self.run
         with closing(progress(self._options.progress, "converging", len(self))) as bar:
             limit_s = self._timeout_s(timeout_s)
-            settle(run, getattr(self.config, "k", 8), limit_s, bar)
+            k = getattr(self.config, "k", 8)
+            settle(run, k, limit_s, bar, self._silent_rounds)
         self._check_topology()
         self._is_topology_checked = True  # later changes may be the caller's own
         run.report()

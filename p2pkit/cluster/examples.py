@@ -37,6 +37,10 @@ NODES = 8
 READY_S = 60.0
 """Virtual seconds that a small cluster gets to converge."""
 
+SILENT_ROUNDS = 30
+"""Fruitless rounds of maintenance without a message, until they slow down. Nodes that
+know no peer would otherwise run over a thousand in `READY_S`."""
+
 LOOKUPS = 20
 MAX_KEYS = 3
 """How many lookups, and how many stored keys, `verdicts` checks."""
@@ -63,6 +67,7 @@ class _ForgivingCluster(Cluster):
     """A cluster that stays open if nodes crash or hang while they join."""
 
     join_error = ""
+    _silent_rounds = SILENT_ROUNDS
 
     def _join(self, nodes: Sequence[Any]) -> None:
         try:

@@ -43,9 +43,6 @@ FRUITLESS_MESSAGES = 1_500
 """Per node: after so many messages without progress, rounds of maintenance slow down
 in virtual time, such that as many again use up the timeout. The DHTs need under 50."""
 
-JOIN_MESSAGES = 50
-"""A repeated join counts as so many messages, since it may fail without sending any."""
-
 
 def join(
     run: ClusterRun,
@@ -177,12 +174,14 @@ def settle(
     k: int,
     timeout_s: float,
     bar: tqdm[NoReturn] | NullProgressBar,
+    silent_rounds: float = inf,
 ) -> None:
     """Run maintenance until the overlay has converged.
 
     Each round calls `maintain()` on the nodes with incomplete state. If that did not
     help, the next round calls it on all, since a node may be unknown to the peers that
     should know it. Raises `ClusterError` on timeout, with a list of what is missing.
+    `silent_rounds` is like `FRUITLESS_MESSAGES`, for rounds that send no message.
     """
     deadline_s = run.carrier.now() + timeout_s
     linked = {} if _is_complete(run) else dict(enumerate(run.adjacency or ()))
@@ -193,7 +192,7 @@ def settle(
     id_bits = getattr(run.task.config, "id_bits", 0)
     if FINGER in _stated_links(run.task.protocol_class):
         id_bits = id_bits_of(run.task.config)
-    backoff = _Backoff(run, deadline_s)
+    backoff = _Backoff(run, deadline_s, silent_rounds)
     while lacking := _convergence_gaps(run, parts, k, id_bits):
         alive = [x for x in run.records if x.state == "alive" and not x.is_attacker]
         bar.total = len(alive)
@@ -222,29 +221,34 @@ class _Backoff:
     A round takes little virtual time, so the timeout alone would allow thousands.
     """
 
-    def __init__(self, run: ClusterRun, deadline_s: float) -> None:
+    def __init__(
+        self, run: ClusterRun, deadline_s: float, silent_rounds: float
+    ) -> None:
         self._run = run
+        self._allowed_silent = silent_rounds
         self._deadline_s = deadline_s
         self._fewest_lacking = inf
         self._progress_s = 0.0
         self._sent_at_progress = 0
-        self._joins = 0
+        self._sent = 0
+        self._silent = 0  # rounds since the last progress
 
     def pause(self, lacking: int) -> None:
         """Pause before a round if that is due; `lacking` nodes have not converged."""
         carrier = self._run.carrier
         if not isinstance(carrier, VirtualCarrier):
             return
-        self._joins += sum(
-            x.state == "alive" and not x.joined for x in self._run.records
-        )
-        sent = carrier.messages_sent() + JOIN_MESSAGES * self._joins
+        sent = carrier.messages_sent()
+        self._silent += sent == self._sent
+        self._sent = sent
         if lacking < self._fewest_lacking:
             self._fewest_lacking = lacking
             self._progress_s = carrier.now()
             self._sent_at_progress = sent
+            self._silent = 0
         allowance = FRUITLESS_MESSAGES * len(self._run.records)
-        used_share = min((sent - self._sent_at_progress) / allowance - 1, 1)
+        message_share = (sent - self._sent_at_progress) / allowance
+        used_share = min(max(message_share, self._silent / self._allowed_silent) - 1, 1)
         due_s = self._progress_s + used_share * (self._deadline_s - self._progress_s)
         if carrier.now() < due_s < inf:
             carrier.advance(due_s - carrier.now())

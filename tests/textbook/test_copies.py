@@ -139,19 +139,23 @@ def test_nodes_that_cannot_converge_say_so_after_few_messages(monkeypatch):
         assert len(cluster.alive) == 10
 
 
-def test_a_join_that_fails_without_a_message_is_retried_few_times():
-    joins = []
+@pytest.mark.parametrize("does_join_fail", [True, False])
+def test_nodes_that_know_no_peer_run_few_rounds(does_join_fail):
+    calls = []
 
     class Lonely(textbook.Flooding):
         async def bootstrap(self, contacts):
-            joins.append(self)
-            if contacts:
+            calls.append(self)
+            if contacts and does_join_fail:
                 raise RequestTimeout("no contact answered")
+
+        async def maintain(self):
+            calls.append(self)
 
     cluster, problem = small_cluster(Lonely, seed=7)
     with cluster:
         assert "has not converged" in problem
-        assert len(joins) < 100 * len(cluster)
+        assert len(calls) < 100 * len(cluster)
 
 
 def test_a_small_cluster_names_a_join_that_never_ends():

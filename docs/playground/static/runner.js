@@ -43,7 +43,8 @@ export class Runner {
     this.reset();
     this.run = { source: request.source, isRunning: true };
     byId("result").dataset.state = "running";
-    if (this.python.state !== "loading") showStatus("Running", "unknown");
+    const text = this.python.state === "busy" ? "Waiting for the previous run to end" : "Running";
+    if (this.python.state !== "loading") showStatus(text, "unknown");
     this.views.markOutdated();
     this.python.send({ type: "run", ...request });
     reveal("result");
@@ -93,9 +94,10 @@ export class Runner {
     this.endSession();
     showError(text);
     showStatus("Stopped.");
-    if (this.run) reveal("error");
-    if (this.run) this.run.isRunning = false;
     byId("result").dataset.state = "failed";
+    if (!this.run) return;
+    this.run.isRunning = false;
+    reveal("error");
   }
 
   onReply(message) {
