@@ -46,8 +46,8 @@ from p2pkit.view.session import Session
 MAX_PRINTED_CHARS = 20_000
 """Of a run's operation, and again of its live view."""
 
-INPUTS_PER_STATUS = 200
-"""Messages and timers between two reports; the page stops a run that sends none."""
+STEPS_PER_STATUS = 200
+"""Steps of the nodes between two reports; the page stops a run that sends none."""
 
 _PHASE_CLAIMS = {
     "joining": "the nodes join and converge",
@@ -77,7 +77,7 @@ class Engine:
         self._send = send
         self._output = _Output(lambda text: self._post("print", text=text))
         self._live: LiveRun | None = None
-        self._inputs = 0
+        self._steps = 0
 
     def handle(self, text: str) -> None:
         """Handle one message; an error in the visitor's code is sent, not raised."""
@@ -116,7 +116,7 @@ class Engine:
         """Run a source; return the digest of its messages, unless it had to stop."""
         self.close()
         self._output.renew()
-        self._inputs = 0
+        self._steps = 0
         random.seed(seed)  # for code that does not use its node's generator
         is_edited = source != choice.source
         self._post("status", text="Running a typical operation")
@@ -151,7 +151,7 @@ class Engine:
         """Send the lines that a class ran, beside the listing's if it is an edit."""
         side = original
         if kind is not original.kind:
-            experiment = Experiment(None, seed, None, settings, self._count_input)
+            experiment = Experiment(None, seed, None, settings, self._count_step)
             side = experiment.run(kind, original)
         if is_edited := _is_edit_of(original.kind, kind):
             story = Comparison(original, side, seed).story()
@@ -161,10 +161,10 @@ class Engine:
         self._post("code", hello=hello, is_edited=is_edited)
         return side
 
-    def _count_input(self) -> None:
-        self._inputs += 1
-        if self._inputs % INPUTS_PER_STATUS == 0:
-            self._post("status", text=f"Running: {self._inputs:,} messages and timers")
+    def _count_step(self) -> None:
+        self._steps += 1
+        if self._steps % STEPS_PER_STATUS == 0:
+            self._post("status", text=f"Running: {self._steps:,} steps")
 
     def _report_failure(self, side: Side) -> bool:
         """Send the error of a run; return whether a live view would be pointless."""

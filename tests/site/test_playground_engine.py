@@ -200,9 +200,19 @@ def test_a_storm_reports_its_progress_and_is_stopped(page, monkeypatch, method):
 
     answer = page.run(f"{EMPTY}\n    {method}\n")
 
-    assert of(answer, "status")[1]["text"] == "Running: 200 messages and timers"
+    assert of(answer, "status")[1]["text"] == "Running: 200 steps"
     assert "Look for messages that multiply" in of(answer, "error")[0]["text"]
     assert not of(answer, "overlay")
+
+
+def test_nodes_that_send_nothing_report_their_progress(page):
+    methods = "bootstrap(self, contacts)", "maintain(self)"
+    source = EMPTY + "".join(f"    async def {one}: pass\n" for one in methods)
+
+    answer = page.run(source)
+
+    assert of(answer, "status")[1]["text"] == "Running: 200 steps"
+    assert "the nodes join and converge" in of(answer, "verdict")[0]["text"]
 
 
 def test_a_renamed_attribute_of_a_listing_is_explained(page):

@@ -72,7 +72,7 @@ class Experiment:
     """What each class does: the calls of a `model` cluster, or a typical operation.
 
     The latter does not override the `edited_settings`, whose defaults are the edit.
-    `on_input` is called for each message and timer.
+    `on_step` is called for each message, timer and call.
     """
 
     def __init__(
@@ -81,12 +81,12 @@ class Experiment:
         seed: int,
         layout: clusters.Layout,
         edited_settings: Sequence[str] = (),
-        on_input: Callable[[], object] = lambda: None,
+        on_step: Callable[[], object] = lambda: None,
     ) -> None:
         self.seed = seed
         self._model = model
         self._layout = layout
-        self._on_input = on_input
+        self._on_step = on_step
         self._edited_settings = edited_settings
         self._entries = list(model.journal.entries) if model is not None else []
         self._joins = len(list(takewhile(clusters.is_joining, self._entries)))
@@ -102,8 +102,8 @@ class Experiment:
         if original is not None:
             inputs = original.joining.tracer.inputs + original.operation.tracer.inputs
             limits = limits._replace(inputs=max(MIN_INPUTS, MAX_INPUT_RATIO * inputs))
-        joining = LineTracer(kind, limits=limits, on_input=self._on_input)
-        operation = LineTracer(kind, limits=limits, on_input=self._on_input)
+        joining = LineTracer(kind, limits=limits, on_step=self._on_step)
+        operation = LineTracer(kind, limits=limits, on_step=self._on_step)
         joining.remaining = operation.remaining = MAX_STEPS
         side = Side(kind, Phase(joining), Phase(operation), CodeRun(operation, []))
         cluster = None
@@ -152,7 +152,7 @@ class Experiment:
         tracer = side.operation.tracer
         simulation = clusters.simulation_of(cluster)
         tracer.follow(simulation)
-        guard = LineTracer(side.kind, limits=limits, on_input=self._on_input)
+        guard = LineTracer(side.kind, limits=limits, on_step=self._on_step)
         guard.remaining = 0
         side.config = cluster.config
         side.joining.end = _state_of(cluster)

@@ -126,8 +126,8 @@ class LineTracer:
         Returns the time of the run; by default that of `simulation`.
     contexts : sequence of type
         The classes of the nodes' contexts, if they are not the simulation's.
-    on_input : callable, optional
-        Called for each message and timer that is traced.
+    on_step : callable, optional
+        Called for each message, timer and call that is traced.
 
     Attributes
     ----------
@@ -153,7 +153,7 @@ class LineTracer:
         now: Callable[[], float] | None = None,
         contexts: Sequence[type[Any]] = (SimContext, SimStreamContext),
         limits: Limits | None = None,
-        on_input: Callable[[], object] = lambda: None,
+        on_step: Callable[[], object] = lambda: None,
     ) -> None:
         self.kind = kind
         self.steps = deque[Step](maxlen=MAX_STEPS)
@@ -165,7 +165,7 @@ class LineTracer:
         self.simulation: Simulation | None = None
         self._now = now or self._simulated_s
         self._limits = limits
-        self._on_input = on_input
+        self._on_step = on_step
         self._is_simulated = SimContext in contexts
         methods = methods_of(kind)
         self._namespaces = [one.__globals__ for one in methods]
@@ -285,7 +285,6 @@ class LineTracer:
     def _enter(self, frame: FrameType, cause: Cause) -> Any:
         self._begin_step(cause)
         self.inputs += 1
-        self._on_input()
         self._entry = frame
         return self._in_entry
 
@@ -419,6 +418,7 @@ class LineTracer:
 
     def _begin_step(self, cause: Cause) -> None:
         self._end_step()
+        self._on_step()
         if self.remaining:
             nodes = self.simulation.nodes.values() if self.simulation else ()
             dead = [one.me.address for one in nodes if one.state == "dead"]
