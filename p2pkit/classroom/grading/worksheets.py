@@ -158,25 +158,28 @@ class Worksheets:
         return TRANSFER_S < min(leads_s, default=0) <= MAX_LEAD_S
 
     def possible_copies(self, attempts: Iterable[Attempt]) -> Iterator[Download]:
-        """Yield the downloads that may be older than their date and a listed upload.
+        """Yield the downloads that may be older than their date and a known upload.
 
-        A copy has a later date than the files in it, and an upload in between would
-        pass for the one in the download. A server in another time zone, or one that
-        dates files by their upload, looks the same, so only the teacher can tell.
+        A copy has a later date than the files in it, so it seems to follow an upload
+        that came in between. Such an upload shows in a worksheet, or in a download with
+        newer files. A server in another time zone, or one that dates files by their
+        upload, looks the same, so only the teacher can tell.
         """
-        by_download = defaultdict(list)
+        packed: dict[str, float] = defaultdict(float)  # its newest file, by download
         listed = set()
         for seen in (it for one in attempts for it in one.sightings):
             if seen.label.platform == "moodle" and seen.download in self.downloads:
-                by_download[seen.download].append(seen)
+                dated_s = unix_time(seen.dated, self.settings)
+                packed[seen.download] = max(packed[seen.download], dated_s)
                 listed.add(unix_time(seen.when, self.settings))
-        for id_, sightings in sorted(by_download.items()):
+        for id_, packed_s in sorted(packed.items()):
             download = self.downloads[id_]
-            packed_s = max(unix_time(it.dated, self.settings) for it in sightings)
             if download.is_stated or abs(download.time_s - packed_s) <= TRANSFER_S:
                 continue
+            newer = [self.downloads[it] for it in packed if packed[it] > packed_s]
+            known = listed | {it.time_s for it in newer}
             earliest_s = max(0, packed_s - MAX_ZONE_OFFSET_S - MARGIN_S)
-            if any(earliest_s < at < download.time_s for at in listed):
+            if any(earliest_s < at < download.time_s for at in known):
                 yield download
 
     def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:

@@ -160,6 +160,21 @@ def test_a_late_copy_is_noted_until_its_time_is_stated(term: Term, stated) -> No
     assert term.points() == {"ada": 100 if is_copy else 90}
 
 
+@pytest.mark.parametrize(("copy_day", "points"), [(3, 100), (6, 80)])
+def test_a_copy_that_changes_the_order_is_noted(term, copy_day, points) -> None:
+    draft = download(term, "ada", 50, 2)
+    os.utime(draft, (datetime(2026, 12, copy_day).timestamp(),) * 2)
+    worksheet(term, ada=9)  # the punctual file, uploaded again
+    later = [download(term, "ada", 100, day) for day in (4, 10)]
+
+    said = term.grade(draft, *later)
+    assert term.points() == {"ada": points}
+    assert (f"{draft} counts as downloaded" in said) == (points < 100)
+
+    term.grade(draft, "--downloaded", "2026-12-02T00:00")
+    assert term.points() == {"ada": 100}
+
+
 @pytest.mark.parametrize(("upload_day", "delay_s"), [(6, 20), (4, 3600)])
 def test_no_note_if_no_upload_can_precede_a_copy(term, upload_day, delay_s) -> None:
     worksheet(term, ada=upload_day)
