@@ -167,7 +167,7 @@ def check_import(folder: Path, platform: str, people: list[Person]) -> None:
             "s0",
             "12.5",
         )
-        assert "Check 1.2: 12.5 of 50" in first["Feedback to Learner"]
+        assert "Check 1.2: 12.5 of 20" in first["Feedback to Learner"]
     elif platform == "brightspace":
         assert [*first.values()] == ["#s0", "Zoë", "Li", "12.5", "#"]
         assert names[0].startswith("7000-55 - s0 Zoë Li - Nov 5, 2026 1022 AM/")
