@@ -33,7 +33,7 @@ from p2pkit.harness.trials.seeded_bugs import (
     random_value,
 )
 from p2pkit.harness.trials.trial import Trial
-from p2pkit.observe.ring import ring, symmetry
+from p2pkit.observe.ring import replicas, ring, symmetry
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.anti_entropy import LastWriter
 from p2pkit.protocols.swim.serf import UserEvent
@@ -298,7 +298,7 @@ WHOLE = {
     "chord": _ten_s_trial(
         kit.Chord,
         {"put": random_value},
-        [keeps_values, ring, symmetry],
+        [keeps_values, ring, symmetry, replicas],
         nodes=8,
         rate_hz=2.0,
         chaos=Chaos(kill=4, cut=2, at_once=2, lasts_s=9.0),

@@ -45,6 +45,14 @@ def test_duplicate_delivery_of_an_earlier_message_is_detected() -> None:
 
 
 @pytest.mark.slow
+def test_chord_lacks_copies_without_re_replication() -> None:
+    (wrong,) = without("chord", "re-replicates values").play(0).wrong
+
+    assert WHOLE["chord"].play(0).holds
+    assert "is missing at" in wrong.detail
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protocol", "safeguard"), [x for x in SAFEGUARDS if callable(BUGS[x[0]][x[1]])]
 )
