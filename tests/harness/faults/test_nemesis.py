@@ -433,7 +433,8 @@ def test_every_planted_bug_is_found_and_shrunk(name):
     trial = BUGS[name]
     found = trial.seeds(5000, stops=True)
 
-    shrunk = trial.example(found)
+    # With a time limit, the result would depend on the speed of the machine.
+    shrunk = trial.shrink(trial.play(found.failed[0]), within_s=float("inf"))
 
     assert shrunk.wrong
     assert len(shrunk.case.steps) <= 30
