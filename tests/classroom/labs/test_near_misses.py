@@ -55,6 +55,14 @@ def test_swarm(check_id: str, old: str, new: str, expected: float) -> None:
     assert points("lab8_swarm", cells, check_id, old, new) == {expected}
 
 
+@pytest.mark.parametrize("check_id", ["2.3", "3.2", "4.1"])
+def test_ring_that_closes_by_luck_earns_no_points(check_id: str) -> None:
+    cells = "setup within ring fingered lasting"
+    edit = "old is None or within(", "True or within("
+
+    assert points("lab3_chord", cells, check_id, *edit) == {0}
+
+
 def test_unit_with_the_value_zero_is_decided_once() -> None:
     edit = "unit in self.accepted", "self.accepted.get(unit)"
 

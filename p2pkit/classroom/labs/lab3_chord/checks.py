@@ -532,6 +532,27 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
     return findings
 
 
+def _check_predecessor(member: type[Any], case: Case) -> Finding:
+    """Check a rule without which a ring closes by luck, and points would be luck too.
+
+    If the last notifier always wins, a member may never hear of a closer successor.
+    """
+    harness = Harness(member, case)
+    distant, close = harness.after[-2:]
+    harness.node._begin_case()
+    for peer in (close, distant):
+        harness.node.hear(peer.address, wire.Notify(peer))
+    now = harness.table()["predecessor"]
+    finding = ask(
+        "a more distant node does not replace the predecessor",
+        now != distant.id,
+        f"predecessor {harness.text(close.id)}",
+        f"predecessor {harness.text(now)}",
+        "correct on_notify first (check 2.2), or some rings will never close",
+    )
+    return seen_in(harness.node, finding)
+
+
 def _answer_fingers(harness: Harness, bits: int) -> list[int]:
     """Answer the member's finger lookups; return the keys that it looked up."""
     asked: list[int] = []
@@ -856,6 +877,8 @@ def ring_overlay(run: Run, alive: Sequence[int] = ()) -> Overlay:
 )  # fmt: skip
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
+    if not (rule := _check_predecessor(ring, case)).holds:
+        return Verdict((rule,), case.seed)
     rate, watched = success_rate(case, partial(grow_ring, ring, case), _has_closed, 0.7)
     seeds = [one.run.scenario.seed for one in watched[:3]]
     last = worst(watched, lambda one: _has_closed(one) - bool(one.broke_s) / 2).run
@@ -900,6 +923,8 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def lookup_hops(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
+    if not (rule := _check_predecessor(fingered, case)).holds:
+        return Verdict((rule,), case.seed)
     sizes = sorted({case["nodes"] // 4, case["nodes"] // 2, case["nodes"]})
     runs = []
     for nodes in sizes:
@@ -949,6 +974,8 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     )
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(essential(rules, 0, 1), case.seed)
+    if not (rule := _check_predecessor(lasting, case)).holds:
+        return Verdict((rule,), case.seed)
     crash = partial(run_crashes, lasting, case)
     probability = case.given.get("odds", 0.7)
     rate, healed = success_rate(case, crash, _has_closed, probability)
