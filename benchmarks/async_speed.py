@@ -33,7 +33,7 @@ WORKLOADS = {
 PROGRAM = """
 import time
 from p2pkit import Cluster, textbook
-from p2pkit.cluster.scenes import start_scene
+from p2pkit.scenes.start import start_scene
 
 def measure_s():
     scope = dict(globals())

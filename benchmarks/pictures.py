@@ -18,7 +18,7 @@ from benchmarks.report import figure, line
 from p2pkit.core import topologies
 from p2pkit.observe.frames import MessageTransit
 from p2pkit.view import space_time, still
-from p2pkit.view.layout import LAYOUTS, Layouter, places
+from p2pkit.view.model.layout import LAYOUTS, Layouter, places
 
 RUNS = 5
 NODES = 1000

@@ -12,10 +12,10 @@ import sys
 import time
 
 from benchmarks.report import figure, table
-from p2pkit.cluster.scenes import start_scene
 from p2pkit.protocols import PROTOCOLS
-from p2pkit.view.messages import Settings
-from p2pkit.view.session import Session
+from p2pkit.scenes.start import start_scene
+from p2pkit.view.sessions.messages import Settings
+from p2pkit.view.sessions.session import Session
 
 NODES, MAX_S = 32, 1.0
 

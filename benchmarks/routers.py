@@ -13,7 +13,7 @@ import msgspec
 
 from benchmarks.report import figure, line
 from p2pkit.classroom.experiments.routers import dht
-from p2pkit.cluster.routers.namespaces import why_no_routers
+from p2pkit.cluster.processes.namespaces import why_no_routers
 
 NODES, LOOKUPS = 300, 1000
 CARRIERS: dict[str, dict[str, Any]] = {

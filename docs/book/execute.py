@@ -24,8 +24,8 @@ from tqdm import tqdm
 from docs.book import BUILT, ROOT
 from docs.book.scenes import GUIDES, record, record_guide
 from p2pkit.classroom.lectures.course import without_checks
-from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols import PROTOCOLS
+from p2pkit.scenes.start import SCENES
 from tests.notebooks import lectures
 from tests.support.kernel_transport import use_unix_sockets
 

@@ -23,7 +23,7 @@ from docs.book.playground_packages import (
 )
 from docs.playground import catalog, engine
 from p2pkit.view import browser
-from p2pkit.view.messages import encode_json
+from p2pkit.view.sessions.messages import encode_json
 
 SOURCE = ROOT / "docs" / "playground"
 

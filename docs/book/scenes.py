@@ -6,10 +6,10 @@ from pathlib import Path
 
 from p2pkit import watch
 from p2pkit.cli.demo import _by_topic
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import SCENES, start_scene
 from p2pkit.core.description import Description
 from p2pkit.protocols import PROTOCOLS
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import SCENES, start_scene
 
 SCENE_S = 12.0
 """Virtual seconds of each recording in the gallery."""

@@ -11,7 +11,7 @@ from importlib.util import cache_from_source
 from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
 
-IMPORTED = ("docs.playground.engine", "p2pkit.view.forces")
+IMPORTED = ("docs.playground.engine", "p2pkit.view.model.forces")
 
 SHOWN = ("docs/", "p2pkit/protocols/", "p2pkit/textbook/")
 """The folders that stay source, because a view may show their lines."""

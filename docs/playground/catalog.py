@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 from docs.playground import empty
 from p2pkit.textbook import chord, flooding, kademlia, random_walk, rumor
-from p2pkit.view.guides import DEFAULT_SEED
+from p2pkit.view.sessions.guides import DEFAULT_SEED
 
 WORKER_FILES = tuple(
     Path(__file__).with_name(f"{name}.py")

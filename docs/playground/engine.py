@@ -27,21 +27,21 @@ from typing import Any
 from docs.playground import visitor
 from docs.playground.catalog import CHOICES, Choice
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.director import director
-from p2pkit.cluster.examples import small_cluster
 from p2pkit.core import Crashed, Record
 from p2pkit.core.errors import CrashWarning
 from p2pkit.core.guide import Guide
 from p2pkit.protocols.registry import describe, listing_of, require_protocol
-from p2pkit.view import recording
+from p2pkit.scenes.director import director
+from p2pkit.scenes.examples import small_cluster
 from p2pkit.view.code.clusters import simulation_of
 from p2pkit.view.code.comparison import LIMITS, Experiment, Side, changed_defaults
 from p2pkit.view.code.differences import Comparison, story_of_example
 from p2pkit.view.code.session import CodeSession
 from p2pkit.view.code.tracer import LineTracer
-from p2pkit.view.guides import GuidedRun
-from p2pkit.view.messages import Settings, encode_json
-from p2pkit.view.session import Session
+from p2pkit.view.sessions import recording
+from p2pkit.view.sessions.guides import GuidedRun
+from p2pkit.view.sessions.messages import Settings, encode_json
+from p2pkit.view.sessions.session import Session
 
 MAX_PRINTED_CHARS = 20_000
 """Of a run's operation, and again of its live view."""

@@ -11,16 +11,16 @@ from typing import Any
 from p2pkit.cli.guard import say
 from p2pkit.cli.node import returns_operation
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import GUIDES, SCENES, find_scene, start_scene
 from p2pkit.core import Address, LocalProtocolError, P2PError, _inspect, format_address
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import PROTOCOLS, describe, find
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import GUIDES, SCENES, find_scene, start_scene
 from p2pkit.view import LiveView, watch
-from p2pkit.view.guides import guided_name
-from p2pkit.view.live import open_browser
+from p2pkit.view.frontends.detection import open_browser
+from p2pkit.view.sessions.guides import guided_name
 
 EXAMPLE_METHODS = (
     "put", "film", "publish", "refresh", "broadcast", "list_members", "sample",

@@ -99,7 +99,7 @@ def private_network() -> ProbeResult:
 
 def routers() -> ProbeResult:
     """Check whether NATs can be built on real sockets, by building one."""
-    from p2pkit.cluster.routers.namespaces import why_no_routers
+    from p2pkit.cluster.processes.namespaces import why_no_routers
 
     if advice := why_no_routers():
         return "limited", "NATs in virtual time only", advice

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from p2pkit.view.autosave import FOLDER_ENV_VAR, log_work
+from p2pkit.view.frontends.autosave import FOLDER_ENV_VAR, log_work
 
 WIDGET = "application/vnd.jupyter.widget-view+json"
 STILL = "text/html"

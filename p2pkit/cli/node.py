@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
 import msgspec
 
 from p2pkit.cli.guard import say, warn
-from p2pkit.cluster.arguments import Method, alternatives, type_hint
+from p2pkit.cluster.backends.arguments import Method, alternatives, type_hint
 from p2pkit.core import (
     Address,
     Contact,

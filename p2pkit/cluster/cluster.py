@@ -21,12 +21,26 @@ from typing import TYPE_CHECKING, Any, Self, cast, overload
 import msgspec
 from msgspec.structs import replace
 
-from p2pkit.cluster import cells, converged_start, installed_rules, nemesis
-from p2pkit.cluster.calls import Call, CallBatch
+from p2pkit.cluster import cells
+from p2pkit.cluster.backends import converged_start
+from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.class_warnings import warn_of_mistakes
-from p2pkit.cluster.external import is_external
-from p2pkit.cluster.installed_rules import InstalledRules
-from p2pkit.cluster.joining import join, settle, start_converged, topology_mismatch
+from p2pkit.cluster.control import in_flight, journal
+from p2pkit.cluster.control.calls import Call, CallBatch
+from p2pkit.cluster.control.joining import (
+    join,
+    settle,
+    start_converged,
+    topology_mismatch,
+)
+from p2pkit.cluster.control.journal import Journal, record_calls
+from p2pkit.cluster.control.members import NodeRecord, warn_of_failed_joins
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.control.watching import DEFAULT_LIMIT, MessageWindow
+from p2pkit.cluster.injection import installed_rules
+from p2pkit.cluster.injection import schedule as nemesis
+from p2pkit.cluster.injection.installed_rules import InstalledRules
+from p2pkit.cluster.injection.schedule import ChurnRunner, ScheduleRunner, Step
 from p2pkit.cluster.keywords import resolves_keywords
 from p2pkit.cluster.launch import (
     has_seeded_addresses,
@@ -34,13 +48,7 @@ from p2pkit.cluster.launch import (
     require_server_options,
     shut_down,
 )
-from p2pkit.cluster.live import in_flight, journal
-from p2pkit.cluster.live.frames import MARKS_HZ, Feed
-from p2pkit.cluster.live.journal import Journal, record_calls
-from p2pkit.cluster.live.watching import DEFAULT_LIMIT, MessageWindow
 from p2pkit.cluster.machines.dask import DaskLauncher
-from p2pkit.cluster.members import NodeRecord, warn_of_failed_joins
-from p2pkit.cluster.nemesis import ChurnRunner, ScheduleRunner, Step
 from p2pkit.cluster.node import Node
 from p2pkit.cluster.options import (
     DEFAULT_TIMEOUT_S,
@@ -64,7 +72,7 @@ from p2pkit.cluster.processes.addresses import require_size
 from p2pkit.cluster.processes.launcher import Launcher, Network
 from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.cluster.routers.layout import Layout, Placement
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.telemetry.frames import MARKS_HZ, Feed
 from p2pkit.core import (
     Address,
     ClusterError,

@@ -12,17 +12,17 @@ from zlib import crc32
 
 import msgspec
 
-from p2pkit.cluster.carrier import HostConfig, HostRunner
-from p2pkit.cluster.converged_start import hook_of
-from p2pkit.cluster.external import is_external
+from p2pkit.cluster.backends.carrier import HostConfig, HostRunner
+from p2pkit.cluster.backends.converged_start import hook_of
+from p2pkit.cluster.backends.external import is_external
+from p2pkit.cluster.backends.virtual import VirtualCarrier
+from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.options import Options, RunFolder, private_folder
 from p2pkit.cluster.processes.addresses import PORT, Addresses
 from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
-from p2pkit.cluster.run import ClusterRun
-from p2pkit.cluster.virtual import VirtualCarrier
 from p2pkit.core import ClusterError, P2PError, brief
 from p2pkit.core.errors import close_on_error
 
@@ -75,7 +75,7 @@ def _make_run(
     def make_carrier(on_exit: Callable[[int], None]) -> HostRunner:
         if folder is None:
             return VirtualCarrier(task)
-        from p2pkit.cluster.real import RealCarrier  # imports zmq
+        from p2pkit.cluster.backends.real import RealCarrier  # imports zmq
 
         launcher = given or local_launcher(options.network)
         # A signal to the host process would not reach a server's own processes.

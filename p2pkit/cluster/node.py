@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from p2pkit.cluster.calls import require_method
-from p2pkit.cluster.members import NodeRecord
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.calls import require_method
+from p2pkit.cluster.control.members import NodeRecord
+from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Counters, Id, format_address, short
 from p2pkit.core.context import public_methods
 

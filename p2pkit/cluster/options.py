@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
 import msgspec
 
 from p2pkit._origin import origin
-from p2pkit.cluster.carrier import Adjacency, HostConfig
+from p2pkit.cluster.backends.carrier import Adjacency, HostConfig
 from p2pkit.cluster.keywords import bare_settings
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.processes.addresses import (

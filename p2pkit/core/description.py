@@ -9,7 +9,7 @@ script therefore runs on real sockets and, deterministically, in virtual time::
         yield 0.5                               # seconds
         return f"{node} stored {value!r}"       # what the view shows
 
-A script fails by raising a `P2PError`. `p2pkit.cluster.director` runs scripts.
+A script fails by raising a `P2PError`. `p2pkit.scenes.director` runs scripts.
 """
 
 from __future__ import annotations

@@ -194,7 +194,7 @@ class Node:
     sent, received : Tallies
         The drivers' fast access to `counters`.
     cause : int
-        The call or receipt that the node is handling, see `cluster.live.causes`.
+        The call or receipt being handled, see `cluster.telemetry.causes`.
     is_on_stream : bool
         Whether the message that a tap is being told of is sent on a stream.
     """

@@ -18,8 +18,9 @@ _PYTHON_DIRS = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platli
 LIBRARY_DIRS = tuple(os.path.join(str(x), "") for x in (_PACKAGE_DIR, *_PYTHON_DIRS))
 """Folders without user code: p2pkit, the standard library and site-packages."""
 
+_DRIVER_PACKAGES = ("cluster", "core", "net", "scenes", "sim")
 _MACHINERY = (
-    *(os.path.join(_PACKAGE_DIR, x, "") for x in ("cluster", "core", "net", "sim")),
+    *(os.path.join(_PACKAGE_DIR, package, "") for package in _DRIVER_PACKAGES),
     os.path.join(_PYTHON_DIRS[0], "concurrent", ""),
     os.path.join(_PYTHON_DIRS[0], "contextlib.py"),
 )

@@ -3,7 +3,7 @@
 What it shows: a NAT makes two choices. *Mapping*: does a socket keep the same external
 port for every peer? *Filtering*: which peers may send to that port? The four textbook
 kinds are four pairs of answers. The simulator uses this model; on real sockets Linux
-does the same work, see ``cluster/routers/namespaces.py``.
+does the same work, see ``cluster/processes/namespaces.py``.
 Source: RFC 4787, sections 4.1, 4.3 and 5; the names are those of RFC 3489, section 5.
 Read next: ``protocols/traversal/discovery.py``.
 """

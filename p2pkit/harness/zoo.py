@@ -19,7 +19,7 @@ from p2pkit import protocols as kit
 from p2pkit import textbook
 from p2pkit._addons import TRIALS, load_all
 from p2pkit._aliases import getattr_for
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import Delivered, Record, RequestTimeout
 from p2pkit.core.rewording import RewordedDict
 from p2pkit.faults.link import MAX_LATENCY_S, Constant, Link, Uniform

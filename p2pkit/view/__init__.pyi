@@ -1,8 +1,9 @@
 from . import figures, packet_plots, plots, series
-from .lamport import SpaceTime, space_time
-from .live import LiveView, watch
+from .frontends.live_view import LiveView
+from .live import watch
 from .player import replay
-from .stills import Still, still
+from .render.lamport import SpaceTime, space_time
+from .render.stills import Still, still
 
 __all__ = [
     "LiveView", "SpaceTime", "Still", "figures", "packet_plots", "plots", "replay",

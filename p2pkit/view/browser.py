@@ -19,8 +19,8 @@ from typing import Any
 
 from p2pkit.core import short
 from p2pkit.observe.frames import Scene
-from p2pkit.view.layout import Position
-from p2pkit.view.picture import (
+from p2pkit.view.model.layout import Position
+from p2pkit.view.model.picture import (
     ATTACKER_COLOR,
     EDGE_COLOR,
     POISONED_LABEL,

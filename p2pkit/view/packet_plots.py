@@ -15,7 +15,7 @@ import numpy as np
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
-from p2pkit.view.layout import natural_key
+from p2pkit.view.model.layout import natural_key
 from p2pkit.view.plots import (
     _BAR_STYLES,
     SENT_COLOR,

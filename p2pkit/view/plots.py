@@ -16,7 +16,7 @@ from p2pkit.core.libraries import load as load_module
 from p2pkit.core.trace import Trace
 from p2pkit.observe.paths import operations
 from p2pkit.view import series
-from p2pkit.view.picture import MESSAGE_COLORS, message_colors
+from p2pkit.view.model.picture import MESSAGE_COLORS, message_colors
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:

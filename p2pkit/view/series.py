@@ -12,8 +12,8 @@ from p2pkit.core import Counters, LocalProtocolError, Record
 from p2pkit.core.trace import Trace
 from p2pkit.observe.frames import Film, MessageTransit
 from p2pkit.observe.paths import hops_of, news_of
-from p2pkit.view.layout import overlay_of
-from p2pkit.view.picture import MEASURES, measure_nodes
+from p2pkit.view.model.layout import overlay_of
+from p2pkit.view.model.picture import MEASURES, measure_nodes
 
 DEFAULT_BINS = 50
 """Default number of time bins in a curve."""

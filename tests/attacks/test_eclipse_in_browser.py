@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit import watch
-from p2pkit.cluster.scenes import start_scene
+from p2pkit.scenes.start import start_scene
 
 pytestmark = pytest.mark.browser
 

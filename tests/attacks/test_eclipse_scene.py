@@ -5,15 +5,15 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.attacks import Eclipse
 from p2pkit.attacks.scene import KEY, PAGE, EclipseScene
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import P2PError
 from p2pkit.observe.frames import Scene
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia.hardened import net_of
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import start_scene
 from p2pkit.view import still
-from p2pkit.view.layout import Layouter
-from p2pkit.view.picture import ATTACKER_COLOR, POISONED_LABEL
+from p2pkit.view.model.layout import Layouter
+from p2pkit.view.model.picture import ATTACKER_COLOR, POISONED_LABEL
 from tests.support.sizes import large, thorough
 
 SETTLE_S = 25

@@ -7,10 +7,10 @@ from statistics import median
 
 import pytest
 
-from p2pkit.cluster.director import director
 from p2pkit.core import P2PError
 from p2pkit.protocols.kademlia.amplification import ResponseLimiter
-from p2pkit.view.guides import GuidedRun
+from p2pkit.scenes.director import director
+from p2pkit.view.sessions.guides import GuidedRun
 
 SEEDS = [
     pytest.param(range(1), id="one"),

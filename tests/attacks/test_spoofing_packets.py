@@ -16,13 +16,13 @@ from p2pkit.attacks import Eclipse
 from p2pkit.attacks.scene import EclipseScene
 from p2pkit.attacks.spoofing import Forged
 from p2pkit.classroom.lectures.testbed import Testbed, add_victim
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import ClusterError, ForbiddenTarget, P2PError
 from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.observe.capture.layers import KRPC
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia.messages import Ping
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import start_scene
 from tests.support.sizes import large, thorough
 from tests.support.trespasser import Errand, Go
 

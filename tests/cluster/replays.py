@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pkit.cluster.live.in_flight import in_flight
+from p2pkit.cluster.control.in_flight import in_flight
 
 
 def state(cluster):

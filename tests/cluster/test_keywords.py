@@ -3,10 +3,10 @@
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.live.as_python import as_python
 from p2pkit.core import ClusterError, Protocol, Settings
 from p2pkit.harness import Trial
 from p2pkit.protocols import Kademlia
+from p2pkit.scenes.as_python import as_python
 
 
 class Config(Settings, frozen=True):

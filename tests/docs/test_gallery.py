@@ -2,8 +2,8 @@
 
 import re
 
-from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols.registry import bundled_targets
+from p2pkit.scenes.start import SCENES
 from tests.repository.tree import ROOT
 
 

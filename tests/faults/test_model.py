@@ -8,7 +8,6 @@ import pandas as pd
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.live.as_python import as_python
 from p2pkit.core import ClusterError, LocalProtocolError
 from p2pkit.faults import (
     Always,
@@ -32,6 +31,7 @@ from p2pkit.faults.model import AccessLinks
 from p2pkit.faults.plan import Impairment
 from p2pkit.harness import Trial
 from p2pkit.protocols import Gnutella, Kademlia
+from p2pkit.scenes.as_python import as_python
 from tests.faults.probes import Probe, StreamProbe
 from tests.support.contract_protocols import Say
 from tests.support.sizes import large, slow

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from p2pkit import Cluster, check
-from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import ClusterError, Finished, Joined, Record
 from p2pkit.core.canonical import canonical
 from p2pkit.harness.checkers.history import Register, linearizable
@@ -16,6 +15,7 @@ from p2pkit.observe import Kept
 from p2pkit.observe._old_runs import _RECORD_PREFIX, split_records
 from p2pkit.observe.run_folder import Unread, save_final_state
 from p2pkit.protocols import PROTOCOLS, Kademlia
+from p2pkit.scenes.start import start_scene
 from p2pkit.view import still
 from tests.harness.quorum import Quorum
 

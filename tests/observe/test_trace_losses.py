@@ -6,7 +6,7 @@ import pytest
 from matplotlib.figure import Figure
 
 from p2pkit import Cluster, still
-from p2pkit.cluster.processes.host import MAX_RECORDS
+from p2pkit.cluster.backends.host import MAX_RECORDS
 from p2pkit.core import (
     ClusterError,
     Crashed,

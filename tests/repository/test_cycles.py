@@ -1,11 +1,13 @@
-"""No module of the cluster or the harness is in an import cycle."""
+"""No module of the cluster, scenes, view or harness is in an import cycle."""
 
 import grimp
 import networkx as nx
 import pytest
 
 
-@pytest.mark.parametrize("package", ["p2pkit.cluster", "p2pkit.harness"])
+@pytest.mark.parametrize(
+    "package", ["p2pkit.cluster", "p2pkit.scenes", "p2pkit.view", "p2pkit.harness"]
+)
 def test_no_module_is_in_an_import_cycle(package: str) -> None:
     # grimp also counts imports inside functions and under TYPE_CHECKING.
     graph = grimp.build_graph("p2pkit", cache_dir=None)
@@ -17,5 +19,5 @@ def test_no_module_is_in_an_import_cycle(package: str) -> None:
     ours = {package, *graph.find_descendants(package)}
     groups = nx.strongly_connected_components(imports)
 
-    assert imports.has_edge("p2pkit.cluster.cluster", "p2pkit.cluster.run")
+    assert imports.has_edge("p2pkit.cluster.cluster", "p2pkit.cluster.control.run")
     assert [sorted(one) for one in groups if len(one) > 1 and one & ours] == []

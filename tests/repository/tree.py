@@ -12,7 +12,7 @@ PACKAGE = ROOT / "p2pkit"
 TESTS = ROOT / "tests"
 KIT = (
     "core", "sim", "net", "faults", "protocols", "attacks", "observe", "cluster",
-    "view", "cli", "textbook",
+    "scenes", "view", "cli", "textbook",
 )  # fmt: skip
 
 

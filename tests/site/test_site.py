@@ -9,8 +9,8 @@ from axe_playwright_python.sync_playwright import Axe
 
 from docs.book import PLAYGROUND
 from p2pkit.classroom.lectures.course import subject_of
-from p2pkit.cluster.scenes import SCENES
 from p2pkit.protocols import PROTOCOLS
+from p2pkit.scenes.start import SCENES
 from tests.docs.surface import COMMAND, find, public_names
 from tests.notebooks.lectures import LECTURES, ROOT
 from tests.site.server import serving

@@ -2,10 +2,10 @@
 
 from contextlib import closing, contextmanager
 
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import start_scene
-from p2pkit.view.messages import Settings
-from p2pkit.view.session import Session
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import start_scene
+from p2pkit.view.sessions.messages import Settings
+from p2pkit.view.sessions.session import Session
 
 
 class User:

@@ -5,10 +5,10 @@ from itertools import pairwise
 
 import pytest
 
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import SCENES
 from p2pkit.core import Tally
 from p2pkit.protocols.registry import bundled_targets
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import SCENES
 from p2pkit.systems.boinc.protocol.events import Issued, TaskFailed
 from p2pkit.systems.privacy.protocol.dandelion import Stemmed
 from tests.systems.scene_user import using

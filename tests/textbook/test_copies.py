@@ -9,12 +9,12 @@ from dataclasses import replace
 import pytest
 
 from p2pkit import Cluster, check, textbook
-from p2pkit.cluster.director import director
-from p2pkit.cluster.examples import behaves_as_listing, small_cluster, verdicts
 from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol, RequestTimeout
 from p2pkit.protocols import describe
+from p2pkit.scenes.director import director
+from p2pkit.scenes.examples import behaves_as_listing, small_cluster, verdicts
 from p2pkit.textbook.description import KADEMLIA
-from p2pkit.view.guides import GuidedRun
+from p2pkit.view.sessions.guides import GuidedRun
 
 LISTINGS = ["rumor", "flooding", "random_walk", "chord", "kademlia"]
 
@@ -116,7 +116,7 @@ def test_nodes_that_all_crash_while_joining_run_no_operation_and_can_be_rewound(
 
 
 def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
-    monkeypatch.setattr("p2pkit.cluster.example_scripts.MAX_MESSAGES", 200)
+    monkeypatch.setattr("p2pkit.scenes.example_scripts.MAX_MESSAGES", 200)
     step = "self.ctx.send(peer, onward)"
     kind = paste("random_walk", step, f"for _ in range(5): {step}")
 
@@ -125,7 +125,7 @@ def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
 
 @pytest.mark.slow
 def test_nodes_that_cannot_converge_say_so_after_few_messages(monkeypatch):
-    monkeypatch.setattr("p2pkit.cluster.joining.FRUITLESS_MESSAGES", 200)
+    monkeypatch.setattr("p2pkit.cluster.control.joining.FRUITLESS_MESSAGES", 200)
 
     class Forgetful(textbook.Kademlia):
         def _bucket_index(self, contact):

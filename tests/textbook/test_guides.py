@@ -9,9 +9,9 @@ from statistics import median
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.director import director
+from p2pkit.scenes.director import director
 from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk, Rumor
-from p2pkit.view.guides import GuidedRun
+from p2pkit.view.sessions.guides import GuidedRun
 
 NAMES = ["kademlia", "chord", "rumor", "flooding", "random-walk"]
 SEEDS = [

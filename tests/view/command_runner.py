@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from p2pkit.view.messages import Settings
-from p2pkit.view.session import Session
+from p2pkit.view.sessions.messages import Settings
+from p2pkit.view.sessions.session import Session
 
 
 class CommandRunner:

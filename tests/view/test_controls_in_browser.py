@@ -3,7 +3,7 @@
 import pytest
 
 from p2pkit import Cluster, watch
-from p2pkit.cluster.live.in_flight import in_flight
+from p2pkit.cluster.control.in_flight import in_flight
 from p2pkit.protocols import Floodsub, Kademlia
 from tests.cluster.replays import run_cell, state
 from tests.support.browser import PIXELS_AT

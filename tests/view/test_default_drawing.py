@@ -5,10 +5,10 @@ from enum import Enum
 import pytest
 
 from p2pkit import Cluster, still
-from p2pkit.cluster.director import director
-from p2pkit.cluster.live.slides import current_scene
 from p2pkit.core import Message, MsgpackCodec, Protocol
 from p2pkit.core.description import Description, Drawing, Look, State
+from p2pkit.scenes.director import director
+from p2pkit.scenes.slides import current_scene
 
 LINE = [(0, 1), (1, 2), (2, 3)]
 
@@ -136,6 +136,6 @@ def test_own_drawings_and_large_clusters_are_left_as_they_are(monkeypatch):
     with grown(Drawn) as cluster:
         assert drawn(cluster, "color") == ["mine"] * 4
         assert current_scene(cluster.run).legend.notes == ()
-    monkeypatch.setattr("p2pkit.cluster.live.attributes.MAX_NODES", 3)
+    monkeypatch.setattr("p2pkit.cluster.telemetry.default_drawing.MAX_NODES", 3)
     with grown() as cluster:
         assert drawn(cluster, "color") == []

@@ -8,9 +8,7 @@ from xml.etree import ElementTree
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.director import director
-from p2pkit.cluster.live import looks
-from p2pkit.cluster.scenes import start_scene
+from p2pkit.cluster.telemetry import looks
 from p2pkit.core import LocalProtocolError, Protocol
 from p2pkit.core.description import Chart, Description, Drawing, Look, Trail
 from p2pkit.faults import Always, Turnover
@@ -25,9 +23,11 @@ from p2pkit.observe.frames import (
 )
 from p2pkit.protocols import PROTOCOLS, Kademlia, lookup_drawing
 from p2pkit.protocols.gnutella.drawing import FloodScene
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import start_scene
 from p2pkit.view import still
-from p2pkit.view.frame_store import FrameStore
-from p2pkit.view.layout import IdAxis, Layouter
+from p2pkit.view.model.layout import IdAxis, Layouter
+from p2pkit.view.sessions.frame_store import FrameStore
 
 
 def drawn(drawing):

@@ -10,8 +10,9 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import Rumor
-from p2pkit.view import live, still, watch
-from p2pkit.view.live import has_front_end
+from p2pkit.view import still, watch
+from p2pkit.view.frontends import detection, live_view
+from p2pkit.view.frontends.detection import has_front_end
 
 
 def test_watching_a_graph_gives_a_static_picture(overlay, lookup):
@@ -65,7 +66,8 @@ def test_view_saves_pictures_and_rejects_other_extensions(overlay, tmp_path):
 
 def test_without_anywidget_notebook_gets_a_picture_and_a_warning(monkeypatch):
     shell = SimpleNamespace(user_ns={"__vsc_ipynb_file__": "a.ipynb"})
-    monkeypatch.setattr(live, "notebook_shell", lambda: shell)
+    monkeypatch.setattr(detection, "notebook_shell", lambda: shell)
+    monkeypatch.setattr(live_view, "notebook_shell", lambda: shell)
     monkeypatch.setitem(sys.modules, "anywidget", None)
     with Cluster(Rumor, nodes=4, carrier="virtual", seed=7) as cluster:
         with pytest.warns(UserWarning, match="a still picture.*pip install anywidget"):
@@ -193,6 +195,6 @@ def test_a_console_gets_a_page(msg_id, allow_stdin, expected, monkeypatch):
     pytest.importorskip("anywidget")
     header = {"session": "s", "msg_id": msg_id}
     shell = Shell({"header": header, "content": {"allow_stdin": allow_stdin}})
-    monkeypatch.setattr(live, "notebook_shell", lambda: shell)
+    monkeypatch.setattr(detection, "notebook_shell", lambda: shell)
 
-    assert live._resolve_where("auto") == expected
+    assert detection.resolve_where("auto") == expected

@@ -5,10 +5,10 @@ from itertools import combinations
 import pytest
 
 from p2pkit import Cluster, watch
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import start_scene
 from p2pkit.core import Finished
 from p2pkit.protocols import Kademlia
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import start_scene
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 

@@ -9,10 +9,11 @@ from p2pkit.observe.capture import Packets
 from p2pkit.observe.frames import Scene
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia import messages as krpc
-from p2pkit.view import commands, space_time, still
-from p2pkit.view.messages import Settings
+from p2pkit.view import space_time, still
 from p2pkit.view.player import Replay, replay
-from p2pkit.view.session import Session
+from p2pkit.view.sessions import commands
+from p2pkit.view.sessions.messages import Settings
+from p2pkit.view.sessions.session import Session
 from tests.support import capture_files as files
 
 A, B, C = (("127.1.0.1", 1), ("127.1.0.2", 1), ("127.1.0.3", 1))

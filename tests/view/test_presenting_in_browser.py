@@ -4,10 +4,10 @@ import pytest
 from PIL import Image
 
 from p2pkit import Cluster, watch
-from p2pkit.cluster.director import director
-from p2pkit.cluster.scenes import start_scene
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.pubsub.description import TOPIC
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import start_scene
 from tests.support.browser import Visitor
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]

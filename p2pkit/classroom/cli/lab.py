@@ -9,7 +9,7 @@ from pathlib import Path
 from p2pkit.classroom.lectures.course import LECTURES, ORIGINALS, student_files, update
 from p2pkit.cli.guard import fail, say, warn
 from p2pkit.observe.graph import install_line
-from p2pkit.view.page import is_on_hub
+from p2pkit.view.frontends.server import is_on_hub
 
 OFFLINE = (
     "--LabApp.news_url=None",

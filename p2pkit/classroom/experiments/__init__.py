@@ -203,7 +203,7 @@ def with_progress(cases: Iterable[Case]) -> tqdm[Case]:
 
 
 def _is_interactive() -> bool:
-    from p2pkit.view.live import has_front_end
+    from p2pkit.view.frontends.detection import has_front_end
 
     if parent_process() is not None or _report.get():
         return False  # a worker starts no workers, and Explore has its own bar

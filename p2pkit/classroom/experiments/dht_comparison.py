@@ -14,7 +14,7 @@ from typing import Any
 
 from p2pkit.classroom.experiments import _crash_count, each
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.live.telemetry import sum_tallies
+from p2pkit.cluster.telemetry.reporter import sum_tallies
 from p2pkit.core import P2PError
 from p2pkit.core.driver import seeded
 from p2pkit.core.trace import kept

@@ -13,7 +13,7 @@ from p2pkit.classroom.grading.settings import FILE
 from p2pkit.classroom.widgets.output import column, html_widget
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
-from p2pkit.view._comms import skip_cell_hooks
+from p2pkit.view.frontends.comms import skip_cell_hooks
 
 UNSAVED = "A field below is not saved. Correct it, or press Reload to discard it."
 

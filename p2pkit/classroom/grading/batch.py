@@ -28,7 +28,7 @@ from p2pkit.classroom.grading.results import Record, Store
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
-from p2pkit.cluster.processes.supervisor import raise_file_limit
+from p2pkit.cluster.backends.supervisor import raise_file_limit
 from p2pkit.core import LabError
 from p2pkit.harness.support.worker_processes import _safe_path
 

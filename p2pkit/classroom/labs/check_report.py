@@ -153,7 +153,7 @@ def picture_html(picture: Picture) -> str:
         return f"<p>{escape(picture.title)}</p>"
     # Imported lazily: student code runs in thousands of forked processes, which do not
     # need the drawing code.
-    from p2pkit.view.svg import svg_image
+    from p2pkit.view.render.svg import svg_image
 
     image = svg_image(svg_of(picture), picture.title)
     return image.replace("<img ", f'<img style="max-width:{WIDTH};width:100%" ', 1)
@@ -232,8 +232,8 @@ def svg_of(picture: Picture) -> str:
 
 
 def _overlay(one: Overlay) -> str:
-    from p2pkit.view.picture import picture as compose
-    from p2pkit.view.svg import write_svg
+    from p2pkit.view.model.picture import picture as compose
+    from p2pkit.view.render.svg import write_svg
 
     graph = load("networkx").DiGraph()
     for number, (name, group) in enumerate(one.nodes.items()):
@@ -275,7 +275,7 @@ def _chart(one: Chart) -> str:
 
 
 def _exchange(one: Exchange) -> str:
-    from p2pkit.view.lamport import space_time
+    from p2pkit.view.render.lamport import space_time
 
     flights = [
         MessageTransit(sent_s, heard_s if heard_s >= 0 else None, a, b, label, b"")

@@ -6,7 +6,7 @@ from itertools import count
 from string import ascii_uppercase
 from typing import Any
 
-from p2pkit.cluster.virtual import ChainedTap
+from p2pkit.cluster.backends.virtual import ChainedTap
 from p2pkit.core import Address, Node, Rng, Settings
 from p2pkit.core.guide import Sent
 from p2pkit.observe.capture.encapsulation import wire_cost

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from math import cos, hypot, pi, sin
 from typing import Any
 
-from p2pkit.view.svg import Drawn, Point, svg_image
+from p2pkit.view.render.svg import Drawn, Point, svg_image
 from p2pkit.view.text import escape
 
 COLORS = {

@@ -15,7 +15,7 @@ from p2pkit.core.libraries import load
 from p2pkit.observe.paths import ANSWERED
 from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.view.figures import KNOWN_COLOR, LINES, RANGE_COLOR, UNKNOWN_COLOR, axes
-from p2pkit.view.picture import FAILED_COLOR, HOP_COLORS
+from p2pkit.view.model.picture import FAILED_COLOR, HOP_COLORS
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.protocols.hashing import Key, Placement, Ring
 from p2pkit.protocols.hashing.placement import HASH_SPACE, hash_of
 from p2pkit.view.figures import axes
-from p2pkit.view.svg import Point
+from p2pkit.view.render.svg import Point
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:

@@ -23,9 +23,9 @@ from uuid import uuid4
 
 from p2pkit.classroom.pictures.diagrams import Diagram
 from p2pkit.core.libraries import load, notebook_shell
-from p2pkit.view._comms import skip_cell_hooks
-from p2pkit.view.autosave import FOLDER_ENV_VAR, StillSaver, log_work
-from p2pkit.view.live import has_front_end
+from p2pkit.view.frontends.autosave import FOLDER_ENV_VAR, StillSaver, log_work
+from p2pkit.view.frontends.comms import skip_cell_hooks
+from p2pkit.view.frontends.detection import has_front_end
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

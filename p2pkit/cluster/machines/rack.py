@@ -18,10 +18,9 @@ from pathlib import Path
 from typing import NoReturn, Self
 
 from p2pkit.cluster.machines.dask import DaskLauncher
-from p2pkit.cluster.processes import private
+from p2pkit.cluster.processes import namespaces, private
 from p2pkit.cluster.processes.keeper import die_with_parent
-from p2pkit.cluster.routers import namespaces
-from p2pkit.cluster.routers.namespaces import in_namespace, run_ip
+from p2pkit.cluster.processes.namespaces import in_namespace, run_ip
 from p2pkit.core import P2PError, SpawnFailed
 from p2pkit.core.driver import command
 from p2pkit.core.errors import close_on_error

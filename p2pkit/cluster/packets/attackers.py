@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
-from p2pkit.cluster.carrier import NodeKind
-from p2pkit.cluster.members import NodeRecord
+from p2pkit.cluster.backends.carrier import NodeKind
+from p2pkit.cluster.control.members import NodeRecord
+from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.options import Options, require_int
 from p2pkit.cluster.packets.capture import cluster_filter
-from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import (
     Address,
     ClusterError,

@@ -15,13 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from p2pkit.cluster.backends.socket_population import FLUSH_S, NodeCounts
 from p2pkit.cluster.options import require_int
-from p2pkit.cluster.packets.suspension import (
-    FLUSH_S,
-    NodeCounts,
-    SuspendedHosts,
-    suspend_hosts,
-)
+from p2pkit.cluster.packets.suspension import SuspendedHosts, suspend_hosts
 from p2pkit.core import (
     Address,
     CaptureError,
@@ -49,8 +45,8 @@ from p2pkit.observe.capture.tap import TapReport
 from p2pkit.observe.capture.tap_merge import merge
 
 if TYPE_CHECKING:
+    from p2pkit.cluster.control.run import ClusterRun
     from p2pkit.cluster.machines.fleet import Fleet
-    from p2pkit.cluster.run import ClusterRun
 
 DEFAULT_LIMIT_BYTES = 1 << 30
 """Default size limit of a capture: about three million small packets."""

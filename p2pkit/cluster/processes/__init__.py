@@ -1,1 +1,1 @@
-"""Host processes: launching, controlling and stopping them."""
+"""What a cluster needs of the operating system: processes, addresses and networks."""

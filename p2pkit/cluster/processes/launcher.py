@@ -109,7 +109,7 @@ class ForkLauncher:
         self._supervisor = SupervisorClient(control)
         with theirs, log.open("ab") as output:
             self._process = subprocess.Popen(
-                command("p2pkit.cluster.processes.supervisor"),
+                command("p2pkit.cluster.backends.supervisor"),
                 stdin=theirs.fileno(),
                 stdout=output,
                 stderr=output,
@@ -229,7 +229,7 @@ class SpawnLauncher:
     def _spawn(self, identity: str) -> subprocess.Popen[bytes]:
         with self._log.open("ab") as output:
             process = subprocess.Popen(
-                command("p2pkit.cluster.processes.host"),
+                command("p2pkit.cluster.backends.host"),
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,

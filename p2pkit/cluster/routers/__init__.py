@@ -1,5 +1,5 @@
 """NAT routers in a cluster.
 
-``layout`` assigns nodes to NATs, ``namespaces`` builds the NATs on Linux, and
-``routers`` implements ``cluster.routers``.
+``layout`` assigns nodes to NATs, and ``routers`` implements ``cluster.routers``. On
+Linux, ``processes/namespaces.py`` builds the NATs.
 """

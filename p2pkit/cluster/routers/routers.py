@@ -10,11 +10,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pkit.cluster.hosts import COMMAND_TIMEOUT_S
+from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S
+from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, empty_packets
+from p2pkit.cluster.processes.namespaces import find_program
 from p2pkit.cluster.routers.layout import Layout
-from p2pkit.cluster.routers.namespaces import find_program
-from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import Address, CaptureError, ClusterError, Tally
 from p2pkit.core.driver import command
 from p2pkit.faults.nat import Internet
@@ -153,7 +153,7 @@ class Routers:
         for name in ("ip", "nft"):
             find_program(name)
         (folder / "homes").write_bytes(msgspec.json.encode(homes))
-        argv = [*command("p2pkit.cluster.routers.namespaces"), str(folder), network]
+        argv = [*command("p2pkit.cluster.processes.namespaces"), str(folder), network]
         builder = self._run.carrier.spawn(argv, None, str(folder))
         try:
             builder.wait_line("routers are up", COMMAND_TIMEOUT_S + len(homes))

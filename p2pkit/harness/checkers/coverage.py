@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.fault_kinds import FAULTS
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.kinds import FAULTS
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import Event, Protocol
 from p2pkit.core.trace import kept
 from p2pkit.harness.faults.aims import Aim

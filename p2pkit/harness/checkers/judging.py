@@ -8,7 +8,7 @@ from numbers import Number
 from typing import Any
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.carrier import NodeCrashed
+from p2pkit.cluster.backends.carrier import NodeCrashed
 from p2pkit.core import Crashed, LabError, P2PError, brief
 from p2pkit.core.trace import kept
 from p2pkit.harness.checkers.failed_assertions import failure_of

@@ -215,7 +215,8 @@ def _replay_command(seed: int) -> str:
 
 @contextmanager
 def _live_view(cluster: Cluster) -> Iterator[None]:
-    from p2pkit.view.live import open_browser, watch
+    from p2pkit.view.frontends.detection import open_browser
+    from p2pkit.view.live import watch
 
     with closing(watch(cluster, layout="loop", where="browser", show=False)) as view:
         say(f"Live view: {view.url}")

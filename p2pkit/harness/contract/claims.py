@@ -11,7 +11,6 @@ import msgspec
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.keywords import resolve, unambiguous
-from p2pkit.cluster.scripts import ScriptRunner
 from p2pkit.core import P2PError, brief
 from p2pkit.core.description import Actor, Call, Contract, Script, Stage
 from p2pkit.core.driver import seeded
@@ -19,6 +18,7 @@ from p2pkit.faults.link import Link, Uniform
 from p2pkit.harness.support.validation import is_integer, require
 from p2pkit.observe import check
 from p2pkit.observe.verdict import Verdict
+from p2pkit.scenes.scripts import ScriptRunner
 
 CLAIMS = {
     "connected": "the overlay is connected",

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any
 
-from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.cluster.injection.kinds import FAULTS
 from p2pkit.core import P2PError
 from p2pkit.core.context import is_public_method
 from p2pkit.core.description import Contract

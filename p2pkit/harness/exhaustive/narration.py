@@ -11,7 +11,7 @@ from p2pkit.harness.exhaustive.system import Transition
 from p2pkit.harness.exhaustive.workloads import call_text
 from p2pkit.observe.calls import shown
 from p2pkit.observe.frames import Note
-from p2pkit.view.lamport import Arrow, Chart, SpaceTime, nice_step, text
+from p2pkit.view.render.lamport import Arrow, Chart, SpaceTime, nice_step, text
 
 MAX_MESSAGE_LENGTH = 120
 """Maximum characters of a message in the text of a step."""

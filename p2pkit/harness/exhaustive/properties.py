@@ -10,7 +10,7 @@ from functools import wraps
 from math import inf
 from typing import Any, NamedTuple, NoReturn, Self
 
-from p2pkit.cluster.calls import require_method
+from p2pkit.cluster.control.calls import require_method
 from p2pkit.core import (
     ClusterError,
     Counters,

@@ -16,7 +16,7 @@ from p2pkit.harness.exhaustive.replay import Replayed, replay
 from p2pkit.harness.exhaustive.setup import Setup, require_searchable, setup_of
 from p2pkit.observe.verdict import Verdict
 from p2pkit.view.code.tracer import CodeRun
-from p2pkit.view.lamport import SpaceTime, write_page
+from p2pkit.view.render.lamport import SpaceTime, write_page
 
 BEGIN, END = '<script type="application/json" id="counterexample">', "</script>"
 

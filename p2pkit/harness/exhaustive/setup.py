@@ -5,9 +5,9 @@ from functools import partial
 from typing import Any, NamedTuple, Self
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.cluster.control.run import BOOTSTRAP_PEERS
+from p2pkit.cluster.injection.kinds import FAULTS
 from p2pkit.cluster.keywords import unambiguous
-from p2pkit.cluster.run import BOOTSTRAP_PEERS
 from p2pkit.core import Address, Contact, LabError
 from p2pkit.harness.exhaustive.bounds import Bounds
 from p2pkit.harness.exhaustive.fingerprint import Value

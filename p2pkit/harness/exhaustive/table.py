@@ -8,7 +8,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from typing import Any, NamedTuple
 
-from p2pkit.cluster.calls import READ_ONLY_METHODS
+from p2pkit.cluster.control.calls import READ_ONLY_METHODS
 from p2pkit.core import ClusterError, Crashed, LabError, Operation, P2PError
 from p2pkit.harness.exhaustive.fingerprint import Opaque, Value
 from p2pkit.harness.exhaustive.node import (

@@ -1,4 +1,4 @@
 """The faults of a trial: when they happen, what they are aimed at, and disks.
 
-The kinds of fault are in ``p2pkit/cluster/fault_kinds.py``.
+The kinds of fault are in ``p2pkit/cluster/injection/kinds.py``.
 """

@@ -11,9 +11,9 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.fault_kinds import FAULTS, EndFault
-from p2pkit.cluster.nemesis import ScheduleRunner, Step
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.injection.kinds import FAULTS, EndFault
+from p2pkit.cluster.injection.schedule import ScheduleRunner, Step
 from p2pkit.core import Event, LabError, Rng
 from p2pkit.harness.faults.triggers import Signal, Signals
 from p2pkit.harness.support.node_state import simulation_of, state_of

@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.fault_kinds import FAULTS, Fault
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.kinds import FAULTS, Fault
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import ClusterError, Rng, validate
 
 MIN_DURATION_RATIO = 0.01

@@ -21,8 +21,8 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from p2pkit.cluster.fault_kinds import EndFault
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.injection.kinds import EndFault
 from p2pkit.core import ClusterError, Event, Protocol, RemoteProtocolError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.harness.support.node_state import simulation_of

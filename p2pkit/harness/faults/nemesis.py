@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.fault_kinds import FAULTS, Fault, Pool
+from p2pkit.cluster.injection.kinds import FAULTS, Fault, Pool
 from p2pkit.core import Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults.link import MAX_LATENCY_S

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Sized
 from enum import Enum
 from typing import Any, NamedTuple
 
-from p2pkit.cluster.run import ClusterRun
-from p2pkit.cluster.virtual import ChainedTap
+from p2pkit.cluster.backends.virtual import ChainedTap
+from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Node, Record
 from p2pkit.harness.support.node_state import has_own_inspect, simulation_of, state_of
 

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Any
 
-from p2pkit.cluster.fault_kinds import FAULTS
-from p2pkit.cluster.installed_rules import InstalledRules
-from p2pkit.cluster.live.journal import Entry
-from p2pkit.cluster.nemesis import ScheduleRunner, Step
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.journal import Entry
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.injection.installed_rules import InstalledRules
+from p2pkit.cluster.injection.kinds import FAULTS
+from p2pkit.cluster.injection.schedule import ScheduleRunner, Step
 from p2pkit.core import Rng
 from p2pkit.faults import OneWayCut, Partition, Rule
 

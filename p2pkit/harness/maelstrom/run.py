@@ -8,7 +8,7 @@ from math import inf
 from pathlib import Path
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import follow
+from p2pkit.cluster.injection.schedule import follow
 from p2pkit.core import LabError
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.harness.checkers import judging

@@ -37,9 +37,9 @@ from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.trials.trial import Case, Played, Trial
 from p2pkit.observe import Snapshot
 from p2pkit.observe.verdict import Verdict
-from p2pkit.view.lamport import SpaceTime
-from p2pkit.view.stills import still
-from p2pkit.view.svg import svg_image
+from p2pkit.view.render.lamport import SpaceTime
+from p2pkit.view.render.stills import still
+from p2pkit.view.render.svg import svg_image
 
 BEGIN, END = '<script type="text/plain" id="case">', "</script>"
 

@@ -8,7 +8,7 @@ from math import inf
 from p2pkit.harness.reports.timeline import Timeline, TimelineLine, Turn, format_value
 from p2pkit.harness.reports.timeline_diagram import Overview
 from p2pkit.harness.support.node_state import truncate
-from p2pkit.view.lamport import SpaceTime, write_page
+from p2pkit.view.render.lamport import SpaceTime, write_page
 
 TITLES = {
     "holds": "Every property holds",

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.cluster.injection.kinds import FAULTS
 from p2pkit.core import Codec, Finished, Joined, RemoteProtocolError
 from p2pkit.core.trace import kept
 from p2pkit.harness.faults.triggers import kind_of

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from itertools import accumulate, pairwise
 from math import inf
 
-from p2pkit.cluster.fault_kinds import properties_of
+from p2pkit.cluster.injection.kinds import properties_of
 from p2pkit.core import Finished, Joined
 from p2pkit.core.trace import kept
 from p2pkit.harness.reports.timeline import MAX_MARKS, Timeline
 from p2pkit.harness.support.node_state import stable_text, truncate
-from p2pkit.view.lamport import (
+from p2pkit.view.render.lamport import (
     CHAR_WIDTH,
     FAULT_COLOR,
     MAX_LANES,

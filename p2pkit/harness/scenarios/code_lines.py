@@ -22,7 +22,7 @@ from p2pkit.harness.scenarios.runner import Run, staged
 from p2pkit.harness.scenarios.student_errors import StudentError
 from p2pkit.view.code.state import Change
 from p2pkit.view.code.tracer import Cause, CodeRun, Effect, LineTracer, Step
-from p2pkit.view.layout import places
+from p2pkit.view.model.layout import places
 
 TRACED_AT_ONCE_S = 0.25
 """Run time between two looks at whether the tracer is full."""

@@ -193,7 +193,7 @@ class Playback:
 
     def graph(self) -> Any:
         """Return the overlay at the end of the recording, with its labels."""
-        from p2pkit.view.layout import overlay_of
+        from p2pkit.view.model.layout import overlay_of
 
         scene = Scene()
         for frame in self._recorded:

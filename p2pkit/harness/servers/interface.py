@@ -16,12 +16,12 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Any
 
-from p2pkit.cluster.processes.private import CLONE_NEWNET, call_libc, switch_offload_off
-from p2pkit.cluster.routers.namespaces import (
+from p2pkit.cluster.processes.namespaces import (
     CURRENT_NAMESPACE,
     in_namespace,
     run_script,
 )
+from p2pkit.cluster.processes.private import CLONE_NEWNET, call_libc, switch_offload_off
 from p2pkit.core import Address, ClusterError, Message, RemoteProtocolError
 from p2pkit.core.driver import RECEIVE_BUFFER_BYTES
 from p2pkit.net.node import open_socket

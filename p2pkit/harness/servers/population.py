@@ -5,9 +5,9 @@ import socket
 from functools import partial
 from typing import Any
 
-from p2pkit.cluster.carrier import HONEST_KIND
-from p2pkit.cluster.external import NO_CLOCK_FAULT
-from p2pkit.cluster.packets.suspension import SocketPopulation
+from p2pkit.cluster.backends.carrier import HONEST_KIND
+from p2pkit.cluster.backends.external import NO_CLOCK_FAULT
+from p2pkit.cluster.backends.socket_population import SocketPopulation
 from p2pkit.core import ClusterError, Operation, Protocol
 from p2pkit.harness.servers.machine import Machine
 from p2pkit.harness.servers.server import Server

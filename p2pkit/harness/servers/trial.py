@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.fault_kinds import FAULTS, properties_of
+from p2pkit.cluster.injection.kinds import FAULTS, properties_of
 from p2pkit.core import LabError
 from p2pkit.faults import Link
 from p2pkit.harness.faults.aims import Aim

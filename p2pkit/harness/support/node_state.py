@@ -11,7 +11,7 @@ from typing import Any, cast
 
 import msgspec
 
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Crashed, Protocol
 from p2pkit.core.context import DATA_TYPES, HIDDEN_ATTRIBUTES
 from p2pkit.core.driver import NodeTimer

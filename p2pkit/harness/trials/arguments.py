@@ -5,8 +5,8 @@ import warnings
 from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Any
 
-from p2pkit.cluster.calls import require_method
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.control.calls import require_method
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import LabError, _inspect
 from p2pkit.harness.checkers.history import PROPERTY_FACTORIES
 from p2pkit.harness.checkers.judging import Claim

@@ -15,8 +15,8 @@ from math import inf
 from statistics import median
 from typing import Any
 
-from p2pkit.cluster.nemesis import ScheduleRunner
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.injection.schedule import ScheduleRunner
 from p2pkit.harness.faults.aims import Aim
 from p2pkit.harness.faults.mix import FaultMix, ProtocolProfile
 from p2pkit.harness.faults.triggers import Signal, Signals

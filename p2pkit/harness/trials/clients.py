@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import ScheduleRunner, Step
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.injection.schedule import ScheduleRunner, Step
 from p2pkit.core import P2PError, Rng
 from p2pkit.harness.faults.aims import INSTANT_S
 from p2pkit.harness.faults.mix import FaultMix

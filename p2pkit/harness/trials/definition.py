@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Link

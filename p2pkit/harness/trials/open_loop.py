@@ -5,7 +5,7 @@ from functools import partial
 from itertools import chain
 from typing import Any, NamedTuple
 
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import Rng
 from p2pkit.core.driver import seeded
 from p2pkit.harness.support.workload_types import Arguments, draw_args

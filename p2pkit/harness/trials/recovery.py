@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import inf
 from typing import Literal, NamedTuple
 
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.harness.trials.recovery_probes import REAL_WAIT_S, Need, Probes
 from p2pkit.observe.calls import Call
 

@@ -9,7 +9,7 @@ from functools import partial
 from math import inf
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import ScheduleRunner, Step
+from p2pkit.cluster.injection.schedule import ScheduleRunner, Step
 from p2pkit.core import Rng
 from p2pkit.harness.support.workload_types import Arguments, Client, draw_args
 from p2pkit.harness.trials.clients import ClientPacing, ClosedLoopClient

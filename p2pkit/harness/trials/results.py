@@ -8,8 +8,8 @@ from typing import Annotated, Any, NamedTuple, Self
 
 import msgspec
 
-from p2pkit.cluster.fault_kinds import FAULTS
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.kinds import FAULTS
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import Address, Counters, Finished, LabError, Tally, format_address
 from p2pkit.core.trace import select
 from p2pkit.harness.checkers.coverage import Exposure

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.harness.checkers.false_passes import StateReads
 from p2pkit.harness.checkers.judging import Attempts
 from p2pkit.harness.trials.recovery import Service, Unserved

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter
 from typing import NamedTuple
 
-from p2pkit.cluster.external import is_external
-from p2pkit.cluster.fault_kinds import FAULTS
+from p2pkit.cluster.backends.external import is_external
+from p2pkit.cluster.injection.kinds import FAULTS
 from p2pkit.harness.checkers import coverage, judging
 from p2pkit.harness.checkers.judging import Attempts
 from p2pkit.harness.faults.nemesis import Nemesis

@@ -18,8 +18,8 @@ from typing import Any, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from p2pkit.cluster.fault_kinds import FAULTS
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.kinds import FAULTS
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.harness.faults.aims import Aim
 from p2pkit.harness.faults.mix import FaultMix
 from p2pkit.harness.faults.nemesis import Nemesis

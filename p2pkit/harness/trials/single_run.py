@@ -16,11 +16,11 @@ from typing import Any, TypeVar
 from msgspec import structs
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.external import is_external
-from p2pkit.cluster.fault_kinds import FAULTS, properties_of
+from p2pkit.cluster.backends.external import is_external
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.injection.kinds import FAULTS, properties_of
+from p2pkit.cluster.injection.schedule import ScheduleRunner, Step, follow
 from p2pkit.cluster.keywords import unambiguous
-from p2pkit.cluster.nemesis import ScheduleRunner, Step, follow
-from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import ClusterError, ControlLost, Counters, CrashWarning
 from p2pkit.core.driver import LazyRng
 from p2pkit.core.trace import dropped_count

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial, wraps
 from typing import Any, NamedTuple
 
-from p2pkit.cluster.run import ClusterRun
+from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Crashed, Node, Record
 from p2pkit.core.driver import NodeTimer
 from p2pkit.harness.checkers.failed_assertions import Failure, failure_of

@@ -20,11 +20,11 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
 from msgspec import structs
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.external import is_external
+from p2pkit.cluster.backends.external import is_external
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.cluster.keywords import resolve, resolves_keywords
-from p2pkit.cluster.nemesis import Step
 from p2pkit.cluster.processes.pickling import Packer
-from p2pkit.cluster.run import ClusterRun
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Link

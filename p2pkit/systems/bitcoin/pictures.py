@@ -15,7 +15,7 @@ from p2pkit.core.trace import check_kinds, kept
 from p2pkit.observe.blocks import EVENTS, BlockTree
 from p2pkit.systems.bitcoin.protocol import BlockAccepted, Reorganized
 from p2pkit.view.figures import say
-from p2pkit.view.picture import block_color
+from p2pkit.view.model.picture import block_color
 from p2pkit.view.plots import axes_or_new
 from p2pkit.view.text import escape_mathtext
 

@@ -11,7 +11,7 @@ from p2pkit.core.libraries import load
 from p2pkit.core.trace import select
 from p2pkit.systems.bittorrent.protocol import PieceVerified
 from p2pkit.view.figures import say
-from p2pkit.view.picture import SPREAD_RAMP
+from p2pkit.view.model.picture import SPREAD_RAMP
 from p2pkit.view.plots import axes_or_new
 from p2pkit.view.text import escape_mathtext
 

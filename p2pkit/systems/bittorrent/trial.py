@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import Any
 
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import Operation
 from p2pkit.harness.faults.chaos import Chaos
 from p2pkit.harness.trials.seeded_bugs import Patch, Removal, check_each, disable

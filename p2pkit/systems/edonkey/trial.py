@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import Operation
 from p2pkit.faults.link import Link, Uniform
 from p2pkit.harness.faults.chaos import Chaos

@@ -6,7 +6,7 @@ Properties are checked against client histories, never a store's own clocks.
 from collections.abc import Generator
 from typing import Any
 
-from p2pkit.cluster.nemesis import Step
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.core import LabError, Rng
 from p2pkit.core.context import done
 from p2pkit.harness.checkers import history

@@ -10,7 +10,7 @@ from p2pkit.core import LocalProtocolError, Record
 from p2pkit.core.trace import select
 from p2pkit.systems.streaming.protocol import Buffered, Stalled
 from p2pkit.view.figures import KNOWN_COLOR, axes, say
-from p2pkit.view.picture import FAILED_COLOR
+from p2pkit.view.model.picture import FAILED_COLOR
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:

@@ -10,12 +10,12 @@ from math import inf
 from typing import Any
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.live import journal
+from p2pkit.cluster.control import journal
 from p2pkit.core import ClusterError, LocalProtocolError
 from p2pkit.observe.frames import NodeFrame
 from p2pkit.sim import Simulation
 from p2pkit.view.code.tracer import MAX_STEPS_IN_A_ROW, CodeRun, LineTracer
-from p2pkit.view.layout import Position, overlay_of, places
+from p2pkit.view.model.layout import Position, overlay_of, places
 
 Layout = str | Mapping[str, Position] | None
 

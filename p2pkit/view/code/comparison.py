@@ -19,11 +19,11 @@ from msgspec import Struct
 from msgspec.structs import FieldInfo, fields
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.director import director
-from p2pkit.cluster.examples import small_cluster, verdicts
-from p2pkit.cluster.live import journal
+from p2pkit.cluster.control import journal
 from p2pkit.core import ClusterError, Crashed, LocalProtocolError, P2PError, Record
 from p2pkit.core.value_text import value_text
+from p2pkit.scenes.director import director
+from p2pkit.scenes.examples import small_cluster, verdicts
 from p2pkit.view.code import clusters
 from p2pkit.view.code.state import attributes_of, plain_copy
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Limits, LineTracer, Runaway

@@ -9,8 +9,8 @@ from typing import Any
 from p2pkit.core import P2PError
 from p2pkit.view.code.clusters import ClusterRecorder, nodes_of
 from p2pkit.view.code.story import Narrator, Story, story_of
-from p2pkit.view.messages import Settings, encode_json
-from p2pkit.view.session import ViewConnection
+from p2pkit.view.sessions.messages import Settings, encode_json
+from p2pkit.view.sessions.session import ViewConnection
 
 
 class CodeSession:

@@ -6,7 +6,7 @@ from math import hypot
 from typing import Any
 
 from p2pkit.view.code.story import Story
-from p2pkit.view.svg import svg_image
+from p2pkit.view.render.svg import svg_image
 from p2pkit.view.text import escape
 
 WIDTH = 220

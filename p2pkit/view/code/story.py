@@ -15,7 +15,7 @@ from p2pkit.core.context import is_public_method
 from p2pkit.core.value_text import value_text
 from p2pkit.view.code.source import Listing
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Effect, Step
-from p2pkit.view.layout import Position
+from p2pkit.view.model.layout import Position
 from p2pkit.view.text import escape_controls
 
 Story = dict[str, Any]

@@ -37,7 +37,7 @@ from p2pkit.observe.frames import NodeFrame
 from p2pkit.sim.simulation import SimContext, SimStreamContext, Simulation
 from p2pkit.view.code.source import Line, methods_of
 from p2pkit.view.code.state import attributes_of, changes_between, plain_copy
-from p2pkit.view.layout import Position
+from p2pkit.view.model.layout import Position
 
 MAX_STEPS = 2_000
 """Maximum steps that are kept; older ones are dropped."""

@@ -13,7 +13,6 @@ from p2pkit.cluster import Cluster
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import require_protocol
-from p2pkit.view import recording
 from p2pkit.view.code import clusters
 from p2pkit.view.code.comparison import Experiment, changed_defaults
 from p2pkit.view.code.differences import Comparison, story_of_example
@@ -22,10 +21,12 @@ from p2pkit.view.code.session import CodeSession
 from p2pkit.view.code.source import require_own_messages, require_source
 from p2pkit.view.code.still import CodeStill
 from p2pkit.view.code.story import Narrator, Story, story_of
-from p2pkit.view.guides import DEFAULT_SEED
-from p2pkit.view.live import CellOutput, LiveView, _resolve_where
-from p2pkit.view.messages import Settings
-from p2pkit.view.page import Page
+from p2pkit.view.frontends.detection import resolve_where
+from p2pkit.view.frontends.live_view import CellOutput, LiveView
+from p2pkit.view.frontends.server import Page
+from p2pkit.view.sessions import recording
+from p2pkit.view.sessions.guides import DEFAULT_SEED
+from p2pkit.view.sessions.messages import Settings
 
 
 def watch_code(
@@ -43,7 +44,7 @@ def watch_code(
     ]:
         reason = f"{given[0]}= does not apply with code= or original=: leave it out"
         raise LocalProtocolError(reason)
-    form = _resolve_where(where)
+    form = resolve_where(where)
     if original is not None:
         return CodeView(_comparison(shown, original, seed, layout), None, form, port)
     if isinstance(shown, type):
@@ -132,7 +133,7 @@ class CodeView(LiveView):
             if form == "browser":
                 self._page = Page(session, port).__enter__()
             elif form == "cell":
-                from p2pkit.view.widget import OverlayWidget
+                from p2pkit.view.frontends.widget import OverlayWidget
 
                 self._cell.widget = OverlayWidget(session)
                 atexit.register(self.freeze)

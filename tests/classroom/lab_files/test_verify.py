@@ -65,7 +65,7 @@ def test_source_notebook_with_solutions_runs_from_top_to_bottom(
     slug: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        "p2pkit.view.live._resolve_where", lambda where: "still"
+        "p2pkit.view.live.resolve_where", lambda where: "still"
     )  # no browser
     cells = [one.source for one in COURSE.source(slug).cells if one.cell_type == "code"]
     namespace = {"__name__": "__main__"}

@@ -15,7 +15,7 @@ from p2pkit.classroom import Explore, Predict, Score, check_answer, each
 from p2pkit.classroom.lectures.course import update
 from p2pkit.classroom.pictures.diagrams import fields
 from p2pkit.classroom.widgets import output
-from p2pkit.view.autosave import FOLDER_ENV_VAR
+from p2pkit.view.frontends.autosave import FOLDER_ENV_VAR
 from tests.support.comms import cell_hooks_fired
 
 LIMIT_S = 30

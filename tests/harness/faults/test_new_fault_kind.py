@@ -3,8 +3,8 @@
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.fault_kinds import FAULTS, Cut, register
-from p2pkit.cluster.installed_rules import partition
+from p2pkit.cluster.injection.installed_rules import partition
+from p2pkit.cluster.injection.kinds import FAULTS, Cut, register
 from p2pkit.core import ClusterError
 from p2pkit.harness import Aim, Case, Chaos, Nemesis, Step
 from p2pkit.harness.reports.timeline import Timeline

@@ -31,7 +31,8 @@ from p2pkit.harness.maelstrom.run import (
 )
 from p2pkit.harness.maelstrom.workloads import TOPOLOGIES, GSet
 from p2pkit.observe.calls import Call
-from p2pkit.view import commands, watch
+from p2pkit.view import watch
+from p2pkit.view.sessions import commands
 
 pytestmark = [
     pytest.mark.sockets,

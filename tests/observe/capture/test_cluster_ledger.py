@@ -15,8 +15,8 @@ from p2pkit.observe import views
 from p2pkit.observe.capture.wires import Wire
 from p2pkit.observe.capture.wires.wire import TRUNCATED
 from p2pkit.protocols import PROTOCOLS, Kademlia
-from p2pkit.view.controller import Controller
-from p2pkit.view.panels import link_sections
+from p2pkit.view.sessions.controller import Controller
+from p2pkit.view.sessions.panels import link_sections
 from tests.support.capturing import packet_socket
 
 pytestmark = [pytest.mark.slow, pytest.mark.sockets]

@@ -7,7 +7,6 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.classroom.experiments.epidemics import GossipNetwork
-from p2pkit.cluster.director import director
 from p2pkit.core import (
     Finished,
     LabError,
@@ -19,6 +18,7 @@ from p2pkit.core import (
 from p2pkit.harness.zoo import BUGS, WHOLE, without
 from p2pkit.observe.paths import hops_of, labels
 from p2pkit.protocols.rumor import Learned, Rumor
+from p2pkit.scenes.director import director
 from p2pkit.systems.privacy import experiments as privacy
 from p2pkit.systems.privacy import published as table
 from p2pkit.systems.privacy.protocol import (

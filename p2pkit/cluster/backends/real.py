@@ -1,0 +1,280 @@
+"""The real backend: host processes that each run some nodes on real sockets."""
+
+import concurrent.futures
+import socket
+import sys
+import threading
+import time
+import warnings
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import FIRST_EXCEPTION, Future
+from pathlib import Path
+from typing import Any
+
+from p2pkit.cluster.backends.carrier import HostConfig, OnUpdate
+from p2pkit.cluster.backends.controller import Controller
+from p2pkit.cluster.processes.launcher import Launcher
+from p2pkit.cluster.processes.private import socket_denied_error
+from p2pkit.cluster.processes.programs import (
+    SUPERVISOR_TIMEOUT_S,
+    ProgramManager,
+    SpawnedProgram,
+)
+from p2pkit.cluster.telemetry import reporter as telemetry
+from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
+from p2pkit.core._waits import wait_for_all, wait_in_slices
+from p2pkit.faults import Link
+from p2pkit.net._clocks import wall_offset_s
+from p2pkit.net.node import is_allowed_ip
+
+START_TIMEOUT_S = 30.0
+"""Timeout for host processes to start; 64 of them take a second or two."""
+PRELOAD = ["p2pkit.cluster.backends.host", "p2pkit.net", "p2pkit.observe"]
+SIGNAL_TIMEOUT_S = 10.0
+"""Timeout for the supervisor to signal a process; it needs microseconds."""
+STEP_S = 0.05
+"""Maximum interval between two checks of a condition."""
+MAX_WARNINGS = 100
+"""Maximum number of distinct warnings shown; the hosts' log has all of them."""
+FLUSH_TIMEOUT_S = 1.0
+"""How long a closing cluster waits for the last records of its hosts."""
+
+
+class RealCarrier:
+    """The host processes of a cluster, and the controller thread that drives them.
+
+    `task` is sent to every host. `hosts` is the number of processes, and `one_each`
+    says whether each runs a single node. `launcher` starts them. `folder` is a private
+    directory. `on_gone` is called in the control thread with the number of a host that
+    has exited.
+    """
+
+    on_counters: Callable[[Any], object]
+    on_losses: Callable[[Any], object]
+
+    def __init__(
+        self,
+        task: HostConfig,
+        hosts: int,
+        one_each: bool,
+        launcher: Launcher,
+        folder: Path,
+        on_gone: Callable[[int], None],
+    ) -> None:
+        self.hosts = hosts
+        self.has_process_per_node = one_each
+        self.default_link = Link()
+        self.lock = threading.RLock()
+        self._task = task
+        self._on_exit = on_gone
+        self._began_s = time.perf_counter()
+        self.epoch_s = self._began_s + wall_offset_s(time.perf_counter)
+        self._up: set[int] = set()
+        self._paused: set[int] = set()
+        self._exiting: set[int] = set()  # exited, but `on_gone` has not returned yet
+        self._activity = threading.Event()
+        self._is_open = False
+        self._printed: list[str] = []
+        self._warned: dict[str, bool] = {}  # whether each warning was shown
+        self._programs = ProgramManager(launcher)
+        self._controller = Controller(
+            launcher, folder, self._on_report, self._on_host_exit
+        )
+        self._fleet = self._controller.fleet
+
+    def open(self, on_record: Callable[[Record], None], on_news: OnUpdate) -> None:
+        """Start the hosts and wait until all are ready.
+
+        Raises `SpawnFailed` if one did not start, and `NetworkRefused` if the system
+        denies a requested private network.
+        """
+        self._on_record = on_record
+        self._on_update = on_news
+        module = self._task.protocol_class.__module__
+        ours = [module] if module.startswith("p2pkit.") else []
+        prepared = self._controller.open(list(sys.path), PRELOAD + ours)
+        self._is_open = True
+        self._code = self._pack_code()  # while the supervisor prepares
+        self._wait_all([prepared], "prepared")
+        self._start(list(range(self.hosts)), self._task)
+
+    def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
+        """Send a command to a host; the future fails at once if the host is dead."""
+        return self._controller.begin(host, command, *args)
+
+    def grow(self, hosts: int, task: HostConfig) -> list[int]:
+        numbers = list(range(self.hosts, self.hosts + hosts))
+        self.hosts += hosts
+        self._start(numbers, task)
+        return numbers
+
+    def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
+        return wait_for_all(futures, timeout_s)
+
+    def now(self) -> float:
+        return time.perf_counter() - self._began_s
+
+    def advance(self, seconds: float) -> None:
+        """Sleep for `seconds`; Ctrl-C interrupts it."""
+        wait_in_slices(time.sleep, seconds)
+
+    def step(self) -> None:
+        """Wait until hosts have sent records or died, at most `STEP_S`."""
+        self._activity.clear()
+        self._activity.wait(STEP_S)
+
+    def deliver(self, messages: int, limit_s: float) -> None:
+        """Raise `ClusterError`: real messages cannot be delivered step by step."""
+        reason = (
+            "only virtual time goes message by message: make the cluster with "
+            'carrier="virtual", or use advance(seconds)'
+        )
+        raise ClusterError(reason)
+
+    def call_at(self, at_s: float, call: Callable[[], None]) -> threading.Timer:
+        """Schedule `call` at `at_s`, in a timer thread."""
+        timer = threading.Timer(max(0.0, at_s - self.now()), call)
+        timer.daemon = True
+        timer.start()
+        return timer
+
+    def take_output(self) -> str:
+        """Return what nodes printed, and repeat each of their warnings here once."""
+        for text, is_shown in list(self._warned.items()):
+            if not is_shown:
+                self._warned[text] = True
+                warnings.warn(text, stacklevel=4)
+        printed, self._printed = self._printed, []
+        return "".join(printed)
+
+    def signal(self, host: int, name: str) -> None:
+        """Apply ``kill``, ``pause`` or ``resume`` to a host process.
+
+        After ``kill``, returns only once the process has exited.
+        """
+        if name == "pause":
+            self._paused.add(host)
+        else:
+            self._paused.discard(host)
+        signaled = self._controller.launcher.signal(host, name)
+        signaled.result(
+            SIGNAL_TIMEOUT_S + (self._fleet.silence_s if self._fleet else 0)
+        )
+        while name == "kill" and (host in self._up or host in self._exiting):
+            self.step()
+
+    def restart_host(self, host: int, task: HostConfig) -> None:
+        self._start([host], task)
+
+    def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
+        """Open a socket in the network of the nodes.
+
+        Raises `TransportError` if the system refuses it; its cause is the `OSError`.
+        """
+        try:
+            opened = self._controller.launcher.open_socket(family, kind, proto)
+            return opened.result(SUPERVISOR_TIMEOUT_S)
+        except OSError as error:
+            raise socket_denied_error(family, error) from error
+
+    def spawn(
+        self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
+    ) -> SpawnedProgram:
+        return self._programs.start(argv, env, cwd)
+
+    def is_up(self, host: int) -> bool:
+        return host in self._up
+
+    def close(self) -> None:
+        if not self._is_open:
+            return
+        self._is_open = False
+        try:
+            # Paused hosts cannot answer; the others do so in milliseconds.
+            hosts = sorted(self._up - self._paused)
+            self.wait([self.begin(host, "flush") for host in hosts], FLUSH_TIMEOUT_S)
+            self._programs.close()
+        finally:
+            self._controller.close()
+
+    def _pack_code(self) -> bytes:
+        """Pickle class and settings once, so that later hosts run the same code."""
+        kind = self._task.protocol_class
+        code = kind, self._task.config, self._task.peer_sampling
+        try:
+            return self._controller.packer.pack(code, first=True)
+        except Exception as error:  # pickling may raise anything
+            reason = (
+                f"{kind.__name__} cannot be sent to the host processes: {error}. "
+                "Create locks, files and similar objects in its __init__, so that each "
+                "node has its own"
+            )
+            raise ClusterError(reason) from error
+
+    def _start(self, hosts: list[int], task: HostConfig) -> None:
+        faults = {"rules": task.rules, "link": task.link}
+        setup = {"code": self._code, "seed": task.seed, **faults}
+        if self._fleet is not None:
+            self._fleet.prepare(hosts)
+        self._wait_all(self._controller.launch(hosts), "started")
+        futures = [
+            self.begin(x, "setup", setup | self._host_settings(x)) for x in hosts
+        ]
+        self._wait_all(futures, "set up")
+        self._up.update(hosts)
+
+    def _host_settings(self, host: int) -> dict[str, Any]:
+        """Return the run's start time on a host's clock, and its loopback policy."""
+        if self._fleet is None:
+            return {"began_s": self._began_s, "outside": False}
+        machine = self._fleet.machine_of(host)
+        return {
+            "epoch_s": self.epoch_s + machine.clock.ahead_s,
+            "outside": not is_allowed_ip(machine.ip, outside=False),
+        }
+
+    def _wait_all(self, futures: Sequence[Future[Any]], what: str) -> None:
+        def has_ended(slice_s: float) -> bool:
+            done, late = concurrent.futures.wait(futures, slice_s, FIRST_EXCEPTION)
+            return not late or any(one.exception() for one in done)
+
+        wait_in_slices(has_ended, START_TIMEOUT_S)
+        done, late = concurrent.futures.wait(futures, 0)
+        for future in done:
+            if isinstance(error := future.exception(), P2PError):
+                raise error
+        if late:
+            reason = (
+                f"{len(late)} of {len(futures)} host processes were not {what} after "
+                f"{START_TIMEOUT_S:g} s: use fewer processes, or end what else runs "
+                "here"
+            )
+            raise SpawnFailed(reason)
+
+    def _on_report(self, host: int, kind: str, value: Any) -> None:
+        if kind == "records":
+            for record in value:
+                self._on_record(record)
+            self._on_update(None)
+            self._activity.set()
+        elif kind == "losses":
+            self.on_losses(value)
+        elif kind == "counters":
+            self.on_counters(value)
+        elif kind == "printed":
+            self._printed.append(value)
+        elif kind == "warned":
+            if len(self._warned) < MAX_WARNINGS:
+                self._warned.setdefault(value, False)
+        elif kind == "notes":
+            if self._fleet is not None and (keep := self._fleet.on_tap_records):
+                keep(host, *value)
+        elif host in self._up:  # ignore late updates from a dead host
+            self._on_update(telemetry.decode(value))
+
+    def _on_host_exit(self, host: int) -> None:
+        self._exiting.add(host)
+        self._up.discard(host)
+        self._on_exit(host)
+        self._exiting.discard(host)
+        self._activity.set()

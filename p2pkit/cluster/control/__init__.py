@@ -1,0 +1,1 @@
+"""The control of one run, the same on both backends. Read ``run.py`` first."""

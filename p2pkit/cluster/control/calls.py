@@ -1,0 +1,130 @@
+"""Calls of a node's methods: finding the method, and making many at once."""
+
+import inspect
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future
+from functools import lru_cache, partial
+from typing import Any
+
+from p2pkit.cluster.backends.arguments import Method
+from p2pkit.cluster.backends.carrier import HostRunner
+from p2pkit.core import ClusterError, P2PError, RequestTimeout, brief
+from p2pkit.core.context import is_public_method, public_methods
+
+Call = tuple[int, str, tuple[Any, ...]]
+"""Node index, method name and arguments."""
+
+READ_ONLY_METHODS = frozenset({"inspect", "neighbors", "save"})
+"""Methods that change and send nothing; histories leave them out."""
+
+
+class UnknownVerb(ClusterError, AttributeError):
+    """The protocol has no public method of that name."""
+
+
+def require_method(protocol_class: type[Any], verb: str) -> None:
+    """Raise `UnknownVerb` unless the protocol has this public method."""
+    if not is_public_method(protocol_class, verb):
+        name = protocol_class.__name__
+        verbs = ", ".join(public_methods(protocol_class))
+        reason = f"{name} has no method {brief(verb)}; it has {verbs}"
+        raise UnknownVerb(reason)
+
+
+@lru_cache(maxsize=256)
+def method_of(protocol_class: type[Any], verb: str) -> Method:
+    """Return the parameters of a public method, or raise `UnknownVerb`."""
+    require_method(protocol_class, verb)
+    declared = inspect.getattr_static(protocol_class, verb)
+    has_self = not isinstance(declared, (staticmethod, classmethod))
+    method = Method(getattr(protocol_class, verb), has_self)
+    verbs = public_methods(protocol_class)
+    method.keep_text_like(getattr(protocol_class, one) for one in verbs)
+    return method
+
+
+def after_callbacks(reply: Future[Any]) -> Future[Any]:
+    """Return a future that completes after the callbacks that `reply` has so far.
+
+    A future wakes waiting threads before it runs its callbacks, so a caller could
+    otherwise begin its next call before the history has recorded this result.
+    """
+    later: Future[Any] = Future()
+
+    def complete(_: Future[Any]) -> None:
+        if (error := reply.exception()) is not None:
+            later.set_exception(error)
+        else:
+            later.set_result(reply.result())
+
+    reply.add_done_callback(complete)
+    return later
+
+
+class CallBatch:
+    """Many calls with bounded concurrency: the next starts when one finishes."""
+
+    def __init__(
+        self, start: Callable[..., Future[Any]], calls: Iterable[Call]
+    ) -> None:
+        self._start = start
+        self._pending = deque(enumerate(calls))
+        self._remaining = len(self._pending)
+        self._futures: list[Future[Any]] = [Future()] * self._remaining
+        self._all_done: Future[None] = Future()
+        # Calls finish in the control thread while the caller's still starts the first.
+        self._lock = threading.Lock()
+
+    def run(
+        self, carrier: HostRunner, in_flight: int, timeout_s: float
+    ) -> list[Future[Any]]:
+        """Make the calls, `in_flight` at a time; return their finished futures."""
+        if in_flight < 1:
+            reason = f"at least 1 call must be in flight, not {in_flight}"
+            raise ClusterError(reason)
+        if not self._pending:
+            self._all_done.set_result(None)
+        for _ in range(min(in_flight, len(self._pending))):
+            self._start_next()
+        if not carrier.wait([self._all_done], timeout_s):
+            self._pending.clear()
+            reason = (
+                f"{self._remaining} of {len(self._futures)} calls have not ended after "
+                f"{timeout_s:g} s: allow more with timeout_s"
+            )
+            raise RequestTimeout(reason)
+        return self._futures
+
+    def _start_next(self) -> None:
+        while self._pending:
+            try:
+                position, call = self._pending.popleft()
+            except IndexError:
+                return
+            future = self._try_start(*call)
+            if not future.done():
+                future.add_done_callback(partial(self._on_done, position))
+                return
+            self._store(position, future)
+
+    def _try_start(self, index: int, verb: str, args: tuple[Any, ...]) -> Future[Any]:
+        try:
+            return self._start(index, verb, args, {})
+        except (P2PError, IndexError, TypeError) as error:
+            failed: Future[Any] = Future()
+            failed.set_exception(error)
+            return failed
+
+    def _on_done(self, position: int, future: Future[Any]) -> None:
+        self._store(position, future)
+        self._start_next()
+
+    def _store(self, position: int, future: Future[Any]) -> None:
+        self._futures[position] = future
+        with self._lock:
+            self._remaining -= 1
+            is_last = self._remaining == 0
+        if is_last:
+            self._all_done.set_result(None)

@@ -1,0 +1,110 @@
+"""Commands from the controller to the hosts of a run, with their timeouts."""
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any
+
+from p2pkit.cluster.backends.carrier import HostRunner
+from p2pkit.cluster.control.members import NodeRecord
+from p2pkit.core import ClusterError, RequestTimeout
+
+OnError = Callable[[Exception], None]
+
+COMMAND_TIMEOUT_S = 30.0
+"""Timeout of a command that does not wait for a peer."""
+
+
+class Hosts:
+    """Sends commands to hosts, any of which may be paused or may have exited.
+
+    `records` is the run's own list, which grows. `on_error` sees each `ClusterError`
+    that `result` raises for a host.
+    """
+
+    def __init__(
+        self, carrier: HostRunner, records: list[NodeRecord], on_error: OnError
+    ) -> None:
+        self.carrier = carrier
+        self.records = records
+        self._on_error = on_error
+
+    def paused(self) -> set[int]:
+        """Return the hosts whose processes are paused and so cannot reply."""
+        nodes = self.records if self.carrier.has_process_per_node else ()
+        return {one.host for one in nodes if one.paused_snapshot is not None}
+
+    def responsive(self) -> list[int]:
+        """Return the hosts that are neither paused nor exited."""
+        paused = self.paused()
+        hosts = range(self.carrier.hosts)
+        return [one for one in hosts if one not in paused and self.carrier.is_up(one)]
+
+    def request(
+        self, host: int, command: str, *args: Any, timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> Any:
+        """Return one host's reply; after `RequestTimeout` the command may still run."""
+        return self.result(self.carrier.begin(host, command, *args), command, timeout_s)
+
+    def request_node(self, node: NodeRecord, command: str, argument: Any) -> Any:
+        """Return the reply of a node's host; None if it has exited or is paused."""
+        if node.paused_snapshot is not None or not self.carrier.is_up(node.host):
+            return None
+        return self.request(node.host, command, argument)
+
+    def request_each(
+        self, command: str, args: dict[int, Any], timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> dict[int, Any]:
+        """Send a command to hosts, each with its argument; return replies by host."""
+        futures = {host: self.carrier.begin(host, command, args[host]) for host in args}
+        if not self.carrier.wait(futures.values(), timeout_s):
+            late = [str(host) for host, one in futures.items() if not one.done()]
+            reason = (
+                f"{command} has not ended after {timeout_s:g} s on host "
+                f"{', '.join(late)}: allow more with timeout_s, or use fewer nodes"
+            )
+            raise RequestTimeout(reason)
+        return {host: future.result() for host, future in futures.items()}
+
+    def request_all(self, command: str, *args: Any) -> list[Any]:
+        """Return the replies of all hosts, except those paused or exited."""
+        futures = [self.carrier.begin(one, command, *args) for one in self.responsive()]
+        if not self.carrier.wait(futures, COMMAND_TIMEOUT_S):
+            late = sum(not one.done() for one in futures)
+            reason = (
+                f"{late} host processes do not answer: a protocol that never "
+                "returns from a call blocks its process; kill its node, or "
+                "close the cluster"
+            )
+            raise RequestTimeout(reason)
+        replies = (x for x in futures if not isinstance(x.exception(), ClusterError))
+        return [one.result() for one in replies]
+
+    def broadcast(self, command: str, *args: Any) -> list[Future[Any]]:
+        """Send a command to every host; return the futures of those not paused.
+
+        A paused process runs the command first when it resumes.
+        """
+        hosts = [one for one in range(self.carrier.hosts) if self.carrier.is_up(one)]
+        paused = self.paused()
+        futures = {one: self.carrier.begin(one, command, *args) for one in hosts}
+        return [future for host, future in futures.items() if host not in paused]
+
+    def wait_for(self, futures: list[Future[Any]]) -> None:
+        """Wait for the futures of a `broadcast`; raise the first error."""
+        self.carrier.wait(futures, COMMAND_TIMEOUT_S)
+        for future in futures:
+            future.result()
+
+    def result(self, future: Future[Any], what: str, timeout_s: float) -> Any:
+        """Wait for a future and return its result."""
+        if not self.carrier.wait([future], timeout_s):
+            reason = (
+                f"{what} has not ended after {timeout_s:g} s: allow more with "
+                "timeout_s, or check the trace for the peer it is waiting for"
+            )
+            raise RequestTimeout(reason)
+        try:
+            return future.result()
+        except ClusterError as error:
+            self._on_error(error)
+            raise

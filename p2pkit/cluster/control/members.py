@@ -1,0 +1,189 @@
+"""The controller's record of each node, and its index of the nodes that have joined."""
+
+import logging
+import threading
+from array import array
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Sequence
+from copy import copy
+from typing import Any
+
+from p2pkit.cluster.backends.carrier import HONEST_KIND
+from p2pkit.core import Address, ClusterError, Counters, Crashed
+from p2pkit.faults import Plan
+from p2pkit.observe import NodeSnapshot
+
+
+class NodeRecord:
+    """The controller's record of one node; it outlives the node's restarts."""
+
+    def __init__(
+        self, index: int, name: str, host: int, kind: int, on_state: Callable[..., None]
+    ) -> None:
+        self.index = index
+        self.name = name
+        self.host = host
+        self.kind = kind
+        self.id = self.restarts = self.pauses = 0
+        self.clock_rates: dict[object, float] = {}  # by active fault, oldest first
+        self.generation = 0  # how often churn has replaced it with a new node
+        self.counters = Counters()  # as last read; they outlive its process
+        # For captures: the wire counts of its process when it was paused or killed,
+        # their sum over killed processes, and how many processes exited without any
+        self.final_wire: Any = None
+        self.exited_wire: Any = None
+        self.uncounted_exits = 0
+        self.is_exit_expected = self.has_exited_unexpectedly = False  # of its process
+        self.address: Address = ("", 0)
+        self._state = "dead"
+        self._on_state = on_state
+        self.disk: bytes | None = None  # the latest result of `save`
+        # Whether its bootstrap succeeded; see `ClusterRun.set_joined`
+        self.joined = False
+        self.crash: Crashed | None = None  # set if a bug in its class killed it
+        # Set while its process is paused
+        self.paused_snapshot: NodeSnapshot | None = None
+
+    @property
+    def state(self) -> str:
+        """The node's state: ``alive``, ``paused`` or ``dead``; setting it notifies."""
+        return self._state
+
+    @state.setter
+    def state(self, state: str) -> None:
+        self._state = state
+        self._on_state(self)
+
+    @property
+    def is_attacker(self) -> bool:
+        """Whether the node was added as an attacker."""
+        return self.kind != HONEST_KIND
+
+    def require(self, *states: str) -> None:
+        """Raise `ClusterError` unless the node is in one of these states."""
+        if self.state not in states:
+            wanted = " or ".join(states)
+            reason = f"{self.name} is {self.state}, and this needs it {wanted}"
+            raise ClusterError(reason)
+
+    def on_process_exit(self) -> None:
+        """Mark the node as dead, and keep the final wire counts of its process."""
+        final, self.final_wire = self.final_wire, None
+        if final is None:
+            self.uncounted_exits += 1
+        else:
+            final.is_there = False
+            final.broken += bool(final.stream_sent or final.stream_received)
+            self.exited_wire = self.exited_wire + final if self.exited_wire else final
+        if self.state != "dead" and not self.is_exit_expected:
+            self.has_exited_unexpectedly = True
+        self.state = "dead"
+        self.paused_snapshot = None
+        self.is_exit_expected = False
+
+    def update_counters(self, counters: Counters) -> None:
+        """Store counters, unless another thread has stored later ones."""
+        with _COUNTERS_LOCK:
+            self.counters = max(counters, self.counters, key=_sum_of_counts)
+
+    def snapshot(self) -> NodeSnapshot:
+        """Return what is known about the node without querying its host."""
+        return self.paused_snapshot or NodeSnapshot(
+            self.name, self.id, self.address, self.state, (), self.counters
+        )
+
+
+_COUNTERS_LOCK = threading.Lock()
+
+
+def _sum_of_counts(one: Counters) -> int:
+    messages = sum(x.messages for x in (*one.sent.values(), *one.received.values()))
+    return messages + one.events + sum((*one.rejected.values(), *one.dropped.values()))
+
+
+class JoinedNodes:
+    """The sorted indices of the nodes that are alive and have joined.
+
+    Updated incrementally, so that a restart among 100,000 nodes need not scan them all.
+    """
+
+    def __init__(self) -> None:
+        self._indices = array("i")
+        self._lock = threading.Lock()  # crashes are recorded in the control thread
+
+    def update(self, node: NodeRecord) -> None:
+        """Insert or remove a node according to its record."""
+        with self._lock:
+            indices = self._indices
+            at = bisect_left(indices, node.index)
+            is_listed = at < len(indices) and indices[at] == node.index
+            is_member = node.joined and node.state == "alive"
+            if is_member and not is_listed:
+                indices.insert(at, node.index)
+            elif is_listed and not is_member:
+                del indices[at]
+
+    def indices(self, but: int = -1) -> "array[int]":
+        """Return a copy of the joined nodes' indices, excluding the index `but`."""
+        indices = self._indices[:]
+        del indices[bisect_left(indices, but) : bisect_left(indices, but + 1)]
+        return indices
+
+
+def readdress(value: Any, departed: dict[Address, NodeRecord]) -> Any:
+    """Return a copy of built-in fault rules that names departed nodes' successors."""
+    kind = type(value)
+    if kind is tuple and tuple(map(type, value)) == (str, int):
+        return departed[value].address if value in departed else value
+    if kind is tuple or kind is frozenset:
+        return kind(readdress(one, departed) for one in value)
+    if kind is dict:
+        return dict(readdress(item, departed) for item in value.items())
+    if kind.__module__ == Plan.__module__:
+        value = copy(value)
+        vars(value).update(readdress(vars(value), departed))
+    return value
+
+
+def group_by_host(nodes: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
+    """Group node records by host number."""
+    hosts: dict[int, list[NodeRecord]] = {}
+    for one in nodes:
+        hosts.setdefault(one.host, []).append(one)
+    return hosts
+
+
+def warn_of_failed_joins(errors: Sequence[str]) -> bool:
+    """Log one warning for errors like ``name: reason``; return whether it did."""
+    # A join that a kill or a stop has ended did not fail.
+    errors = [one for one in errors if not one.endswith(("was killed", "was stopped"))]
+    if errors:
+        more = f"; and {len(errors) - 3} more" if len(errors) > 3 else ""
+        logging.getLogger("p2pkit").warning(
+            "%s failed to join and may be cut off until a peer answers (wait_ready() "
+            "retries): %s%s",
+            "1 node" if len(errors) == 1 else f"{len(errors)} nodes",
+            "; ".join(errors[:3]),
+            more,
+        )
+    return bool(errors)
+
+
+class Uptime:
+    """The time that nodes have been alive, summed over the nodes."""
+
+    def __init__(self) -> None:
+        self._started_s: dict[str, float] = {}  # of the live nodes
+        self._ended_s = 0.0  # the total of the lives that have ended
+
+    def update(self, node: NodeRecord, now_s: float) -> None:
+        """Note a change of a node's state."""
+        if node.state != "dead":
+            self._started_s.setdefault(node.name, now_s)
+        elif node.name in self._started_s:
+            self._ended_s += now_s - self._started_s.pop(node.name)
+
+    def total_s(self, now_s: float) -> float:
+        """Return the total so far."""
+        started_s = list(self._started_s.values())  # another thread may update it
+        return self._ended_s + sum(now_s - at_s for at_s in started_s)

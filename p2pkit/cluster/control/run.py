@@ -1,0 +1,708 @@
+"""One execution of a cluster, the same on both backends.
+
+`ClusterRun` assigns nodes to hosts, starts and stops them, and holds the fault rules
+and the trace. ``hosts.py`` sends its commands through a backend, see ``carrier.py``.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+import signal
+import socket
+import warnings
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import cached_property
+from numbers import Integral
+from typing import TYPE_CHECKING, Any, Protocol
+
+import msgspec
+
+from p2pkit.cluster.backends.carrier import (
+    HONEST_KIND,
+    Adjacency,
+    HostConfig,
+    HostRunner,
+    NodeCrashed,
+    NodeKind,
+)
+from p2pkit.cluster.control import calls, members
+from p2pkit.cluster.control.calls import READ_ONLY_METHODS, UnknownVerb
+from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts
+from p2pkit.cluster.control.members import JoinedNodes, NodeRecord, Uptime
+from p2pkit.cluster.control.watching import Watchers
+from p2pkit.cluster.processes.addresses import Addresses
+from p2pkit.cluster.processes.programs import SpawnedProgram
+from p2pkit.cluster.telemetry.frames import FrameBuilder
+from p2pkit.cluster.telemetry.reporter import HostUpdate, sum_tallies, unpack_host
+from p2pkit.core import (
+    Address,
+    ClusterError,
+    Contact,
+    ControlLost,
+    Counters,
+    Crashed,
+    CrashWarning,
+    NoSocketLeft,
+    P2PError,
+    Record,
+    RequestTimeout,
+    Rng,
+    Targets,
+    brief,
+)
+from p2pkit.core.complete_graph import Members, Others, as_others
+from p2pkit.core.driver import DropWarnings, LazyRng
+from p2pkit.faults import Flapping, Link, Partition, Rule
+from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
+from p2pkit.observe.calls import History
+from p2pkit.observe.snapshot import total
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.machines.fleet import Fleet
+    from p2pkit.cluster.options import RunFolder
+    from p2pkit.observe.capture.packets import Packets
+
+# Cells from Copy as Python may import the two errors from here.
+__all__ = ["ClusterRun", "NodeCrashed", "UnknownVerb"]
+
+BOOTSTRAP_PEERS = 3
+"""Number of peers that a new node joins through: if one fails, two are left."""
+
+
+class _Routers(Protocol):
+    """What a run needs of `routers.Routers`, which is built on top of it."""
+
+    @property
+    def outsides(self) -> dict[Address, str]: ...
+    def open(self) -> None: ...
+
+
+class ClusterRun:
+    """The nodes, fault rules, trace and history of one execution."""
+
+    def __init__(
+        self,
+        task: HostConfig,
+        size: int,
+        addresses: Addresses,
+        make_carrier: Callable[[Callable[[int], None]], HostRunner],
+    ) -> None:
+        self.task = task
+        self.addresses = addresses
+        self.trace = Trace()
+        self.crashed: set[str] = set()  # the nodes that ever have
+        self.uptime = Uptime()
+        self.rng: Any = LazyRng(task.seed, "cluster")
+        self.records: list[NodeRecord] = []
+        self.by_name: dict[str, NodeRecord] = {}
+        self.members = JoinedNodes()
+        self._honest_count = 0  # number of nodes that are not attackers
+        self.rules = task.rules
+        self.link = task.link
+        self.scene_latency_s = 0.0  # what a demo scene gives every link is no fault
+        # The addresses of departed nodes, and the records that their successors have
+        self.departed: dict[Address, NodeRecord] = {}
+        self.idle_delays = set[tuple[object, ...]]()  # those with nothing in flight
+        self.has_failed_rejoin = False
+        self.read_state: Callable[[str], str] = str  # a trial watches `Node.state`
+        self.churns = 0  # number of churn models applied so far
+        self.network_model = task.network_model
+        # Programs that are not exempt from faults
+        self.spawned: list[SpawnedProgram] = []
+        # Each node's neighbors and name, if a topology is given
+        self.adjacency: Adjacency | None = None
+        self.names: Sequence[str] = ()
+        self.fleet: Fleet | None = None  # its machines, unless it runs locally
+        self.results: RunFolder | None = None
+        self.captured: Callable[[], Packets | None] = lambda: None  # the latest
+        self.on_host_restart: list[Callable[[int], object]] = []  # called with the host
+        self.kinds = [NodeKind(task.protocol_class, task.config)]
+        self.routers: _Routers | None = None
+        self.wire_class = task.node_class()  # with the NAT traversal layer, if any
+        self.targets = Targets()  # the addresses of the running nodes
+        self.is_confined = False  # to `targets`; set by attackers and by spoofing
+        self.external_peers: Sequence[Address] = ()  # reachable after spoofing too
+        self.has_attackers = False
+        self._dialed: list[tuple[socket.socket, Address]] = []
+        self._name_width = max(2, len(str(size - 1)))
+        self.carrier = make_carrier(self._on_host_exit)
+        self.carrier.on_counters = self._store_counters
+        self.carrier.on_losses = self.trace._note_gap
+        self.hosts = Hosts(self.carrier, self.records, self._mark_reported)
+        self.history = History(self.carrier.now)
+        # Crashes not yet reported
+        self.unreported_crashes: list[tuple[str, Crashed]] = []
+        self.socket_shortage: NoSocketLeft | None = None  # if not yet reported
+        self._drop_warnings = DropWarnings()
+        self.failed_step: Exception | None = None  # the first not yet reported
+        self.is_virtual = not self.carrier.epoch_s
+        # Hosts of honest nodes; attackers get more
+        self.honest_hosts = self.carrier.hosts
+        id_bits = getattr(task.config, "id_bits", 160)
+        self.frame_builder = FrameBuilder(
+            self.carrier.now, task.protocol_class, id_bits
+        )
+        self.watching = Watchers(self.hosts, self.frame_builder)
+
+    def open(self, nodes: int) -> list[NodeRecord]:
+        """Start the hosts and create the first nodes."""
+        self.carrier.open(self._on_record, self._on_update)
+        if self.routers is not None:
+            self.routers.open()
+        return self.add_nodes(nodes)
+
+    def close(self) -> None:
+        """Stop every process and release every address."""
+        self.watching.close()
+        self.carrier.close()
+        self.addresses.close()
+        for one in self.records:
+            one.state = "dead"
+
+    def add_nodes(self, nodes: int) -> list[NodeRecord]:
+        """Create honest nodes, which listen but have not joined yet."""
+        first = self._honest_count
+        attackers = len(self.records) - first  # they take indices, but no names
+        homes = [host for host in range(self.honest_hosts) if self.carrier.is_up(host)]
+        if not homes:
+            reason = "no host process is left for new nodes: restart a node first"
+            raise ClusterError(reason)
+        records = []
+        listen = []
+        for number in range(first, first + nodes):
+            default = f"n{number:0{self._name_width}d}"
+            name = self.names[number] if self.names else default
+            host = homes[number % len(homes)]
+            records.append(self.new_record(attackers + number, name, host))
+            listen.append(self.addresses.of(number, attackers))
+        self.create_nodes(records, listen)
+        return records
+
+    def new_record(
+        self, index: int, name: str, host: int, kind: int = HONEST_KIND
+    ) -> NodeRecord:
+        """Return the record of a node that `create_nodes` has yet to create."""
+        return NodeRecord(index, name, host, kind, self._on_state)
+
+    def create_nodes(
+        self, nodes: Sequence[NodeRecord], listen: Sequence[Address]
+    ) -> None:
+        """Create the nodes of new records on their hosts, at the given addresses."""
+        hosts = members.group_by_host(nodes)
+        at = dict(zip((one.name for one in nodes), listen, strict=True))
+        if self.fleet is not None:
+            for one in nodes:
+                at[one.name] = self.fleet.machine_of(one.host).ip, at[one.name][1]
+        arguments = {
+            host: [(one.name, at[one.name], None, one.kind, 0) for one in some]
+            for host, some in hosts.items()
+        }
+        self.records += nodes
+        self._honest_count += sum(not one.is_attacker for one in nodes)
+        self.by_name |= {one.name: one for one in nodes}
+        for host, contacts in self.hosts.request_each("add", arguments).items():
+            for one, contact in zip(hosts[host], contacts, strict=True):
+                one.id, one.address = node_id, address = contact
+                self.frame_builder.add_node(one.name, node_id, address, one.is_attacker)
+                one.state = "alive"
+        self.place_nodes(None if len(nodes) == len(self.records) else nodes)
+        self.update_targets()
+
+    def place_nodes(self, added: Sequence[NodeRecord] | None = None) -> None:
+        """Send the hosts the network model and all nodes, or only the `added` nodes."""
+        if self.network_model is not None:
+            model = self.network_model if added is None else None
+            nodes = self.records if added is None else added
+            indices = {one.address: one.index for one in nodes}
+            self.hosts.wait_for(self.hosts.broadcast("place", model, indices))
+
+    def _has_own_process(self, node: NodeRecord) -> bool:
+        """Return whether a node is alone in its host process."""
+        shares_host = (one.host == node.host for one in self.records)
+        return self.carrier.has_process_per_node and sum(shares_host) == 1
+
+    def update_targets(self) -> None:
+        """Send the hosts the allowed destinations, if the nodes are confined."""
+        self.hosts.wait_for(self._send_targets())
+
+    def allow_socket(self, sock: socket.socket) -> None:
+        """Let nodes reply to a socket of `Cluster.dial`, unless there are attackers."""
+        still_open = [one for one in self._dialed if one[0].fileno() >= 0]
+        self._dialed = [*still_open, (sock, sock.getsockname())]
+        self.update_targets()
+
+    def record_of(self, index: int | str) -> NodeRecord:
+        """Return a node's record by index or name; raise `IndexError` if unknown."""
+        if isinstance(index, str):
+            if index not in self.by_name:
+                names = ", ".join(itertools.islice(self.by_name, 3))
+                reason = f"no node is called {brief(index)}: they are {names} and so on"
+                raise IndexError(reason)
+            return self.by_name[index]
+        try:
+            return self.records[index]
+        except TypeError:
+            reason = f"a node is given by its number or its name, not by {brief(index)}"
+            raise ClusterError(reason) from None
+        except IndexError:
+            last = len(self.records) - 1
+            reason = f"there is no node {index}: they are numbered 0 to {last}"
+            raise IndexError(reason) from None
+
+    def current_task(self) -> HostConfig:
+        """Return the `HostConfig` for a new host, with the current fault plan."""
+        return self.task._replace(rules=self._current_rules(), link=self.link)
+
+    def apply_fault_plan(self) -> None:
+        """Apply `rules` and `link` to every node."""
+        self.warn_of_missed_programs()
+        replies = self.hosts.broadcast("plan", self._current_rules(), self.link)
+        self.hosts.wait_for(replies)
+
+    def _current_rules(self) -> tuple[Rule, ...]:
+        """Return the rules, with each departed node replaced by its successor."""
+        rules = self.rules
+        departed = self.departed
+        return members.readdress(rules, departed) if departed else rules
+
+    def warn_of_missed_programs(self) -> None:
+        """Log a warning if network faults miss what spawned programs send.
+
+        They still apply to what nodes send, also to these programs.
+        A partition never applies: it names nodes, and a program is in no group.
+        """
+        self.spawned = [one for one in self.spawned if not one.is_gone]
+        programs = [one.argv[0] for one in self.spawned]
+        rules = [one.rule if isinstance(one, Flapping) else one for one in self.rules]
+        if self.link in (None, Link()) and all(isinstance(x, Partition) for x in rules):
+            return
+        reason = (
+            "network faults cannot be applied to what spawned programs send "
+            f"({', '.join(programs)}): run them as nodes with p2pkit.harness.Server, "
+            "or pass exempt=True to spawn to apply faults only to what nodes send"
+        )
+        if programs:
+            logging.getLogger("p2pkit").warning(reason)
+
+    def snapshot(self, details: bool, is_final: bool = False) -> Snapshot:
+        """Return the current state of all nodes; a final snapshot crashes none."""
+        at_s = self.carrier.now()
+        found = {}
+        contacts = {one.name: (one.id, one.address) for one in self.records}
+        for reply in self.hosts.request_all("snapshot", details, None, is_final):
+            found.update(unpack_host(reply, contacts))
+        self._store_counters({name: one.counters for name, one in found.items()})
+        nodes = [found.get(one.name) or one.snapshot() for one in self.records]
+        if self.has_attackers:
+            for node in self.records:
+                if node.is_attacker:
+                    seen = nodes[node.index]
+                    nodes[node.index] = msgspec.structs.replace(seen, is_attacker=True)
+        return Snapshot(at_s, tuple(nodes))
+
+    def counters(self) -> Counters:
+        """Return the counters of all nodes added up."""
+        found: dict[str, Counters] = {}
+        for reply in self.hosts.request_all("counters"):
+            found |= self._store_counters(reply)
+        return total(found.get(one.name, one.counters) for one in self.records)
+
+    def totals(self) -> tuple[int, int, float]:
+        """Return the messages and payload bytes sent so far, and the nodes' uptime."""
+        messages, payload_bytes = sum_tallies(self.counters().sent)
+        return messages, payload_bytes, self.uptime.total_s(self.carrier.now())
+
+    def counters_of(self, node: NodeRecord) -> Counters:
+        """Return a node's counters; the last known if its process cannot reply."""
+        with suppress(ControlLost):
+            if reply := self.hosts.request_node(node, "counters", [node.name]):
+                return self._store_counters(reply)[node.name]
+        return total([node.counters])
+
+    def _store_counters(self, found: dict[str, Counters]) -> dict[str, Counters]:
+        """Keep a copy of counters in case their process exits, and return them."""
+        if not self.is_virtual:
+            for name, counters in found.items():
+                self.by_name[name].update_counters(total([counters]))
+        return found
+
+    def _signal(self, node: NodeRecord, name: str) -> None:
+        """Kill or pause a node's process, suspended so that its counters are final."""
+        if node.state == "paused":
+            self.carrier.signal(node.host, name)
+            return
+        try:
+            self.hosts.request(node.host, "hold")
+            final = self.hosts.request(node.host, "count").nodes[node.name]
+            node.final_wire = final.wire
+            node.update_counters(final.counters)
+            self.carrier.signal(node.host, name)
+        finally:
+            self.carrier.begin(node.host, "release")
+
+    # Node lifecycle. A node that is alone in its host process is killed with SIGKILL
+    # and paused with SIGSTOP. Otherwise the driver acts on that node only.
+
+    def kill(self, node: NodeRecord) -> None:
+        """Crash a node, keeping what its `save` returns as its persistent state."""
+        node.require("alive", "paused")
+        is_alone = self._has_own_process(node)
+        if not is_alone:
+            node.disk = self.hosts.request(node.host, "kill", node.name)
+        elif node.state == "alive":
+            node.disk = self.hosts.request(node.host, "save", node.name, True)
+        self.frame_builder.begin_note(node.name, f"{node.name} killed")
+        if is_alone:
+            node.is_exit_expected = True
+            self._signal(node, "kill")
+        node.state = "dead"
+        node.paused_snapshot = None
+        self.update_targets()
+
+    def stop(self, node: NodeRecord) -> None:
+        """Stop a node gracefully."""
+        node.require("alive")
+        node.disk = self.hosts.request(node.host, "stop", node.name)
+        node.state = "dead"
+        self.update_targets()
+        self.frame_builder.begin_note(node.name, f"{node.name} stopped")
+
+    def pause(self, node: NodeRecord) -> None:
+        """Pause a node: it handles no messages or timers."""
+        node.require("alive")
+        if self._has_own_process(node) and hasattr(signal, "SIGSTOP"):  # not on Windows
+            # A stopped process cannot reply, so fetch its state first.
+            node.disk = self.hosts.request(node.host, "save", node.name)
+            seen = self._snapshot_of(node)
+            self._signal(node, "pause")
+            node.paused_snapshot = msgspec.structs.replace(
+                seen, state="paused", counters=node.counters
+            )
+        else:
+            self.hosts.request(node.host, "pause", node.name)
+        node.state = "paused"
+        node.pauses = node.pauses + 1
+        self.frame_builder.begin_note(node.name, f"{node.name} paused")
+
+    def resume(self, node: NodeRecord) -> None:
+        """Resume a paused node."""
+        node.require("paused")
+        if self._has_own_process(node) and hasattr(signal, "SIGCONT"):
+            self.carrier.signal(node.host, "resume")
+            node.paused_snapshot = node.final_wire = None
+        else:
+            self.hosts.request(node.host, "resume", node.name)
+        if node.state == "paused":  # a call that waited may have crashed it
+            node.state = "alive"
+            self.frame_builder.end_note(node.name)
+
+    def restart(
+        self, node: NodeRecord, keep_state: bool = True, *, is_new: bool = False
+    ) -> None:
+        """Stop a node if it is running, and create it again; it has not joined yet.
+
+        With `is_new`, another node takes its place, with a fresh id, keys and port.
+        """
+        if node.state != "dead":
+            (self.stop if node.state == "alive" else self.kill)(node)
+        if not self.carrier.is_up(node.host):
+            self.carrier.restart_host(node.host, self.current_task())
+            for call in (self.watching.on_host_restarted, *self.on_host_restart):
+                call(node.host)
+            self.place_nodes()
+            self.update_targets()  # the new process needs the state of the old one
+            kinds = {
+                x.kind for x in self.records if x.host == node.host and x.is_attacker
+            }
+            self.register_kinds([(node.host, kind) for kind in sorted(kinds)])
+        saved = node.disk if keep_state else None
+        loss = getattr(self.kinds[node.kind].protocol_class, "_state_loss", None)
+        if saved is None and loss is not None:
+            self._on_record(Record(self.carrier.now(), node.name, loss))
+        node.restarts += 1
+        listen = (node.address[0], 0) if is_new else node.address
+        past = node.restarts, node.generation + is_new, node.counters
+        argument = [(node.name, listen, saved, node.kind, *past)]
+        (contact,) = self.hosts.request(node.host, "add", argument)
+        if is_new:
+            self._register_arrival(node, *contact)
+        node.state = "alive"
+        self.update_targets()
+        if node.is_attacker:
+            self.introduce_attackers()
+        self.frame_builder.end_note(node.name)
+
+    def _register_arrival(self, node: NodeRecord, node_id: int, at: Address) -> None:
+        """Give a record to a new node, which inherits its place in the network."""
+        node.generation = node.generation + 1
+        node.disk = None
+        node.crash = None
+        node.joined = False
+        self.move(node, node_id, at)
+
+    def move(self, node: NodeRecord, node_id: int, at: Address) -> None:
+        """Record another id and address for a node."""
+        self.departed[node.address] = node
+        self.departed.pop(at, None)  # the system reuses ports eventually
+        node.id = node_id
+        node.address = at
+        self.frame_builder.add_node(node.name, node_id, at, node.is_attacker)
+        self.place_nodes([node])
+        if self.rules:
+            self.apply_fault_plan()
+
+    def rejoin(self, node: NodeRecord, rng: Rng, keep_state: bool = True) -> None:
+        """Restart a node and start its bootstrap, without waiting for it."""
+        self.restart(node, keep_state)
+        self.begin_join(node, rng)
+
+    def begin_join(self, node: NodeRecord, rng: Rng) -> Future[Any]:
+        """Start the bootstrap of a running node, without waiting for it."""
+
+        def on_done(future: Future[Any]) -> None:
+            # An exception means that the host or the run ended, which is reported.
+            failed = None if future.exception() else future.result()
+            self.set_joined(node, failed is not None and not failed)
+            errors = [f"{name}: {why}" for name, why in failed or ()]
+            self.has_failed_rejoin |= members.warn_of_failed_joins(errors)
+
+        inside = self.members.indices(but=node.index) or self.running_except([node])
+        argument = [(node.name, self.bootstrap_peers(node, inside, rng))]
+        joining = self.carrier.begin(node.host, "join", argument)
+        joining.add_done_callback(on_done)
+        return joining
+
+    def running_except(self, newcomers: Sequence[NodeRecord]) -> list[int]:
+        """Return the other nodes that are alive or paused, whether they joined or not.
+
+        They are the contacts of last resort: without any, a node starts a new overlay.
+        """
+        running = {one.index for one in self.records if one.state != "dead"}
+        return sorted(running - {one.index for one in newcomers})
+
+    def bootstrap_peers(
+        self, node: NodeRecord, inside: Sequence[int], rng: Rng
+    ) -> Sequence[Address]:
+        """Return a node's neighbors in the topology, or a random few of `inside`."""
+        if self.adjacency is not None and not node.is_attacker:
+            peers: Sequence[int] = self.adjacency[node.index]
+        else:
+            peers = rng.sample(inside, min(BOOTSTRAP_PEERS, len(inside)))
+        if (others := as_others(peers)) is not None:
+            return Others(self._fixed_addresses, others.own, like=list)
+        return [self.records[index].address for index in peers]
+
+    @cached_property
+    def _fixed_addresses(self) -> Members[Address]:
+        """The addresses of a cluster with a topology, which never change."""
+        return Members(one.address for one in self.records)
+
+    def set_joined(self, node: NodeRecord, joined: bool) -> None:
+        """Record whether a node's bootstrap succeeded."""
+        node.joined = joined
+        self.members.update(node)
+
+    # Calls of the nodes' methods.
+
+    def call(
+        self,
+        index: int,
+        verb: str,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        cause: int = 0,
+        *,
+        waits: bool = False,
+    ) -> Future[Any]:
+        """Start a call of a node's public method, and record it in the history.
+
+        With `waits`, a call to a paused node waits for it, as in a socket buffer.
+        Raises `ClusterError` if the node is not alive or has no such method, and
+        `TypeError` if the arguments do not match the method's signature.
+        """
+        node = self.record_of(index)
+        protocol_class: Any = self.kinds[node.kind].protocol_class
+        method = calls.method_of(protocol_class, verb)
+        args, kwargs, mismatches = method.bind(args, kwargs, self._find_node)
+        bound = method.positional(args, kwargs) if kwargs else args
+        if node.state != "alive" and not (waits and node.state == "paused"):
+            fix = "resume" if node.state == "paused" else "restart"
+            remedy = f"{fix}({index}) first"
+            reason = f"{node.name} is {node.state} and cannot {verb}: {remedy}"
+            if verb not in READ_ONLY_METHODS:
+                self.history.refuse(node.index, verb, bound, reason)
+            raise ClusterError(reason)
+        command = node.name, verb, args, kwargs, mismatches, cause
+        if verb in READ_ONLY_METHODS:
+            return self.carrier.begin(node.host, "call", *command)
+        call = self.history.invoke(node.index, verb, bound, self.carrier.now())
+        reply = self.carrier.begin(node.host, "call", *command)
+        self.history.record(call, reply)
+        if self.frame_builder.meters.is_on and not node.is_attacker:
+            self.frame_builder.measure(verb, reply)
+        return reply if self.is_virtual else calls.after_callbacks(reply)
+
+    def bind(
+        self, node: NodeRecord, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> tuple[Any, ...]:
+        """Validate a call as `call` does, and return its positional arguments."""
+        protocol_class: Any = self.kinds[node.kind].protocol_class
+        method = calls.method_of(protocol_class, verb)
+        return method.positional(*method.bind(args, kwargs, self._find_node)[:2])
+
+    def _find_node(self, peer: Any) -> Contact | None:
+        """Return the node that a handle, name, index or address refers to, if any."""
+        found = None
+        if isinstance(peer, str):
+            found = self.by_name.get(peer)
+        elif isinstance(peer, tuple):
+            found = next((one for one in self.records if one.address == peer), None)
+        elif not isinstance(peer, bool) and isinstance(peer, Integral):
+            with suppress(IndexError):
+                found = self.records[int(peer)]
+        elif isinstance(record := getattr(peer, "_record", None), NodeRecord):
+            found = record if self.by_name.get(record.name) is record else None
+        return None if found is None else Contact(found.id, found.address)
+
+    def set_clock_rate(self, node: NodeRecord, pace: float) -> None:
+        """Make a node's clock run `pace` times as fast."""
+        self.hosts.request(node.host, "clock_rate", node.name, pace)
+
+    def details(self, node: NodeRecord) -> dict[str, Any]:
+        """Return the result of a node's `inspect`; cached if its process is paused."""
+        if node.paused_snapshot is not None:
+            return node.paused_snapshot.details or {}
+        if node.state == "dead" or not self.carrier.is_up(node.host):
+            return {}
+        return self._snapshot_of(node, [node.name]).details or {}
+
+    def _snapshot_of(self, node: NodeRecord, *only: list[str]) -> NodeSnapshot:
+        reply = self.hosts.request(node.host, "snapshot", True, *only)
+        return unpack_host(reply, {node.name: (node.id, node.address)})[node.name]
+
+    # Attackers, and confining nodes to the cluster.
+
+    def introduce_attackers(self) -> None:
+        """Send the live attackers each other's contacts: they share one operator."""
+        live = [one for one in self.records if one.is_attacker and one.state == "alive"]
+        contacts = [Contact(one.id, one.address) for one in live]
+        arguments = {
+            host: ([one.name for one in some], contacts)
+            for host, some in members.group_by_host(live).items()
+        }
+        self.hosts.request_each("introduce", arguments)
+
+    def register_kinds(self, pairs: list[tuple[int, int]]) -> None:
+        """Send protocol classes to hosts, given as (host, index in `kinds`) pairs."""
+        begin = self.carrier.begin
+        kinds = self.kinds
+        futures = [begin(host, "register", kind, kinds[kind]) for host, kind in pairs]
+        for one in futures:
+            self.hosts.result(one, "register", COMMAND_TIMEOUT_S)
+
+    def _send_targets(self) -> list[Future[Any]]:
+        if not self.is_confined:
+            return []
+        sockets = [address for sock, address in self._dialed if sock.fileno() >= 0]
+        others = () if self.has_attackers else (*sockets, *self.external_peers)
+        return self.hosts.broadcast("confine", [*self.targets, *others])
+
+    def _retarget_nowait(self) -> None:
+        """Send hosts the allowed destinations without waiting or raising."""
+        with suppress(ClusterError):
+            self._send_targets()
+
+    # Events from the hosts, and reporting them to the caller.
+
+    def _on_state(self, node: NodeRecord) -> None:
+        if node.state == "dead":
+            self.targets.discard(node.address)
+        else:
+            self.targets.add(node.address)
+        self.members.update(node)
+        self.uptime.update(node, self.carrier.now())
+        self.frame_builder.on_state(node.name, node.state)
+
+    def _on_record(self, record: Record) -> None:
+        self.trace.append(record)
+        self._drop_warnings.on_record(record)
+        self.frame_builder.on_record(record)
+        if type(record.event).__name__ in blocks.EVENTS:
+            self.frame_builder.on_block(record)
+        if isinstance(record.event, NoSocketLeft):
+            self.socket_shortage = record.event
+        if isinstance(record.event, Crashed):
+            node = self.by_name[record.node]
+            self.crashed.add(node.name)
+            self.frame_builder.begin_note(node.name, f"{node.name} crashed")
+            # First, since another thread may report as soon as it sees the state.
+            self.unreported_crashes.append((node.name, record.event))
+            node.state = "dead"
+            node.crash = record.event
+            self._retarget_nowait()
+
+    def _on_update(self, news: HostUpdate | None) -> None:
+        if news is not None:
+            self.frame_builder.apply_update(news)
+        self.frame_builder.emit_frame()
+
+    def _on_host_exit(self, host: int) -> None:
+        for one in self.records:
+            if one.host == host:
+                if one.state != "dead" and not self.frame_builder.is_active(one.name):
+                    self.frame_builder.begin_note(one.name, f"{one.name} gone")
+                one.on_process_exit()
+        self._retarget_nowait()
+
+    def report(self) -> None:
+        """Print the nodes' output, and warn of crashes that no call has reported.
+
+        Identical crashes share one warning: a bug usually crashes every node.
+        Raises `ClusterError` if a scheduled step has failed since the last report.
+        """
+        print(self.carrier.take_output(), end="")  # noqa: T201 (stdout may be None)
+        if self.socket_shortage is not None:
+            why = self.socket_shortage.why
+            self.socket_shortage = None
+            warnings.warn(f"nodes lack sockets for streams: {why}", stacklevel=3)
+        crashes, self.unreported_crashes = self.unreported_crashes, []
+        groups: dict[tuple[str, str], list[tuple[str, Crashed]]] = {}
+        for one in crashes:
+            groups.setdefault((one[1].error, one[1].where), []).append(one)
+        for (name, event), *others in groups.values():
+            more = f" and {len(others)} more" if others else ""
+            warnings.warn(event.sentence(name + more), CrashWarning, stacklevel=3)
+        if (error := self.failed_step) is not None:
+            self.failed_step = None
+            notes = getattr(error, "__notes__", ())
+            cause = error if isinstance(error, P2PError) else repr(error)
+            reason = "\n".join([f"a scheduled step failed: {cause}", *notes])
+            raise ClusterError(reason) from error
+
+    def _mark_reported(self, error: Exception) -> None:
+        """Forget the crashes that an error raised to the caller already describes."""
+        self.unreported_crashes = [
+            one for one in self.unreported_crashes if one[1].error not in str(error)
+        ]
+
+    def record_crash(self, name: str, event: Crashed) -> None:
+        """Report a crash whose error was raised where no caller was waiting."""
+        if self.by_name[name].crash != event:
+            self._on_record(Record(self.carrier.now(), name, event))
+        elif (name, event) not in self.unreported_crashes:
+            self.unreported_crashes.append((name, event))
+
+    def wait_until(self, condition: Callable[[], bool], timeout_s: float) -> None:
+        """Let time pass until `condition` is true; raise `RequestTimeout` if late."""
+        deadline_s = self.carrier.now() + timeout_s
+        while not condition():
+            if self.carrier.now() >= deadline_s:
+                reason = (
+                    f"the condition did not hold within {timeout_s:g} s: allow more "
+                    "with timeout_s, or look at the trace for what happened instead"
+                )
+                raise RequestTimeout(reason)
+            self.carrier.step()

@@ -1,0 +1,290 @@
+"""Subscriptions to a run: hosts report changes only while it has a watcher."""
+
+from __future__ import annotations
+
+import operator
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
+
+import msgspec
+
+from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts
+from p2pkit.cluster.control.members import NodeRecord
+from p2pkit.cluster.telemetry.frames import Feed, FrameBuilder
+from p2pkit.cluster.telemetry.reporter import (
+    TICK_S,
+    NodeUpdate,
+    UpdateBuilder,
+    sum_tallies,
+)
+from p2pkit.core import ClusterError, Codec, Sighting
+from p2pkit.core.complete_graph import as_others
+from p2pkit.observe.frames import DownloadProgress, MessageTransit, pair
+from p2pkit.observe.snapshot import NodeSnapshot
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+Totals = tuple[int, int, float]
+"""The messages and payload bytes sent so far, and the nodes' seconds of uptime."""
+
+# The headers of a datagram and of a segment without options, including IPv4's.
+UDP_HEADER_BYTES = 28
+TCP_HEADER_BYTES = 40
+
+
+class Watchers:
+    """The watchers of a run: its feeds and message windows.
+
+    The hosts start reporting for the first watcher, and stop after the last.
+    """
+
+    def __init__(self, hosts: Hosts, builder: FrameBuilder) -> None:
+        self._hosts = hosts
+        self.frame_builder = builder
+        self.is_closed = False
+        self._lock = threading.RLock()
+        self._watchers: dict[object, float] = {}  # marks per second, by watcher
+
+    @property
+    def is_active(self) -> bool:
+        return bool(self._watchers)
+
+    def open_feed(self, marks_hz: float) -> Feed:
+        """Return a new feed of frames, which begins with the cluster's full state."""
+        if not marks_hz >= 0:
+            meaning = "how many marks a second a picture shows"
+            reason = f"marks_hz is {meaning}, not {marks_hz}"
+            raise ClusterError(reason)
+        with self._lock:
+            token = object()
+            self.join(token, marks_hz)
+            return self.frame_builder.open(marks_hz, partial(self._on_close, token))
+
+    def join(self, watcher: object, marks_hz: float = 0.0) -> None:
+        """Add a watcher, and start the hosts' reports if it is the first."""
+        with self._lock:
+            is_first = not self._watchers
+            before = self._sample_size()
+            self._watchers[watcher] = marks_hz
+            if is_first:
+                self.frame_builder.begin_scene()
+                self._report_paused()
+            if is_first or self._sample_size() != before:
+                self.request_all("watch", self._sample_size())
+
+    def leave(self, watcher: object) -> None:
+        """Remove a watcher, if present; stop the hosts' reports after the last."""
+        with self._lock:
+            if self._watchers.pop(watcher, None) is None or self._watchers:
+                return
+            self.frame_builder.end_scene()
+            self._hosts.broadcast("unwatch")
+
+    def on_host_restarted(self, host: int) -> None:
+        """Resume the reports of a restarted host."""
+        with self._lock:
+            if self._watchers:
+                self._hosts.carrier.begin(host, "watch", self._sample_size())
+
+    def request_all(self, command: str, *args: Any) -> list[Any]:
+        """Send a command to all responsive hosts, and return their replies."""
+        futures = self._hosts.broadcast(command, *args)
+        self._hosts.carrier.wait(futures, COMMAND_TIMEOUT_S)
+        # Skip lost hosts: their nodes are dead.
+        return [one.result() for one in futures if one.done() and not one.exception()]
+
+    def close(self) -> None:
+        """Close all feeds, because the cluster is closed."""
+        self.is_closed = True
+        reason = "this cluster is closed: make a new one, and watch that"
+        self.frame_builder.close(reason)
+
+    def _on_close(self, token: object, feed: Feed) -> None:
+        self.frame_builder.remove_feed(feed)
+        self.leave(token)
+
+    def _sample_size(self) -> int:
+        """Return the number of messages that each host samples per batch."""
+        wanted = max(self._watchers.values(), default=0.0) * TICK_S
+        return -(-int(wanted) // self._hosts.carrier.hosts)
+
+    def _report_paused(self) -> None:
+        """Report the last snapshot of each node whose process cannot reply."""
+        for record in self._hosts.records:
+            if record.paused_snapshot or not self._hosts.carrier.is_up(record.host):
+                self.frame_builder.apply_update(
+                    _update_from_snapshot(record, record.snapshot())
+                )
+
+
+def _update_from_snapshot(record: NodeRecord, seen: NodeSnapshot) -> Any:
+    totals = (*sum_tallies(seen.counters.sent), *sum_tallies(seen.counters.received))
+    details = seen.details or {}
+    maker = UpdateBuilder()
+    role = str(details.get("role", ""))
+    has = DownloadProgress.of(details)
+    if has is not None:
+        maker.holdings[record.name] = has
+    unlisted = len(as_others(seen.edges) or ())
+    update = NodeUpdate(record.name, True, role, *totals, unlisted)
+    maker.add(update, () if unlisted else seen.edges, ())
+    return maker.build([], 0, [])
+
+
+# Windows: all messages in a time interval, as observed at both ends.
+
+DEFAULT_LIMIT = 10_000
+"""Default maximum number of messages that a window records."""
+
+SIGHTINGS_PER_MESSAGE = 3
+"""Observations budgeted per message: sent, received, and lost or duplicated."""
+
+
+class MessageWindow:
+    """Records messages inside its ``with`` block; made by `Cluster.messages`.
+
+    Examples
+    --------
+    ::
+
+        with cluster.messages() as window:
+            cluster[3].get(key)
+        window.flights
+
+    A message still in flight when the block ends is recorded only as sent.
+    """
+
+    def __init__(
+        self,
+        watching: Watchers,
+        on_wire: Any,
+        limit: int,
+        read_totals: Callable[[], Totals],
+    ) -> None:
+        self.limit = operator.index(limit)
+        if self.limit < 0:
+            reason = f"a window records 0 or more messages, not {limit}"
+            raise ClusterError(reason)
+        self._watching = watching
+        self._on_wire = on_wire
+        self._read_totals = read_totals
+        self._totals: list[Totals] = []  # at the start and at the end
+        self._sightings: list[Sighting] = []
+        self._flights: list[MessageTransit] | None = None
+        self._before = self._after = 0
+        self._lock = threading.Lock()
+
+    def __enter__(self) -> Self:
+        watching = self._watching
+        builder = self._watching.frame_builder
+        if self.limit:  # counting alone needs no watcher, which would slow the run
+            watching.join(self)
+            builder.windows.append(self.add_sightings)
+            self._before = sum(watching.request_all("listen", self.limit))
+        self._totals = [self._read_totals()]
+        return self
+
+    def __exit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
+        watching = self._watching
+        builder = self._watching.frame_builder
+        can_ask = error is None or isinstance(error, Exception)
+        if not self.limit:
+            if can_ask:
+                self._totals.append(self._read_totals())
+                self._before, self._after = (one[0] for one in self._totals)
+            return
+        try:
+            if can_ask:
+                self._after = sum(watching.request_all("sent"))
+                self._totals.append(self._read_totals())
+                watching.request_all("flush")
+        finally:
+            builder.windows.remove(self.add_sightings)
+            if not builder.windows:
+                watching.request_all("unlisten")
+            watching.leave(self)
+
+    def bytes_per_node_s(self, header_bytes: int | None = None) -> float:
+        """Return the bytes sent inside the block, per live node and second.
+
+        All messages count, whatever the `limit`, and so do those that were lost.
+
+        Parameters
+        ----------
+        header_bytes : int, optional
+            Added to each message's payload. Default: 28 for IPv4 and UDP, or 40 if the
+            protocol uses only streams. Framing and acknowledgments are not counted.
+
+        Raises
+        ------
+        ClusterError
+            If the block has not ended, or no node was alive in it for any time.
+        """
+        if header_bytes is None:
+            is_stream = getattr(self._on_wire, "carrier", "datagram") == "stream"
+            header_bytes = TCP_HEADER_BYTES if is_stream else UDP_HEADER_BYTES
+        if header_bytes < 0:
+            reason = f"header_bytes is at least 0, not {header_bytes}"
+            raise ClusterError(reason)
+        if len(self._totals) < 2:
+            reason = "the window has not ended: ask for its rate after the with block"
+            raise ClusterError(reason)
+        before, after = self._totals
+        messages, payload_bytes, uptime_s = map(operator.sub, after, before)
+        if uptime_s <= 0:
+            reason = (
+                "no time passed in the window with a node alive: call advance() in it"
+            )
+            raise ClusterError(reason)
+        return float((payload_bytes + header_bytes * messages) / uptime_s)
+
+    def add_sightings(self, sightings: list[Sighting]) -> None:
+        """Add the sends, receipts and losses that hosts saw, up to the limit."""
+        with self._lock:
+            capacity = SIGHTINGS_PER_MESSAGE * self.limit - len(self._sightings)
+            self._sightings += sightings[: max(0, capacity)]
+            self._flights = None
+
+    @property
+    def flights(self) -> list[MessageTransit]:
+        """The first `limit` messages so far, in time order."""
+        with self._lock:
+            if self._flights is None:
+                names = self._watching.frame_builder.names
+                self._flights = pair(self._sightings, names.of_address)[: self.limit]
+            return list(self._flights)
+
+    @property
+    def codec(self) -> Codec:
+        """The codec that decodes the messages."""
+        codec: Codec = self._on_wire.codec
+        return codec
+
+    @property
+    def let_go(self) -> int:
+        """The number of messages sent inside the block but missing from `flights`."""
+        sent = sum(one.sent_s is not None for one in self.flights)
+        return max(0, self._after - self._before - sent)
+
+    def to_pandas(self) -> pd.DataFrame:
+        """Return one table row per message, with `took_ms` if both ends saw it."""
+        from p2pkit.core.libraries import load
+
+        rows: list[dict[str, Any]] = []
+        for one in self.flights:
+            row = msgspec.structs.asdict(one)
+            if one.sent_s is not None and one.heard_s is not None:
+                row["took_ms"] = 1000 * (one.heard_s - one.sent_s)
+            rows.append({**row, "size_bytes": len(one.data)})
+        columns = [*MessageTransit.__struct_fields__, "took_ms", "size_bytes"]
+        table: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
+        return table
+
+    def __len__(self) -> int:
+        return len(self.flights)
+
+    def __repr__(self) -> str:
+        return f"<Window: {len(self.flights):,} messages, {self.let_go:,} let go>"

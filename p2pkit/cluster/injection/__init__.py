@@ -1,0 +1,1 @@
+"""Fault injection into a running cluster. Read ``schedule.py``, then ``kinds.py``."""

@@ -1,1 +1,0 @@
-"""Live frames: the changes that hosts report while a cluster is being watched."""

@@ -1,0 +1,1 @@
+"""From the state of nodes to frames. Read ``reporter.py``, then ``frames.py``."""

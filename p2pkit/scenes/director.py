@@ -1,0 +1,422 @@
+"""Runs a protocol's declared actions, state tables and demo scenario on a cluster.
+
+In virtual time a run is determined by its seed and by the times at which actions began
+and the workload was paused, so replaying these reproduces any moment.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import deque
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+from weakref import WeakKeyDictionary
+
+from msgspec import NODEFAULT, Struct
+from msgspec.structs import fields
+
+from p2pkit.cluster.control.journal import record_calls
+from p2pkit.cluster.telemetry.tables import with_names
+from p2pkit.core import (
+    Address,
+    Finished,
+    LocalProtocolError,
+    P2PError,
+    Record,
+    brief,
+)
+from p2pkit.core.description import Look, Script, Stage
+from p2pkit.core.driver import seeded
+from p2pkit.core.guide import Guide, _Example
+from p2pkit.faults import Partition
+from p2pkit.observe.epidemic import receipt_of
+from p2pkit.observe.verdict import Verdict
+from p2pkit.protocols.registry import describe, listing_of
+from p2pkit.scenes.actions import actions_of
+from p2pkit.scenes.example_scripts import example_of, wait_within_limits
+from p2pkit.scenes.following import Follower
+from p2pkit.scenes.plain_story import PlainStory
+from p2pkit.scenes.scripts import CALL_TIMEOUT_S, ScriptRunner
+from p2pkit.scenes.slides import DrawnSlide, Part, run_slides
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.cluster import Cluster
+    from p2pkit.cluster.control.run import ClusterRun
+    from p2pkit.cluster.options import Options
+
+MAX_OUTCOMES = 100
+"""Maximum recent results of actions and workload operations that are kept."""
+
+_MAX_SETTING_CHARS = 24
+"""A longer value, such as a public key, is left out of a scene's heading."""
+
+
+class Outcome(NamedTuple):
+    """The result of an action or of one workload operation."""
+
+    name: str  # of the action, or ``workload``
+    ok: bool
+    text: str  # the script's message, or the error
+    began_s: float
+    ended_s: float
+    path: Record | None = None  # its lookup or broadcast, for `LiveView.play`
+
+
+class Director:
+    """Runs the actions and the workload of one cluster; get it with `director`.
+
+    Attributes
+    ----------
+    description : Description
+        What the cluster's protocol declares.
+    has_workload, is_paused : bool
+        Whether a workload was started, and whether it is paused.
+    outcomes : deque of Outcome
+        The most recent ones, oldest first.
+    listeners : list of function
+        Each is called with every `Outcome`, from a timer; it must not block.
+    follower : Follower or None
+        Has the messages of the latest action that began while the cluster was watched.
+    is_guide_confirmed : bool
+        False for a copy of a listing, until a rehearsal shows that it behaves alike.
+    """
+
+    def __init__(self, run: ClusterRun, options: Options) -> None:
+        self._run = run
+        self._options = options
+        kind = run.task.protocol_class
+        self.description = describe(kind)
+        self._actions = actions_of(kind, self.description)
+        self._node_count = len(run.records)
+        self.is_paused = self.has_workload = False
+        self.outcomes: deque[Outcome] = deque(maxlen=MAX_OUTCOMES)
+        self.listeners: list[Callable[[Outcome], object]] = []
+        self.follower: Follower | None = None
+        self._guide_options: Mapping[str, Any] = {}  # of the guide that has run
+        listing = listing_of(kind)
+        self.is_guide_confirmed = listing is None or kind is listing.protocol_class
+        self._memory: dict[str, Any] = {}
+        self._started = {"action": 0, "setup": 0, "workload": 0}
+        self._completed = self._failed = self._in_progress = 0
+
+    def about(self) -> dict[str, Any]:
+        """Return the protocol's title, summary, hints, colors and action forms."""
+        it = self.description
+        return {
+            "title": it.title,
+            "summary": it.summary,
+            "settings": self._scene_settings(),
+            "hints": list(it.hints),
+            "colors": list(it.colors),
+            "layout": it.layout,
+            "actions": [one.form() for one in self._actions.values()],
+        }
+
+    def _scene_settings(self) -> str:
+        """Return a sentence with the settings in which the scene is not the default."""
+        config = self._run.task.config
+        scene = self.description.scene
+        if not isinstance(config, Struct):
+            return ""
+        options = self._guide_options or scene.options_for(self._node_count)
+        changes = []
+        for field in fields(config):
+            value = getattr(config, field.name)
+            default = field.default
+            wanted = getattr(options.get("config"), field.name, default)
+            if value != default and value == options.get(field.name, wanted):
+                changes.append(_setting_text(field.name, value, default))
+        return f"This scene sets {', '.join(changes)}." if changes else ""
+
+    def is_at_node(self, action: str) -> bool:
+        """Return whether an action runs at a node, and not for the whole cluster."""
+        return self._actions[action].at_node
+
+    @property
+    def counts(self) -> dict[str, int]:
+        """Completed operations, failed operations and crashed nodes so far."""
+        done = {"operations": self._completed, "failed": self._failed}
+        return done | {"crashed": len(self._run.crashed)}
+
+    def tables(self, node: int | str) -> list[dict[str, Any]]:
+        """Return a node's tables; none if it is dead or its process is paused.
+
+        A table has `title`, `columns`, `rows` and `more`, the number of rows left out.
+        A row has `cells`, which are text, and `nodes`, the names that it refers to.
+        """
+        run = self._run
+        record = run.record_of(node)
+        is_frozen = record.state == "dead" or record.paused_snapshot
+        if is_frozen or not run.carrier.is_up(record.host):
+            return []
+        reply = run.carrier.begin(record.host, "tables", record.name)
+        found = run.hosts.result(reply, "tables", CALL_TIMEOUT_S)
+        names = {key: one.name for one in run.records for key in (one.id, one.address)}
+        return [with_names(table, more, names) for table, more in found]
+
+    @record_calls
+    def begin(
+        self, action: str, node: int | str, values: Mapping[str, Any] | None = None
+    ) -> Future[Outcome]:
+        """Start an action at a node without waiting; `values` may be typed text.
+
+        Raises `LocalProtocolError` at once for an unknown action or an invalid value.
+        A failure of the action itself is an `Outcome` that is not `ok`.
+        """
+        if action not in self._actions:
+            known = ", ".join(self._actions) or "none"
+            title = self.description.title
+            reason = f"{title} has no action {brief(action)}; it has {known}"
+            raise LocalProtocolError(reason)
+        index = self._run.record_of(node).index
+        bind = self._actions[action].bind
+        with self._run.carrier.lock:
+            stage = self._stage("action")
+            script = bind(stage[index], values or {})
+            name = stage[index].name if self.is_at_node(action) else ""
+            return self._run_script("action", action, stage, script, name)
+
+    @record_calls
+    def act(self, action: str, node: int | str = 0, /, **values: Any) -> str:
+        """Run an action at a node and return its message; raise if it fails."""
+        return self._wait(self.begin(action, node, values), action)
+
+    @record_calls
+    def start(self) -> None:
+        """Set up the demo scenario, which may take time, then start its workload."""
+        scene = self.description.scene
+        carrier = self._run.carrier
+        if self._started["setup"] or self.has_workload:
+            return
+        self._run.frame_builder.meters.is_on |= scene.meters
+        self._run.scene_latency_s = scene.latency_s
+        if scene.setup is not None:
+            with carrier.lock:
+                stage = self._stage("setup")
+                begun = self._run_script("setup", "setup", stage, scene.setup(stage))
+            self._wait(begun, "the setup of the scene")
+        if scene.workload is not None:
+            self.has_workload = True
+            self._tick(scene.workload)
+
+    @record_calls
+    def run_guide(self, part: Part = "script") -> list[DrawnSlide]:
+        """Run a part of the description's guide; return its slides."""
+        guide = self.description.guide
+        stage = self._stage("setup")
+        if not isinstance(guide, Guide) or not self._run.is_virtual:
+            reason = "this cluster cannot run a guide: use watch(cluster, guided=True)"
+            raise LocalProtocolError(reason)
+
+        def execute(script: Script) -> None:
+            with self._run.carrier.lock:
+                begun = self._run_script("setup", "guide", stage, script)
+            self._wait(begun, f"the guide of {self.description.title}")
+
+        self._guide_options = guide.options
+        if not self.is_guide_confirmed:
+            return self._tell_example(guide, part)
+        return run_slides(self._run, guide, part, stage, execute)
+
+    @record_calls
+    def confirm_guide(self) -> None:
+        """Note that the class, a copy of a listing, behaves as the guide says."""
+        self.is_guide_confirmed = True
+
+    def _tell_example(self, guide: Guide, part: Part) -> list[DrawnSlide]:
+        """Run a listing's example; return slides that say only what happened."""
+        story = PlainStory(self._run, guide)
+        prepared = self.prepare_example()
+        story.begin(prepared.text, self._example_looks())
+        if prepared.ok and part != "picture":
+            with story.log:
+                outcome = self._run_example_part("setup", self._example.operation)
+            story.tell_messages()
+            story.end(outcome.text, self._example_looks())
+        return story.slides
+
+    def _example_looks(self) -> dict[str, Look]:
+        looks: dict[str, Look] = {}
+
+        def read(stage: Stage) -> Script:
+            looks.update((yield from self._example.looks(stage)))
+
+        self._run_example_part("setup", read)
+        return looks
+
+    @cached_property
+    def _example(self) -> _Example:
+        return example_of(self._run.task.protocol_class, self._actions)
+
+    @record_calls
+    def prepare_example(self) -> Outcome:
+        """Assign the roles for `run_example`; a failure is returned."""
+        return self._run_example_part("setup", self._example.prepare)
+
+    @record_calls
+    def run_example(self) -> Outcome:
+        """Run one typical operation as an action; a failure is returned."""
+        return self._run_example_part("action", self._example.operation)
+
+    @property
+    def example_claims(self) -> list[Verdict]:
+        """What the latest example has checked of its own result."""
+        return [Verdict(*one) for one in self._memory.get("claims", ())]
+
+    def _run_example_part(
+        self, purpose: str, function: Callable[[Stage], Script]
+    ) -> Outcome:
+        with self._run.carrier.lock:
+            stage = self._stage(purpose)
+            script = _run_round(function, stage)
+            begun = self._run_script(purpose, "example", stage, script)
+        note = wait_within_limits(self._run, begun)
+        if not begun.done():
+            return Outcome("example", False, note, stage.now(), stage.now())
+        outcome = begun.result()
+        text = outcome.text if outcome.ok else f"The operation failed: {outcome.text}"
+        return outcome._replace(text=f"{note} {text}".strip())
+
+    @record_calls
+    def pause(self) -> None:
+        """Start no more operations of the workload; those in progress finish."""
+        self.is_paused = True
+
+    @record_calls
+    def resume(self) -> None:
+        """Let the workload start operations again."""
+        self.is_paused = False
+
+    def _tick(self, workload: Callable[[Stage], Script]) -> None:
+        scene = self.description.scene
+        carrier = self._run.carrier
+
+        def ended(_: object) -> None:
+            self._in_progress -= 1
+
+        with carrier.lock:
+            if self._run.watching.is_closed:
+                return
+            carrier.call_at(
+                carrier.now() + scene.period_s, partial(self._tick, workload)
+            )
+            if not self.is_paused and self._in_progress < scene.concurrency:
+                self._in_progress += 1
+                stage = self._stage("workload")
+                script = _run_round(workload, stage)
+                begun = self._run_script("workload", "workload", stage, script)
+                begun.add_done_callback(ended)
+
+    def _wait(self, begun: Future[Outcome], what: str) -> str:
+        outcome: Outcome = self._run.hosts.result(begun, what, 2 * CALL_TIMEOUT_S)
+        if not outcome.ok:
+            reason = f"{what} failed: {outcome.text}"
+            raise P2PError(reason)
+        return outcome.text
+
+    def _stage(self, purpose: str) -> Stage:
+        run = self._run
+        number = self._started[purpose]
+        trace = run.trace
+        first = run.trace.let_go + len(run.trace)
+
+        rng = seeded(run.task.seed, purpose, number)
+        records = partial(trace.since, first)
+        config = run.task.config
+        now = run.carrier.now
+        memory = self._memory
+        separated = self._is_separated
+        return Stage(run.records, config, rng, number, memory, now, records, separated)
+
+    def _is_separated(self, a: Address, b: Address) -> bool:
+        return any(
+            sum(a in group or b in group for group in rule.groups) > 1
+            for rule in self._run.rules
+            if isinstance(rule, Partition)
+        )
+
+    def _run_script(
+        self, purpose: str, name: str, stage: Stage, script: Script, node: str = ""
+    ) -> Future[Outcome]:
+        if not inspect.isgenerator(script):
+            reason = f"{name} is not a script: yield its calls, as in yield node.ping()"
+            raise LocalProtocolError(reason)
+        self._started[purpose] += 1
+        follower = None
+        if purpose == "action" and self._run.watching.is_active:
+            # Receipts have positive numbers, and the lowest bit is `VIA_TIMER`.
+            title = name.replace("_", " ")
+            cause = -2 * self._started[purpose]
+            follower = self.follower = Follower(self._run, title, cause)
+        future = Future[Outcome]()
+        began_s = stage.now()
+
+        def on_end(text: Any, error: Exception | None) -> None:
+            if error is not None:
+                is_ours = isinstance(error, P2PError)
+                text = error if is_ours else f"{type(error).__name__}: {error}"
+            path = _last_path(stage, node)
+            ok = error is None
+            text = str(text or "")
+            outcome = Outcome(name, ok, text, began_s, stage.now(), path)
+            if follower is not None:
+                follower.ended_s = outcome.ended_s
+            if purpose != "setup":
+                self._completed += ok
+                self._failed += not ok
+                self.outcomes.append(outcome)
+                for listener in list(self.listeners):
+                    listener(outcome)
+            future.set_result(outcome)
+
+        cause = follower.cause if follower else 0
+        ScriptRunner(self._run, self._options, stage, script, on_end, cause).resume()
+        return future
+
+
+def _run_round(workload: Callable[[Stage], Script], stage: Stage) -> Script:
+    """Run one operation; an error in choosing its nodes also counts as a failure."""
+    return (yield from workload(stage))
+
+
+def _last_path(stage: Stage, node: str) -> Record | None:
+    """Return the last broadcast that a node began during a script, or else lookup.
+
+    A search by flooding is both, but its steps are only the hits.
+    """
+    own = [one for one in stage.records() if one.node == node] if node else []
+    origins = [x for x in own if (it := receipt_of(x.event)) and it.sender is None]
+    lookups = [x for x in own if isinstance(x.event, Finished) and x.event.steps]
+    return next(reversed(origins or lookups), None)
+
+
+_DIRECTORS: WeakKeyDictionary[Cluster, Director] = WeakKeyDictionary()
+
+
+def director(cluster: Cluster) -> Director:
+    """Return the director of a cluster; its workload begins only on `start`.
+
+    Examples
+    --------
+    >>> from p2pkit import Cluster
+    >>> from p2pkit.protocols import Kademlia
+    >>> with Cluster(Kademlia, 8, carrier="virtual", seed=7) as cluster:
+    ...     director(cluster.wait_ready()).act("put", "n03", value="hello")
+    "n03 stored 'hello' under key e28910ea."
+    """
+    run = cluster.run
+    with run.carrier.lock:
+        if cluster not in _DIRECTORS:
+            _DIRECTORS[cluster] = Director(run, cluster._options)
+            cluster.journal.adopt(_DIRECTORS[cluster], run, director)
+        return _DIRECTORS[cluster]
+
+
+def _setting_text(name: str, value: Any, default: Any) -> str:
+    """Return a changed setting for a scene's heading."""
+    if len(brief(value)) > _MAX_SETTING_CHARS:
+        return f"its own {name}"
+    usual = "" if default is NODEFAULT else f" (default {brief(default)})"
+    return f"{name} = {brief(value)}{usual}"

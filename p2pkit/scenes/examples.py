@@ -1,0 +1,223 @@
+"""A small cluster for any class, the oracles that fit it, and the rehearsal of a guide.
+
+The guides give reasons that hold for the listings. A pasted or derived class gets them
+only if a rehearsal cannot tell it from its listing: the same messages at the same
+times, and the same slides. Any other class is shown on a `small_cluster`, where
+`Director.run_example` runs one operation and `verdicts` judges the result.
+"""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache, partial
+from typing import Any
+
+from p2pkit.cluster.backends.virtual import ChainedTap
+from p2pkit.cluster.cluster import Cluster
+from p2pkit.core import Address, ClusterError, Crashed, Node, P2PError, RequestTimeout
+from p2pkit.core.errors import CrashWarning, close_on_error
+from p2pkit.core.guide import Guide
+from p2pkit.core.state import state_of
+from p2pkit.faults import Constant, Link
+from p2pkit.observe import check
+from p2pkit.observe.verdict import Verdict
+from p2pkit.protocols.registry import describe, listing_of
+from p2pkit.scenes.director import director
+from p2pkit.scenes.plain_story import plain_guide
+from p2pkit.scenes.slides import Part
+
+LATENCY_S = 0.05
+"""Of every link, so that messages that are sent together arrive together."""
+
+NODES = 8
+"""The size of a small cluster, unless the class has a guide."""
+
+READY_S = 60.0
+"""Virtual seconds that a small cluster gets to converge."""
+
+SILENT_ROUNDS = 30
+"""Fruitless rounds of maintenance without a message, until they slow down. Nodes that
+know no peer would otherwise run over a thousand in `READY_S`."""
+
+LOOKUPS = 20
+MAX_KEYS = 3
+"""How many lookups, and how many stored keys, `verdicts` checks."""
+
+
+def guide_cluster(kind: type[Any], guide: Guide, seed: int, **changes: Any) -> Cluster:
+    """Return a cluster on which a guide's script can run; the caller closes it."""
+    options = {**guide.options, **changes, **_fixed_options(seed)}
+    cluster = Cluster(kind, guide.nodes, **options)
+    with close_on_error(cluster):
+        cluster.wait_ready()
+        cluster.run.scene_latency_s = LATENCY_S
+        cluster.link(latency=Constant(LATENCY_S))
+        if not director(cluster).is_guide_confirmed:
+            director(cluster).confirm_guide()
+    return cluster
+
+
+def _fixed_options(seed: int) -> dict[str, Any]:
+    return {"carrier": "virtual", "seed": seed, "progress": "none"}
+
+
+class _ForgivingCluster(Cluster):
+    """A cluster that stays open if nodes crash or hang while they join."""
+
+    join_error = ""
+    _silent_rounds = SILENT_ROUNDS
+
+    def _join(self, nodes: Sequence[Any]) -> None:
+        try:
+            super()._join(nodes)
+        except ClusterError as error:
+            self.join_error = str(error)
+        except RequestTimeout:
+            self.join_error = "A node has not joined: its bootstrap does not return."
+
+
+def small_cluster(
+    kind: type[Any], seed: int, defaults: Sequence[str] = ()
+) -> tuple[Cluster, str]:
+    """Return a few nodes that have joined, and a sentence if they did not converge.
+
+    The settings named in `defaults` keep the class's values. The caller closes the
+    cluster.
+    """
+    nodes, options = _size_and_options(kind)
+    options = {name: x for name, x in options.items() if name not in defaults}
+    link = Link(latency=Constant(LATENCY_S))
+    options = {"link": link, **options, **_fixed_options(seed)}
+    cluster = _ForgivingCluster(kind, nodes, **options)
+    with close_on_error(cluster), warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # of failed joins, which the sentence covers
+        cluster.start()
+        cluster.run.scene_latency_s = LATENCY_S
+        if cluster.join_error:
+            return cluster, cluster.join_error
+        try:
+            cluster.wait_ready(READY_S)
+        except ClusterError as error:
+            first_gap = str(error).split("; ")[0].split(". Allow")[0]
+            return cluster, f"The overlay has not converged: {first_gap}."
+    return cluster, ""
+
+
+def _size_and_options(kind: type[Any]) -> tuple[int, dict[str, Any]]:
+    description = describe(kind)
+    listing = listing_of(kind)
+    if listing is None or not isinstance(guide := description.guide, Guide):
+        nodes = max(NODES, description.scene.min_nodes)
+        return nodes, dict(description.scene.options_for(nodes))
+    settings = listing.protocol_class.Config.__struct_fields__
+    lacking = [one for one in settings if not hasattr(kind.Config, one)]  # in a copy
+    options = plain_guide(guide).options
+    return guide.nodes, {k: x for k, x in options.items() if k not in lacking}
+
+
+def verdicts(cluster: Cluster) -> list[Verdict]:
+    """Return the verdicts of the oracles that can read a cluster's class.
+
+    Some run lookups, which change the cluster.
+    """
+    found = director(cluster).example_claims
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", CrashWarning)  # the first verdict has them
+        for oracle in _oracles(cluster):
+            with suppress(P2PError):  # a node has crashed under it
+                found.append(oracle(cluster))
+    found.insert(0, _no_crashes(cluster))
+    return [one for one in found if one.outcome != "inconclusive"]
+
+
+def _no_crashes(cluster: Cluster) -> Verdict:
+    crashes: dict[str, Any] = {x.node: x.event for x in cluster.trace.of(Crashed)}
+    detail = next((event.sentence(name) for name, event in crashes.items()), "")
+    return Verdict("no node crashes", len(cluster) - len(crashes), len(cluster), detail)
+
+
+def _oracles(cluster: Cluster) -> Iterator[Callable[[Cluster], Verdict]]:
+    yield from (check.connected, check.buckets, check.ring, check.fingers)
+    state = state_of(cluster.protocol_class)
+    if state is None or state.distance is None:
+        return
+    nodes = cluster.snapshot(details=True).alive
+    keys = {key for one in nodes for key in (one.details or {}).get("items", ())}
+    for key in sorted(keys)[:MAX_KEYS]:
+        yield partial(check.holders, key=key)
+    yield partial(check.k_closest, lookups=LOOKUPS)
+
+
+# The rehearsal.
+
+
+class _Differs(BaseException):
+    """Ends a rehearsal from inside a node's call, which catches every `Exception`."""
+
+
+class _Transcript(ChainedTap):
+    """The messages and slides of a rehearsal, which must be the `expected` ones."""
+
+    def __init__(self, expected: Sequence[Any] | None = None) -> None:
+        self.entries: list[Any] = []
+        self._expected = expected
+
+    def rehearse(
+        self, cluster: Cluster, parts: Sequence[Part], idle_s: float = 0.0
+    ) -> None:
+        """Run parts of the guide and then let time pass; close the cluster."""
+        carrier: Any = cluster.run.carrier
+        self._now = carrier.now
+        # The first watcher replaces the tap, so one stays for the whole rehearsal.
+        with cluster, cluster.run.watching.open_feed(0):
+            self._next_tap = carrier.simulation.tap
+            carrier.simulation.tap = self
+            for part in parts:
+                for drawn in director(cluster).run_guide(part):
+                    self._add((drawn.text, drawn.scene.looks, set(drawn.scene.edges)))
+            cluster.advance(idle_s)
+            self._add([node.state for node in cluster])
+
+    def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
+        super().sent(node, to, message, data)
+        self._add((self._now(), node.name, to, bytes(data)))
+
+    def _add(self, entry: Any) -> None:
+        index = len(self.entries)
+        self.entries.append(entry)
+        if self._expected is not None and self._expected[index : index + 1] != [entry]:
+            raise _Differs
+
+
+def _rehearse(kind: type[Any], seed: int, expected: list[Any] | None) -> list[Any]:
+    guide = describe(kind).guide
+    assert isinstance(guide, Guide)
+    assert guide._listing is not None
+    transcript = _Transcript(expected)
+    cluster = guide_cluster(kind, guide, seed)
+    transcript.rehearse(cluster, ["script", "action"], guide._listing.idle_s)
+    if changes := guide._listing.other_options:
+        transcript.rehearse(guide_cluster(kind, guide, seed, **changes), ["action"])
+    return transcript.entries
+
+
+@lru_cache(maxsize=8)
+def _published_transcript(kind: Any, seed: int) -> list[Any]:
+    return _rehearse(kind, seed, None)
+
+
+def behaves_as_listing(kind: type[Any], seed: int) -> bool:
+    """Return whether a class's guide holds for it; so it does unless it is a copy."""
+    listing = listing_of(kind)
+    if listing is None or kind is listing.protocol_class:
+        return True
+    published: Any = listing.protocol_class
+    expected = _published_transcript(published, seed)
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # the run that is shown reports crashes
+            return _rehearse(kind, seed, expected) == expected
+    except (_Differs, P2PError):
+        return False

@@ -1,0 +1,351 @@
+"""`LiveView`, which connects a session to a page, a widget or a still in a cell."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import secrets
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Self
+
+from p2pkit.core.errors import Closing, close_on_error
+from p2pkit.core.libraries import notebook_shell
+from p2pkit.view.frontends.autosave import StillSaver
+from p2pkit.view.frontends.detection import open_browser
+from p2pkit.view.frontends.server import Page
+from p2pkit.view.model.layout import Position, layout_name
+from p2pkit.view.model.picture import OperationScene
+from p2pkit.view.render.stills import Still, still
+from p2pkit.view.render.svg import require_suffix
+from p2pkit.view.sessions import recording
+from p2pkit.view.sessions.guides import GuidedRun
+from p2pkit.view.sessions.messages import DEFAULTS, Settings
+from p2pkit.view.sessions.session import ProtocolMenu, Session
+
+
+class LiveView(Closing):
+    """A live view of an overlay, as returned by `watch`.
+
+    Its settings are writable attributes: `color_by`, `size_by`, `kinds`, `paused`,
+    `at_s`, `selected` and `show_dead`; see `watch`. Every control in the view sets one
+    of these or calls a method of the cluster.
+    """
+
+    def __init__(
+        self,
+        cluster: Any,
+        layout: str | Mapping[str, Position] | None,
+        settings: Settings,
+        form: str,
+        port: int,
+        speed: float,
+        guide: GuidedRun | None = None,
+    ) -> None:
+        self._cluster = cluster
+        self._where = form
+        self._guide = guide
+        self._recorder: recording.Recorder | None = None
+        self._layout = layout
+        self._settings = settings
+        self._session: Session | None = None
+        self._page: Page | None = None
+        self._cell = CellOutput(self.__repr__, self._still)
+        self._cell.guide = guide
+        self._path: Any = None  # the path to draw on a still
+        if form == "still":
+            return
+        places = guide.places if guide and guide.given_places else None
+        self._session = Session(cluster, layout, settings, speed, places)
+        self._session.guide = self._guide_message()
+        self._session.start()
+        with close_on_error(self._session):
+            if form == "browser":
+                self._page = Page(self._session, port).__enter__()
+            else:
+                from p2pkit.view.frontends.widget import OverlayWidget
+
+                self._cell.widget = OverlayWidget(self._session)
+                self._session.subscribe(StillSaver(self._cell.name, self._cell.html))
+                # The widget dies with the kernel, so replace it with a still at exit.
+                atexit.register(self.freeze)
+
+    def _record(self, folder: Path) -> None:
+        """Save a playable recording to `folder`, and embed it instead of the image."""
+        if self._where != "still" or not hasattr(self._cluster, "frames"):
+            return
+        settings = Settings(**self._settings.as_dict())
+        session = Session(self._cluster, self._layout, settings)
+        session.guide = self._guide_message()
+        with close_on_error(session):
+            if self._path is not None:
+                session.play(self._path, None)
+            self._recorder = recording.Recorder(session, folder)
+        self._cell.recording = self._recorder.frame
+
+    def _guide_message(self) -> dict[str, Any] | None:
+        return self._cell.guide.message if self._cell.guide else None
+
+    @property
+    def cluster(self) -> Any:
+        """The cluster that is shown."""
+        return self._cluster
+
+    def attach(self, cluster: Any) -> None:
+        """Show another cluster in the same cell or page; the caller closes the old one.
+
+        A scene in virtual time starts running, even if it is already being shown.
+        """
+        if self._session is not None:
+            self._session.attach(cluster)
+        if cluster is not self._cluster:
+            self._cell.guide = None
+        self._cluster = cluster
+        self._path = None
+
+    def offer(
+        self,
+        titles: Mapping[str, str],
+        current: str,
+        switch: Callable[[str, bool], object],
+        topics: Mapping[str, str] | None = None,
+    ) -> None:
+        """Add a menu of protocols, and a choice between sockets and virtual time.
+
+        Parameters
+        ----------
+        titles : mapping of str to str
+            The menu title for each protocol name.
+        current : str
+            The name of the protocol that is shown.
+        switch : callable
+            Called in a worker thread with a name and whether to use virtual time. It
+            starts a cluster and calls `attach`; any exception is shown in the view.
+        topics : mapping of str to str, optional
+            The heading under which the menu lists each protocol name.
+        """
+        if self._session is not None:
+            menu = ProtocolMenu(dict(titles), current, switch, dict(topics or {}))
+            self._session.offer(menu)
+
+    @property
+    def widget(self) -> Any:
+        """The ipywidget of a view in a cell, else None."""
+        return self._cell.widget
+
+    @property
+    def url(self) -> str | None:
+        """The page's address, token included; None for a view in a cell."""
+        return self._page.url if self._page is not None else None
+
+    def show(self) -> None:
+        """Show the view: in this cell, or in a browser if there is one."""
+        if self._page is not None:
+            print(f"The overlay is at {self._page.url}", flush=True)  # noqa: T201
+            open_browser(self._page.url)
+        else:
+            self._cell.show()
+
+    def play(self, what: Any, speed: float | None = None, step: bool = False) -> Self:
+        """Play a path on the overlay: a lookup, a walk, a rumor, a flood, messages.
+
+        Parameters
+        ----------
+        what : Record, id, window or list
+            Anything `observe.paths.hops_of` accepts, such as a ``cluster.trace``
+            record.
+        speed : float, optional
+            1 is real time, 0.01 a hundredth of it. By default it takes a few seconds.
+        step : bool
+            Whether to advance one hop at a time with the view's buttons.
+        """
+        if self._session is not None:
+            self._session.play(what, speed, step=step)
+            return self
+        self._path = what
+        self._cell.recording = ""  # only the still has the path, so prefer it
+        if self._cell.is_shown:
+            self.show()
+        return self
+
+    def relayout(self, layout: str | None = None) -> Self:
+        """Recompute the layout, switching to `layout` if given; see `watch`."""
+        if self._session is not None:
+            self._session.catch_up()
+            self._session.relayout(layout)
+        elif layout is not None:
+            self._layout = layout_name(layout)
+        return self
+
+    def still(self) -> Still:
+        """Return a still picture of the current state, or the last one seen."""
+        if self._session is not None:
+            self._session.catch_up()
+        return self._still()
+
+    def freeze(self) -> Self:
+        """Replace the view in the notebook with a still picture, and close it."""
+        atexit.unregister(self.freeze)
+        if self._session is not None:
+            self._session.catch_up()
+        if self.widget is not None and self._cell.is_shown:
+            self._cell.freeze()
+        self.close()
+        return self
+
+    def close(self) -> None:
+        """Stop watching; what is on the screen stays, and can still be scrubbed."""
+        atexit.unregister(self.close)
+        if self._session is not None:
+            self._session.close()
+        if self._recorder is not None:
+            self._recorder.close()
+        if self.widget is not None:
+            self.widget.end()
+        if self._page is not None:
+            self._page.close()
+        if self._guide is not None:
+            self._guide.cluster.close()
+
+    def save(self, path: str | Path, *, autoplay: bool = False) -> Path:
+        """Save the run so far as a playable HTML page, or as a picture.
+
+        Parameters
+        ----------
+        path : str or Path
+            Ends in ``.html`` for a self-contained page, or in ``.svg`` or ``.png``
+            for a still. The page of a guided view plays the guide.
+        autoplay : bool
+            Whether the page plays the run in a loop, unless the reader prefers reduced
+            motion. Otherwise it opens as the view is now.
+
+        Raises
+        ------
+        LocalProtocolError
+            If the name ends in none of these.
+        """
+        path = Path(path)
+        if path.suffix in (".svg", ".png") or not hasattr(self._cluster, "frames"):
+            return self.still().save(path)
+        require_suffix(path)
+        session = self._session or Session(self._cluster, self._layout, self._settings)
+        try:
+            if session is self._session:
+                session.catch_up()
+            elif self._path is not None:
+                session.play(self._path, None)
+            guide = self._guide_message()
+            page = recording.as_page(session, autoplay=autoplay, guide=guide)
+            path.write_text(page, "utf-8")
+        finally:
+            if session is not self._session:
+                session.close()
+        return path
+
+    def __getattr__(self, name: str) -> Any:
+        if name in DEFAULTS:
+            return self.__dict__["_settings"][name]
+        message = f"{type(self).__name__!r} object has no attribute {name!r}"
+        raise AttributeError(message)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name not in DEFAULTS:
+            super().__setattr__(name, value)
+        elif self._session is not None:
+            self._session.set({name: value})
+        else:
+            self._settings.change({name: value})
+
+    def __repr__(self) -> str:
+        kind = getattr(self._cluster, "protocol_class", None)
+        name = kind.__name__ if kind is not None else "overlay"
+        place = {"cell": "in a cell", "browser": "on a page", "still": "as a still"}
+        return f"<LiveView of {len(self._cluster)} {name} nodes, {place[self._where]}>"
+
+    def _repr_mimebundle_(self, **_: Any) -> dict[str, Any]:
+        return self._cell.mime_bundle()
+
+    def _ipython_display_(self) -> None:
+        self._cell.show_value()
+
+    def _still(self) -> Still:
+        shown = self._settings.as_dict()
+        style = {name: shown[name] for name in ("color_by", "size_by", "kinds")}
+        if self._session is None:
+            return still(self._cluster, self._path, self._layout, **style)
+        reel = self._session.frame_store
+        scene = reel.film.scene(shown["at_s"])
+        if (steps := self._session.pictures) and scene.legend.is_of_operation:
+            scene = OperationScene(scene, steps, reel.key)
+        trace = getattr(self._cluster, "trace", ())
+        layout = reel.layout_for_still(scene)
+        return still(scene, self._session.path, layout, trace=trace, **style)
+
+
+class CellOutput:
+    """A view's output in a notebook cell, displayed once and replaceable later.
+
+    `said` returns the view's plain-text form. `draw` returns its current still.
+    """
+
+    def __init__(self, said: Callable[[], str], draw: Callable[[], Any]) -> None:
+        self._describe = said
+        self._draw = draw
+        self.widget: Any = None
+        self.recording = ""  # HTML that embeds a recording in place of the still
+        self.guide: GuidedRun | None = None  # has a still of its own
+        self.name = f"p2pkit-{secrets.token_hex(8)}"
+        self._shown_in: int | None = None  # the cell that `show` was called in
+
+    @property
+    def is_shown(self) -> bool:
+        """Whether the view has been displayed in the notebook."""
+        return self._shown_in is not None
+
+    def show(self) -> None:
+        """Display the view in the current cell."""
+        if (shell := notebook_shell()) is not None:
+            self._display(self.mime_bundle())
+            self._shown_in = shell.execution_count
+
+    def show_value(self) -> None:
+        """Display the view as a cell's value, unless that cell already shows it."""
+        shell = notebook_shell()
+        if shell is None or self._shown_in != shell.execution_count:
+            self._display(self.mime_bundle())
+
+    def freeze(self) -> None:
+        """Replace the displayed live view with a static image of it."""
+        self._display(self._still(), update=True)
+
+    def mime_bundle(self) -> dict[str, Any]:
+        """Return the MIME bundle: the widget, the still, and plain text."""
+        bundle = self._still()
+        if self.widget is not None:
+            shown: Any = self.widget._repr_mimebundle_()
+            live = shown[0] if isinstance(shown, tuple) else shown
+            # Only a front end without widgets and HTML shows this text.
+            text = f'{self._describe()}\nNo picture? Pass where="browser" to watch.'
+            bundle = {**bundle, **live, "text/plain": text}
+        return bundle
+
+    def html(self) -> str:
+        """Return the view's static image, or its embedded recording, as HTML."""
+        if self.recording:
+            return self.recording
+        # `p2pkit lab` uses these attributes to identify the view and to check that its
+        # kernel still runs. A still without a widget needs none.
+        image = self.guide.still_html() if self.guide else self._draw()._repr_html_()
+        if self.widget is None:
+            return image
+        marks = f'data-view="{self.name}" data-process="{os.getpid()}"'
+        return f'<div class="p2pkit-still" {marks}>{image}</div>'
+
+    def _still(self) -> dict[str, Any]:
+        return {"text/html": self.html(), "text/plain": self._describe()}
+
+    def _display(self, bundle: dict[str, Any], *, update: bool = False) -> None:
+        from IPython.display import display, update_display
+
+        show: Any = update_display if update else display
+        show(bundle, raw=True, display_id=self.name)

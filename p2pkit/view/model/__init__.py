@@ -1,0 +1,1 @@
+"""What is drawn (``picture``), and where (``layout`` and ``forces``)."""

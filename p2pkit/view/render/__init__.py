@@ -1,0 +1,1 @@
+"""Pictures that need no browser. Read ``stills.py``, then ``svg.py``."""

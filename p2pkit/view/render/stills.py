@@ -1,0 +1,189 @@
+"""Stills: a static picture of an overlay's current state, optionally with a path.
+
+In a notebook a still is an SVG image element of a few kilobytes, so it is visible
+offline, in a saved or untrusted notebook, and without a kernel. `Still.save` writes the
+same picture as an image file, or as a page that can be dragged and zoomed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from p2pkit.cluster import Cluster
+from p2pkit.cluster.telemetry.default_drawing import uses_default_drawing
+from p2pkit.core import Record
+from p2pkit.core.description import Description
+from p2pkit.core.trace import Trace, check_kinds, kept
+from p2pkit.observe.blocks import EVENTS as BLOCK_EVENTS
+from p2pkit.observe.blocks import BlockTree
+from p2pkit.observe.frames import Scene
+from p2pkit.observe.meters import Meter
+from p2pkit.observe.paths import Hop
+from p2pkit.protocols.registry import find_description
+from p2pkit.scenes import steps
+from p2pkit.view.browser import vis_model, write_page
+from p2pkit.view.model.layout import Position, overlay_of
+from p2pkit.view.model.picture import (
+    ColorBy,
+    OperationScene,
+    Picture,
+    path_hops,
+    picture,
+)
+from p2pkit.view.render.svg import Drawn, svg_image, write_svg
+
+
+def still(
+    overlay: Any,
+    path: Any = None,
+    layout: str | Mapping[str, Position] | None = None,
+    color_by: ColorBy = "state",
+    source: str | None = None,
+    size_by: ColorBy | None = None,
+    trace: Iterable[Record] | None = None,
+    kinds: Sequence[str] | None = None,
+) -> Still:
+    """Draw an overlay as it is now.
+
+    Parameters
+    ----------
+    overlay : Cluster, Snapshot, Scene or networkx.DiGraph
+        A cluster, or what its ``snapshot()`` or ``graph()`` returned, or a scene of a
+        film. It is not changed.
+    path : optional
+        A path to overlay, in any form that `observe.paths.hops_of` accepts. A
+        cluster's protocol draws it in its own way, if it has one. Otherwise, for a
+        lookup, from ``cluster.trace.of(Finished)``, lines run from the sender of each
+        request to the queried peer, numbered in order and colored by hop; unanswered
+        requests are dashed gray. For a rumor, given by its id or one of its events,
+        they run from sender to receiver. For a window of messages they are colored by
+        time.
+    layout : str or mapping, optional
+        See `view.layout.places`. By default the layout of a cluster's description, or
+        else one that suits the overlay's structure.
+    color_by, size_by : str or mapping
+        ``in-degree``, ``degree``, ``load`` (messages so far), ``traffic`` (payload
+        bytes so far), a number for each name, or ``state`` (color only).
+    source : str, optional
+        Name of the node that made the lookup; not needed for a `Record`.
+    trace : iterable of Record, optional
+        The trace with a rumor's other events; by default the cluster's.
+    kinds : sequence of str, optional
+        The kinds of edges to draw; by default those that the live view draws.
+
+    Raises
+    ------
+    LocalProtocolError
+        If the layout, the coloring, the path or its source is unknown.
+    """
+    events = getattr(overlay, "trace", ()) if trace is None else trace
+    events = events if isinstance(events, Trace) else list(events)
+    graph = _graph_with_tips(overlay, events)
+    scene = overlay if isinstance(overlay, Scene) else Scene()
+    if isinstance(overlay, Cluster):
+        scene = _scene_of_path(overlay, graph, path, events, source)
+        if layout is None and not any(x.position for x in scene.looks.values()):
+            layout = _description_of(overlay).layout
+    if scene.looks or scene.holdings or scene.blocks:
+        graph = graph.copy()
+        graph.graph.update(scene=scene, looks=scene.looks)
+    events = events if path is not None else []
+    drawn = picture(graph, path, layout, color_by, source, size_by, events, kinds)
+    meters = (one for one in _attack_meters(overlay) if one.share is not None)
+    meter_labels = (f"{one.label.lower()} {one.share:.0%}" for one in meters)
+    return Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
+
+
+def _scene_of_path(
+    cluster: Cluster,
+    graph: Any,
+    path: Any,
+    events: Trace | list[Record],
+    source: str | None,
+) -> Scene:
+    """Return the protocol's drawing of a cluster, and of the path if there is one."""
+    hops = [] if path is None else path_hops(graph, path, events, source)
+    if not hops and isinstance(path, Record):  # such as a search without a hit
+        query = steps.broadcast_of(path, kept(events))
+        hops = path_hops(graph, query, events, source)
+    changes = steps.changes_of(path, hops, events) if hops else []
+    scene = _scene_with_looks(cluster, hops, changes)
+    if path is not None and not hops and scene.legend.is_of_operation:
+        return Scene()  # its looks show another operation
+    return scene
+
+
+def _graph_with_tips(overlay: Any, events: Trace | list[Record]) -> Any:
+    """Return the overlay's graph, with each node's latest block if it has a chain."""
+    graph = overlay_of(overlay)
+    tree = overlay if isinstance(overlay, Scene) else BlockTree(kept(events))
+    if tree.tips and tree is not overlay and not set(graph) <= tree.tips.keys():
+        check_kinds(events, BLOCK_EVENTS)  # a node's tip may have been dropped
+    if tips := {k: tree.blocks[x] for k, x in tree.tips.items() if x in tree.blocks}:
+        graph = graph.copy()
+        graph.graph["tips"] = tips
+    return graph
+
+
+def _description_of(cluster: Cluster) -> Description:
+    return find_description(cluster.run.task.protocol_class)[1]
+
+
+def _scene_with_looks(
+    cluster: Cluster, hops: Sequence[Hop], changes: Sequence[steps.Change]
+) -> Scene:
+    """Return the protocol's own drawing, if any; of a path if there are `hops`."""
+    scene = Scene()
+    drawing = _description_of(cluster).drawing
+    is_default = uses_default_drawing(cluster.run.task.protocol_class, len(cluster))
+    is_drawn = is_default or drawing.look or drawing.combine
+    if cluster.run.watching.is_closed or not is_drawn:
+        return scene
+    with cluster.frames(marks_hz=0) as feed:
+        for frame in feed.take():
+            scene.apply(frame)
+        frames = steps.draw_steps(cluster.run.frame_builder, hops, changes)
+    return OperationScene(scene, frames) if frames else scene
+
+
+def _attack_meters(overlay: Any) -> tuple[Meter, ...]:
+    """Return the gauges of an attack's effect; empty for a graph or a snapshot."""
+    if isinstance(overlay, Scene):
+        return overlay.meters
+    is_cluster = isinstance(overlay, Cluster)
+    return overlay.run.frame_builder.read_meters() if is_cluster else ()
+
+
+class Still(Drawn):
+    """A picture of an overlay at one moment.
+
+    Parameters
+    ----------
+    picture : Picture
+        The content to render.
+    """
+
+    def __init__(self, picture: Picture) -> None:
+        self.picture = picture
+
+    def svg(self) -> str:
+        """Return the picture as SVG, sharp at any size."""
+        return write_svg(self.picture)
+
+    def html(self) -> str:
+        """Return a self-contained page to drag and zoom, about 220 KB. Needs pyvis."""
+        return write_page(vis_model(self.picture))
+
+    def _repr_html_(self) -> str:
+        # JupyterLab shows a bare SVG only in a trusted notebook, but an image always.
+        return svg_image(self.svg(), self.picture.caption)
+
+    def _ipython_display_(self) -> None:
+        from IPython.display import display
+
+        bundle = {"text/html": self._repr_html_(), "text/plain": repr(self)}
+        display(bundle, raw=True)  # type: ignore[no-untyped-call]
+
+    def __repr__(self) -> str:
+        return f"<Still: {self.picture.caption}>"

@@ -1,0 +1,196 @@
+"""A view's recorded frames and node positions, and the messages that send them."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
+from typing import Any
+
+from msgspec.structs import replace
+
+from p2pkit.core import LocalProtocolError
+from p2pkit.observe.frames import Film, Frame, Mark, Scene
+from p2pkit.view.browser import overlay_model
+from p2pkit.view.model.layout import EAGER, ID_LAYOUTS, Layouter, Position
+from p2pkit.view.model.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
+from p2pkit.view.sessions.messages import plain_frame
+
+MAX_HISTORY_ITEMS = 150_000
+"""Maximum history that a view keeps for scrubbing, in `Frame.items`."""
+
+MAX_INITIAL_ITEMS = 20_000
+"""Maximum history sent to a new tab or saved in a page: a few megabytes."""
+
+
+class FrameStore:
+    """The recorded frames and node positions of one view; not thread-safe.
+
+    `layout` is as for `still`. `id_bits` is inferred from the ids if not given.
+    `important` are the message types that get a color; if empty, the first ones seen.
+    `is_default` says that the user did not ask for this layout.
+    """
+
+    def __init__(
+        self,
+        layout: str | Mapping[str, Position] | None,
+        id_bits: int | None = None,
+        important: Sequence[str] = (),
+        *,
+        is_default: bool = False,
+    ) -> None:
+        self._is_default = is_default
+        self.film = Film(MAX_HISTORY_ITEMS)
+        self._layouter = Layouter(layout, id_bits)
+        self.key: int | None = None  # the path's target key, if it is a lookup
+        self.colors = message_colors(important[: len(MESSAGE_COLORS)])
+        self._fixed_colors = bool(important)
+        self._number = self._offset = 0  # last frame number; offset of the feed's
+
+    @property
+    def places(self) -> dict[str, Position | None]:
+        """The position of each node and of the target key."""
+        return {**self._layouter.places, **self.key_position()}
+
+    @property
+    def _is_free(self) -> bool:
+        """Whether the positions in the nodes' looks go before the layout."""
+        return self._is_default or self._layouter.is_free
+
+    def layout_for_still(self, scene: Scene) -> str | dict[str, Position] | None:
+        """Return the layout in which a still of `scene` looks like the view."""
+        if self._is_free and any(x.position for x in scene.looks.values()):
+            return None
+        if self._layouter.layout in ID_LAYOUTS:
+            return self._layouter.layout
+        placed = {name: place for name, place in self.places.items() if place}
+        return dict.fromkeys(scene.nodes, (0.0, 0.0)) | placed
+
+    def key_position(self) -> dict[str, Position | None]:
+        """Map the marker of a lookup's target key to its position, or to None."""
+        if self.key is None:
+            return {}
+        return {KEY_MARKER: self._layouter.key_position(self.key)}
+
+    def append(self, frames: Sequence[Frame], now_s: float) -> dict[str, Any]:
+        """Add frames; return the message that sends them to views.
+
+        In it, `after` is the number of the frame before, so a view notices a gap.
+        """
+        after = self._number
+        if self._offset:
+            frames = [replace(one, number=one.number + self._offset) for one in frames]
+        for frame in frames:
+            self.film.append(frame)
+            self._number = frame.number
+        # Update the layout only if needed: copying the scene for every batch is costly.
+        is_due = any(self._needs_layout(frame) for frame in frames)
+        places: dict[str, Position | None] = {}
+        if is_due and (moved := self._layouter.update(self.film.scene())):
+            places = {**moved, **self.key_position()}
+        marks = (mark for frame in frames for mark in frame.marks)
+        self.add_colors(mark.label for mark in marks if mark.kind == "message")
+        return {
+            "type": "frames",
+            "after": after,
+            "now_s": max(now_s, frames[-1].at_s),
+            "frames": [plain_frame(frame) for frame in frames],
+            "places": places,
+            "colors": self.colors,
+        }
+
+    def add_colors(self, kinds: Iterable[str]) -> None:
+        """Assign unused colors to new message types, unless the colors are fixed."""
+        if not self._fixed_colors and len(self.colors) < len(MESSAGE_COLORS):
+            wanted = list(dict.fromkeys([*self.colors, *kinds]))[: len(MESSAGE_COLORS)]
+            if len(wanted) > len(self.colors):
+                self.colors = message_colors(wanted)
+
+    def rewind(self, at_s: float, frames: Sequence[Frame]) -> None:
+        """Drop the frames from `at_s` on, and continue with a new feed's frames."""
+        kept = [one for one in self._frames() if one.at_s < at_s]
+        self.film = Film(MAX_HISTORY_ITEMS)
+        self._offset = self._number
+        for frame in kept:
+            self.film.append(frame)
+        old = self.film.scene()
+        whole = frames[0]
+        names = {one.name for one in whole.nodes}
+        edges = set(whole.linked)
+        holding = {(one.at_s, one.text) for one in whole.notes}
+        ended = [
+            replace(note, until_s=at_s)
+            for key, note in old.notes.items()
+            if note.until_s is None and key not in holding
+        ]
+        change = replace(
+            whole,
+            gone=tuple(name for name in old.nodes if name not in names),
+            linked=tuple(edge for edge in whole.linked if edge not in old.edges),
+            unlinked=tuple(edge for edge in old.edges if edge not in edges),
+            notes=(*ended, *whole.notes),
+        )
+        self.append([change, *frames[1:]], at_s)
+
+    def mark(self, number: int, index: int) -> Mark:
+        """Return a recorded message or event marker, by frame number and index."""
+        for frame in reversed(self.film.between(-1.0, float("inf"))):
+            if frame.number == number and index < len(frame.marks):
+                return frame.marks[index]
+        reason = "this message is no longer in the recording"
+        raise LocalProtocolError(reason)
+
+    def _needs_layout(self, frame: Frame) -> bool:
+        is_open = self._layouter.layout is None and bool(frame.linked)
+        if self._layouter.awaits_tree:
+            is_open |= any(edge[2] == EAGER for edge in frame.linked + frame.unlinked)
+        known = self._layouter.places
+        ids = self._layouter.ids
+        return (
+            is_open
+            or bool(frame.gone)
+            or any(ids.get(name) != look.at for name, look in frame.looks.items())
+            or any(node.name not in known for node in frame.nodes)
+        )
+
+    def relayout(self, layout: str | None) -> dict[str, Any]:
+        """Recompute the layout; return the message that sends the new positions."""
+        moved = self._layouter.update(self.film.scene())  # it may hold old edges
+        moved |= self._layouter.relayout(layout)
+        self._is_default &= layout is None
+        places = {**moved, **self.key_position()}
+        return {"type": "places", "places": places, "is_free": self._is_free}
+
+    def initial_state(self, frames: Sequence[Frame]) -> dict[str, Any]:
+        """Return a view's initial state: frames, positions and the first picture."""
+        return {
+            "film": [plain_frame(frame) for frame in frames],
+            "is_free": self._is_free,
+            "limit": MAX_HISTORY_ITEMS,
+            "places": self.places,
+            "colors": self.colors,
+            "model": overlay_model(self.film.scene(), self._layouter.places),
+        }
+
+    def node_names(self) -> dict[Any, str]:
+        """Return the name of each node by its id and by its address."""
+        nodes = self.film.scene().nodes.values()
+        return {key: node.name for node in nodes for key in (node.address, node.id)}
+
+    def first_frames(self) -> list[Frame]:
+        """Return a full snapshot and the oldest frames, up to `MAX_INITIAL_ITEMS`."""
+        first, *frames = self._frames()
+        return [first, *frames[: _count_fitting(frames)]]
+
+    def last_frames(self) -> list[Frame]:
+        """Return a full snapshot and the newest frames, up to `MAX_INITIAL_ITEMS`."""
+        first, *frames = self._frames()
+        count = _count_fitting(frames[::-1])
+        if count < len(frames):
+            first = self.film.scene(frames[-count - 1].at_s).frame()
+        return [first, *(frame for frame in frames if frame.number > first.number)]
+
+    def _frames(self) -> list[Frame]:
+        return [self.film.scene(-1.0).frame(), *self.film.between(-1.0, float("inf"))]
+
+
+def _count_fitting(frames: Sequence[Frame]) -> int:
+    totals = accumulate(one.items for one in frames)
+    return sum(total <= MAX_INITIAL_ITEMS for total in totals)

@@ -1,0 +1,234 @@
+"""The guided mode: finds a protocol's guide, runs it, and prepares it for a view."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from p2pkit.cluster import Cluster
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.core import LocalProtocolError, P2PError
+from p2pkit.core.errors import close_on_error
+from p2pkit.core.guide import Guide, Sent
+from p2pkit.observe.frames import Scene
+from p2pkit.protocols.registry import PROTOCOLS, describe, require_protocol
+from p2pkit.scenes.director import director
+from p2pkit.scenes.examples import (
+    behaves_as_listing,
+    guide_cluster,
+    small_cluster,
+    verdicts,
+)
+from p2pkit.scenes.plain_story import plain_guide
+from p2pkit.scenes.slides import DrawnSlide
+from p2pkit.scenes.start import GUIDES, SCENES, find_scene
+from p2pkit.view.model.layout import Position, overlay_of, places
+from p2pkit.view.render.stills import Still, still
+from p2pkit.view.sessions.guide_packets import opened_message, sent_content
+from p2pkit.view.sessions.messages import plain_frame
+from p2pkit.view.text import escape
+
+DEFAULT_SEED = 7
+
+
+def guided_name(name: str) -> str:
+    """Return the name of the protocol that runs in the guide for a name."""
+    if (published := f"textbook-{name.lower()}") in PROTOCOLS:
+        return published  # flooding has no other name
+    guide = describe(find_scene(name)[1]).guide
+    return guide if isinstance(guide, str) else name
+
+
+def find_guide(protocol: type[Any] | str) -> tuple[type[Any], Guide]:
+    """Return the class that runs in the guide for a class or a name, and the guide."""
+    if isinstance(protocol, str):
+        protocol = find_scene(guided_name(protocol))[1]
+    about = describe(require_protocol(protocol, repr(protocol)))
+    if isinstance(about.guide, str):
+        protocol = find_scene(about.guide)[1]
+        about = describe(protocol)
+    if not isinstance(about.guide, Guide):
+        reason = (
+            f"{about.title} has no guide; there are guides for "
+            f"{', '.join(_names_with_guides())}; for your own protocol, set the guide "
+            "of its Description"
+        )
+        raise LocalProtocolError(reason)
+    return protocol, about.guide
+
+
+def _names_with_guides() -> list[str]:
+    names = []
+    for name in (*PROTOCOLS, *SCENES, *GUIDES):
+        try:
+            guide = describe(find_scene(name)[1]).guide
+        except P2PError:  # a broken add-on, which is not what the user asked for
+            continue
+        if isinstance(guide, Guide):
+            names.append(name.removeprefix("textbook-").removesuffix("-guide"))
+    return names
+
+
+def slide_message(run: ClusterRun, drawn: DrawnSlide) -> dict[str, Any]:
+    """Return a slide as ``static/modules/guide.js`` shows it."""
+    text, scene, slide = drawn
+    carried = next((look.trails for look in scene.living_looks().values()), ())
+    return {
+        "text": text,
+        "frame": plain_frame(scene.frame()),
+        "messages": carried[len(carried) - len(slide.messages) :],
+        "sent": [
+            {"source": x.source, "target": x.target, "content": sent_content(run, x)}
+            for x in _first_on_each_link(slide.sent)
+        ],
+        "question": slide.question and slide.question._asdict(),
+        "opened": slide.opened and opened_message(run, slide.opened),
+    }
+
+
+def _first_on_each_link(sent: Sequence[Sent]) -> list[Sent]:
+    return list({(one.source, one.target): one for one in reversed(sent)}.values())
+
+
+def cost(slides: Sequence[DrawnSlide]) -> dict[str, int]:
+    """Return the number and the bytes of the messages that some slides show."""
+    shown = {id(one): one for drawn in slides for one in drawn.slide.sent}.values()
+    return {
+        "messages": len(shown),
+        "wire_bytes": sum(one.wire_bytes for one in shown),
+        "header_bytes": sum(one.header_bytes for one in shown),
+    }
+
+
+def _retold(drawn: DrawnSlide, text: str) -> DrawnSlide:
+    return DrawnSlide(text, drawn.scene, drawn.slide._replace(text=text))
+
+
+class GuidedRun:
+    """A guide that has run on a `cluster` of its own, which the caller closes.
+
+    `protocol` is a class, a name, or a cluster that lends its class and its seed.
+    The guide does not override the `edited_settings` of a copy of a listing. A copy
+    that `is_known_to_differ` from its listing needs no rehearsal.
+    """
+
+    def __init__(
+        self,
+        protocol: Any,
+        seed: int | None = None,
+        edited_settings: Sequence[str] = (),
+        *,
+        is_known_to_differ: bool = False,
+    ) -> None:
+        if isinstance(protocol, Cluster):
+            seed = protocol.seed if seed is None else seed
+            protocol = protocol.protocol_class
+        kind, self._guide = find_guide(protocol)
+        self._about = describe(kind)
+        self._edited_settings = edited_settings
+        seed = self._guide.options.get("seed", DEFAULT_SEED) if seed is None else seed
+        hides_edit = any(name in self._guide.options for name in edited_settings)
+        differs = is_known_to_differ or hides_edit
+        self._is_confirmed = not differs and behaves_as_listing(kind, seed)
+        problem = ""
+        if self._is_confirmed:
+            self.cluster = guide_cluster(kind, self._guide, seed)
+        else:
+            self.cluster, problem = small_cluster(kind, seed, edited_settings)
+            self._guide = plain_guide(self._guide)
+        with close_on_error(self.cluster):
+            if self._is_confirmed:
+                self.slides = director(self.cluster).run_guide()
+            else:
+                self.slides = self._tell_what_happens(problem)
+            self.given_places = self._find_given_places()
+            self.places = self._find_places()
+            self.message = self._as_message()
+
+    def _tell_what_happens(self, problem: str) -> list[DrawnSlide]:
+        """Return the slides for an edited listing, and the oracles' verdicts."""
+        slides = director(self.cluster).run_guide()
+        first = slides[0]
+        last = slides[-1]
+        warning = (
+            f"{self._about.title} does not behave as the listing, so these slides "
+            "say only what happens."
+        )
+        found = verdicts(self.cluster)
+        failed = [one.line() for one in found if not one]
+        passed = f"All {len(found)} checks hold: {'; '.join(x.claim for x in found)}."
+        opening = [_retold(first, text) for text in (warning, problem) if text]
+        closing = [_retold(last, text) for text in failed or [passed] if found]
+        return [*opening, *slides, *closing]
+
+    def _find_given_places(self) -> dict[str, Position]:
+        """Return the first position that a slide gives each node."""
+        looks = [one for x in reversed(self.slides) for one in x.scene.looks.items()]
+        return {name: look.position for name, look in looks if look.position}
+
+    def _find_places(self) -> dict[str, Position]:
+        """Lay out as the live view will: by all edges, also those that are hidden."""
+        scene = self.slides[-1].scene.copy()
+        live = Scene()
+        with self.cluster.run.watching.open_feed(0) as feed:
+            for frame in feed.take():
+                live.apply(frame)
+        scene.edges = live.edges
+        graph = overlay_of(scene)
+        graph.graph["looks"] = scene.looks
+        return places(graph, self._about.layout) | self.given_places
+
+    def _as_message(self) -> dict[str, Any]:
+        """Return what ``static/modules/guide.js`` plays."""
+        changed = [
+            f"{name} = {value}"
+            for name, value in self._guide.options.items()
+            if hasattr(self.cluster.config, name) and name not in self._edited_settings
+        ]
+        action = getattr(self._guide.action, "__name__", "run")
+        action = action if self._is_confirmed else "run again"
+        return {
+            "title": self._about.title,
+            "action": self._guide.action and action.replace("_", " ").capitalize(),
+            "settings": ", ".join([*changed, f"seed {self.cluster.seed}"]),
+            "legend": [(self._mark(name), name) for name in self._guide.legend],
+            "places": self.places,
+            "calls": self.cluster.journal.count,
+            "slides": [slide_message(self.cluster.run, one) for one in self.slides],
+        }
+
+    def _mark(self, category: str) -> str:
+        """Return the legend's symbol for a category, by what the slides color in it."""
+        looks = [x for slide in self.slides for x in slide.scene.looks.values()]
+        if any(look.color == category for look in looks):
+            return "dot"
+        if any(category in look.rings for look in looks):
+            return "ring"
+        trails = (trail for look in looks for trail in look.trails)
+        is_dashed = any(trail[3] for trail in trails if trail[2] == category)
+        return "dash" if is_dashed else "line"
+
+    def still_html(self) -> str:
+        """Return the fullest slide of the normal case, and all sentences, as HTML."""
+        text, scene, _ = max(self.slides, key=self._fullness)
+        scene = scene.copy()
+        # The nodes of a still are too small to hold badges.
+        scene.looks = {name: replace(x, badge="") for name, x in scene.looks.items()}
+        is_placed = any(look.position for look in scene.looks.values())
+        picture = still(scene, layout=None if is_placed else self._about.layout).picture
+        caption = f"{self.message['title']}: {self.message['settings']}"
+        image = Still(picture._replace(caption=caption))._repr_html_()
+        items = "".join(f"<li>{escape(slide.text)}</li>" for slide in self.slides)
+        summary = "All steps (run this cell to click through them)"
+        steps = f"<details><summary>{summary}</summary><ol>{items}</ol></details>"
+        return f"{image}<p>{escape(text)}</p>{steps}"
+
+    def _fullness(self, slide: DrawnSlide) -> tuple[bool, int, int]:
+        """Rank slides: before any crash, then by their legend entries and arrows."""
+        looks = slide.scene.looks.values()
+        is_normal = all(one.state != "dead" for one in slide.scene.nodes.values())
+        used = {color for look in looks for color in look.colors()}
+        arrows = sum(len(look.trails) for look in looks)
+        return is_normal, len(used & self._guide.legend.keys()), arrows

@@ -1,0 +1,182 @@
+"""The JSON messages exchanged between a view in a browser and this process.
+
+A view receives ``hello`` (the whole state), ``frames``, ``set``, ``reply``, ``play``,
+``places``, ``about`` and ``ended``. It sends ``hello``, ``set``, ``clear`` and
+``command``, see `view.commands`. The page and the notebook use the same messages.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+from msgspec.structs import asdict
+
+from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, short
+from p2pkit.observe.frames import Frame
+from p2pkit.observe.paths import Hop
+from p2pkit.scenes.following import Follower, Report
+from p2pkit.view.model import picture
+
+COLORS: dict[str, Any] = {
+    "states": picture.STATE_COLORS,
+    "ramp": picture.COLOR_RAMP,
+    "hops": picture.HOP_COLORS,
+    "wave": picture.SPREAD_RAMP,
+    "blocks": picture.BLOCK_COLORS,
+    "failed": picture.FAILED_COLOR,
+    "key": picture.KEY_COLOR,
+    "attacker": picture.ATTACKER_COLOR,
+    "edges": picture.KIND_COLORS,
+    "messages": picture.MESSAGE_COLORS,
+    "other": picture.OTHER_COLOR,
+    "dark": picture.DARK_THEME_COLORS,
+}
+"""The live view's palette, shared with all other pictures."""
+
+MARK_FIELDS = ("kind", "source", "target", "label", "at_s", "took_s", "ok")
+"""The fields of a message or event marker sent to a view; content loads on click."""
+
+
+def plain_frame(frame: Frame) -> dict[str, Any]:
+    """Return a frame as JSON-ready data, with node ids as text for JavaScript."""
+    plain = asdict(frame)
+    plain["nodes"] = [
+        asdict(node) | {"id": short(node.id), "address": format_address(node.address)}
+        for node in frame.nodes
+    ]
+    plain["marks"] = [{k: getattr(x, k) for k in MARK_FIELDS} for x in frame.marks]
+    return plain
+
+
+def encode_json(message: Mapping[str, Any]) -> str:
+    """Return a message as JSON."""
+    return msgspec.json.encode(message, enc_hook=str).decode()
+
+
+PLAY_S = 4.0
+"""Default playback duration of a path, whose real duration is often milliseconds."""
+
+
+def play_message(
+    hops: Sequence[Hop], speed: float | None, title: str, *, step: bool
+) -> dict[str, Any]:
+    """Return the message that makes a view play a path; by default in `PLAY_S`."""
+    if speed is None:
+        first_s = min((hop.at_s for hop in hops), default=0.0)
+        last_s = max((hop.at_s + hop.took_s for hop in hops), default=0.0)
+        speed = (last_s - first_s) / PLAY_S
+    speed = max(speed, 1e-6)
+    rows = [msgspec.to_builtins(hop) for hop in hops]
+    return {"type": "play", "hops": rows, "speed": speed, "title": title, "step": step}
+
+
+MAX_DRAWN_HOPS = 1_500
+"""Maximum messages of an operation that a view draws; its cost counts them all."""
+
+
+def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
+    """Return the fields that make a path a followed operation: its cost and notes."""
+    hops = report.hops
+    notes = report.notes
+    began_s = follower.began_s
+    if len(hops) > MAX_DRAWN_HOPS:
+        notes = [f"Only the first {MAX_DRAWN_HOPS:,} are drawn.", *notes]
+    cost = {
+        "messages": len(hops),
+        "is_lower_bound": report.is_lower_bound,
+        "bytes": sum(one.size_bytes for one in hops),
+        "wire_bytes": report.cost.wire_bytes,
+        "header_bytes": report.cost.header_bytes,
+        "has_streams": "TCP" in report.cost.layers,
+        "hops": max((x.depth for x in hops if x.role in ("", "edge")), default=0),
+        "last_s": max((x.at_s + x.took_s for x in hops), default=began_s) - began_s,
+        "result_s": None if follower.ended_s is None else follower.ended_s - began_s,
+    }
+    return {"cost": cost, "notes": notes, "is_complete": report.is_complete}
+
+
+def encode_reply(command: Mapping[str, Any], answer: Mapping[str, Any]) -> str:
+    """Return the message that answers a view's command."""
+    to = command.get("from")
+    call = command.get("call")
+    return encode_json({"type": "reply", "to": to, "call": call, **answer})
+
+
+def error_message(error: BaseException) -> str:
+    """Return a one-line error message for display in a view."""
+    text = " ".join(str(error).split()) or type(error).__name__
+    return text if isinstance(error, P2PError) else f"{type(error).__name__}: {text}"
+
+
+# Settings: validated, and the same in every tab and cell that shows a view.
+
+QUANTITIES = ("state", "load", "traffic", "degree", "in-degree")
+"""The quantities that can set node color; all but ``state`` can also set size."""
+
+DEFAULTS: dict[str, Any] = {
+    "color_by": "state",
+    "size_by": None,
+    "kinds": None,
+    "paused": False,
+    "at_s": None,
+    "selected": None,
+    "show_dead": True,
+}
+"""The settings and their defaults: the quantities for node color and size; the edge
+kinds shown (None for all); whether the view is paused, and at what run time; the
+selected node, or two space-separated names for a link; whether to draw dead nodes."""
+
+
+class Settings:
+    """The settings of one view."""
+
+    def __init__(self, **given: Any) -> None:
+        self._values = dict(DEFAULTS)
+        self.change(given)
+
+    def __getitem__(self, name: str) -> Any:
+        return self._values[name]
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return all settings by name."""
+        return dict(self._values)
+
+    def change(self, changes: dict[str, Any]) -> None:
+        """Apply all of the given changes, or none of them.
+
+        Raises `LocalProtocolError` for an unknown setting or an invalid value.
+        """
+        for name, value in changes.items():
+            _validate_setting(name, value)
+        self._values.update(changes)
+
+
+def _validate_setting(name: str, value: Any) -> None:
+    """Raise `LocalProtocolError` unless a setting may have this value."""
+    is_text = isinstance(value, str)
+    match name:
+        case "color_by":
+            is_valid = is_text and value in QUANTITIES
+            allowed = f"one of {', '.join(QUANTITIES)}"
+        case "size_by":
+            is_valid = value is None or (is_text and value in QUANTITIES[1:])
+            allowed = f"None, or one of {', '.join(QUANTITIES[1:])}"
+        case "paused" | "show_dead":
+            is_valid = isinstance(value, bool)
+            allowed = "True or False"
+        case "at_s":
+            is_valid = isinstance(value, int | float | None)
+            allowed = "seconds of the run, or None for now"
+        case "selected":
+            is_valid = value is None or is_text
+            allowed = "the name of a node, two names with a space, or None"
+        case "kinds":
+            is_list = isinstance(value, list) and all(isinstance(x, str) for x in value)
+            is_valid = value is None or is_list
+            allowed = "a list of kinds of edges, or None for all"
+        case _:
+            reason = f"a view has no setting {name!r}; it has {', '.join(DEFAULTS)}"
+            raise LocalProtocolError(reason)
+    if not is_valid:
+        reason = f"{name} cannot be {brief(value)}: say {allowed}"
+        raise LocalProtocolError(reason)

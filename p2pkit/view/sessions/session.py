@@ -1,0 +1,492 @@
+"""A session: one live view of one cluster, shared by any number of tabs and cells.
+
+A session does nothing by itself. Its owner calls `tick` to advance virtual time, and
+`pump` to forward the cluster's frames to every connection. `start` leaves both calls,
+and the commands, to the threads of `view.workers`; a browser has no threads.
+"""
+
+import threading
+from collections.abc import Callable, Mapping
+from math import inf
+from typing import Any, NamedTuple, Protocol
+
+from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
+from p2pkit.core.errors import close_on_error
+from p2pkit.observe.frames import Frame
+from p2pkit.observe.paths import Hop, hops_of
+from p2pkit.scenes import steps
+from p2pkit.scenes.following import Follower
+from p2pkit.view.model.layout import Position
+from p2pkit.view.model.picture import key_of
+from p2pkit.view.sessions import commands, messages, panels
+from p2pkit.view.sessions.controller import Controller, HistoryLine
+from p2pkit.view.sessions.frame_store import FrameStore
+from p2pkit.view.sessions.workers import SessionThreads
+
+MARKS_HZ = 600.0
+"""Maximum message and event markers per second requested from the cluster's feed."""
+
+TIMEOUT_S = 5.0
+"""Maximum seconds for the first scene to arrive."""
+
+MAX_IN_FLIGHT_SPEED = 0.1
+"""Maximum virtual-time speed at which in-flight messages are drawn."""
+
+MAX_NODES_IN_FLIGHT = 2_000
+"""Maximum cluster size for drawing in-flight messages, which are slow to list."""
+
+FOLLOW_S = 0.3
+"""Seconds of the run between two updates of the action that a view follows."""
+
+MAX_LOOKS_SO_FAR = 1_000
+"""Maximum looks drawn for each of those updates; the last update has all steps."""
+
+ENDED_TEXT = "The cluster is closed; this is its recording."
+
+NO_PATH: dict[str, Any] = {"type": "play", "number": 0, "hops": []}
+
+
+class ViewConnection(Protocol):
+    """A connection to a view."""
+
+    def send(self, text: str) -> None:
+        """Send a message without blocking."""
+        ...
+
+
+class ProtocolMenu(NamedTuple):
+    """The protocols that a page can switch to, see `LiveView.offer`."""
+
+    titles: dict[str, str]
+    current: str
+    switch: Callable[[str, bool], object]
+    topics: Mapping[str, str] = {}
+
+
+class Session:
+    """The state shared by all tabs and cells that show one view.
+
+    `cluster` has `frames`, `now` and nodes. `layout` is as for `still`, and `speed` is
+    the ratio of virtual time to wall-clock time. `places` replace the default layout of
+    this cluster, but not that of one that is attached later.
+    """
+
+    def __init__(
+        self,
+        cluster: Any,
+        layout: str | Mapping[str, Position] | None,
+        settings: messages.Settings,
+        speed: float = 1.0,
+        places: Mapping[str, Position] | None = None,
+    ) -> None:
+        self.settings = settings
+        self.has_ended = False
+        self.menu: ProtocolMenu | None = None
+        self.guide: dict[str, Any] | None = None  # each view plays it first
+        self.listeners: list[Callable[[dict[str, Any]], object]] = []
+        self._layout = layout
+        self._speed = speed
+        self._ports: list[ViewConnection] = []
+        self._playing = NO_PATH
+        self._scene = 0
+        self._lock = threading.RLock()  # guards the frames and the ports
+        self._feed_lock = threading.RLock()  # guards feed and controller; taken first
+        self._threads: SessionThreads | None = None
+        self._open(cluster, places)
+
+    @property
+    def cluster(self) -> Any:
+        """The cluster being shown."""
+        return self.controller.cluster
+
+    @property
+    def is_clock_running(self) -> bool:
+        """Whether `tick` has anything to do."""
+        clock = self.controller.clock
+        return clock is not None and clock.is_running
+
+    def _open(self, cluster: Any, places: Mapping[str, Position] | None = None) -> None:
+        feed = cluster.frames(marks_hz=MARKS_HZ)
+        with close_on_error(feed):
+            desk = Controller(cluster, self._speed)
+            first = feed.take(TIMEOUT_S)
+            described = desk.director.about() if desk.director else {}
+            bits = getattr(getattr(cluster, "config", None), "id_bits", None)
+            usual = places or described.get("layout")
+            layout = usual if self._layout is None else self._layout
+            colors = described.get("colors", ())
+            reel = FrameStore(layout, bits, colors, is_default=self._layout is None)
+            reel.append(first, cluster.now())
+        with self._lock:
+            self.controller = desk
+            self.frame_store = reel
+            self._feed = feed
+            self._description = described
+            self._id_bits = bits or 160
+            self._rewinds = len(cluster.journal.rewinds) if desk.run else 0
+            self._scene += 1
+            self._reset_view_state()
+
+    def _reset_view_state(self) -> None:
+        self.path: Any = None  # the path being played
+        self.frame_store.key = None
+        self._playing = NO_PATH | {"number": self._playing["number"] + 1}
+        self._state: dict[str, Any] = self.controller.state()
+        self._flights_key: Any = None  # when the flights in `_state` were listed
+        # The action being followed, when it was last polled, and what was shown
+        self._followed: tuple[Any, float, Any] = None, 0.0, None
+        self._dismiss()
+
+    def start(self) -> None:
+        """Start threads that call `tick` and `pump`, and run the commands."""
+        self._threads = SessionThreads(self)
+        self._threads.start()
+
+    def tick(self) -> None:
+        """Advance virtual time by one tick, if the view's clock is running."""
+        if (clock := self.controller.clock) is not None:
+            clock.pump()
+
+    def pump(self, wait_s: float = 0.0) -> None:
+        """Send the views what has changed; end the session if its cluster is closed.
+
+        It waits up to `wait_s` for a frame. Only one thread may call it.
+        """
+        feed = self._feed
+        try:
+            self._store_frames(feed, feed.take(wait_s))
+            self.refresh()
+        except ClusterError:
+            if not self._has_new_feed(feed):
+                self.end()
+
+    def attach(self, cluster: Any) -> None:
+        """Show another cluster instead; a scene in virtual time starts running."""
+        with self._feed_lock:
+            desk = self.controller
+            feed = self._feed
+            if cluster is not desk.cluster:
+                self._open(cluster)
+                self.guide = None
+                desk.close()
+                feed.close()
+                self.set({"selected": None, "kinds": None})
+            desk = self.controller
+            if desk.clock and desk.director and desk.director.has_workload:
+                desk.clock.run()
+            self._resend_state()
+
+    def switch(self, name: str, virtual: bool) -> None:
+        """Call the menu's callback, which starts another scene and attaches it."""
+        menu = self.menu
+        assert menu is not None
+        if name not in menu.titles:
+            titles = ", ".join(menu.titles)
+            reason = f"there is no protocol {name!r}; there are {titles}"
+            raise LocalProtocolError(reason)
+        menu.switch(name, virtual)
+        self.offer(menu._replace(current=name))
+
+    def offer(self, menu: ProtocolMenu) -> None:
+        """Show a menu of protocols."""
+        self.menu = menu
+        changes = self._metadata(live=not self.has_ended)
+        self.broadcast({"type": "about", "changes": changes})
+
+    def follow_rewind(self) -> bool:
+        """Switch to the new run after a rewind; return whether there was one."""
+        with self._feed_lock:
+            desk = self.controller
+            if desk.run is None or desk.cluster.run is desk.run:
+                return False
+            rewinds = desk.cluster.journal.rewinds
+            at_s = min(rewinds[self._rewinds :])
+            self._rewinds = len(rewinds)
+            feed = desk.cluster.frames(marks_hz=MARKS_HZ)
+            desk.on_rewind(at_s)
+            with self._lock:
+                self._feed = feed
+                self.frame_store.rewind(at_s, feed.take(TIMEOUT_S))
+                self._reset_view_state()
+            self._resend_state()
+            return True
+
+    def _resend_state(self) -> None:
+        self.set({"at_s": None, "paused": False})
+        self.refresh()
+        with self._lock:
+            self.broadcast(self.hello())
+
+    def stop(self) -> None:
+        """Signal the session's threads to end it, without waiting for them."""
+        if self._threads is not None:
+            self._threads.stop()
+
+    def close(self) -> None:
+        """Stop reading the cluster's frames; open views keep what was recorded."""
+        if self._threads is not None:
+            self._threads.finish_commands()
+        self.controller.close()
+        self._feed.close()
+        if self._threads is not None:
+            self._threads.join()
+        self.end()
+
+    def end(self) -> None:
+        """Close the feed, and tell the views that no more frames will come."""
+        self._feed.close()
+        with self._lock:
+            if not self.has_ended:
+                self.has_ended = True
+                self.broadcast({"type": "ended", "text": ENDED_TEXT})
+
+    def catch_up(self) -> None:
+        """Return when all frames produced so far have been stored."""
+        if self._threads is not None:
+            self._threads.wait_for_pump()
+        else:
+            self.pump()
+
+    def join(self, port: ViewConnection) -> None:
+        """Send a view connection the full state, and subscribe it to updates."""
+        with self._lock:
+            port.send(self.hello_text())
+            if self.has_ended:
+                port.send(messages.encode_json({"type": "ended", "text": ENDED_TEXT}))
+            self.subscribe(port)
+
+    def subscribe(self, port: ViewConnection) -> None:
+        with self._lock:
+            if port not in self._ports:
+                self._ports.append(port)
+
+    def unsubscribe(self, port: ViewConnection) -> None:
+        with self._lock:
+            if port in self._ports:
+                self._ports.remove(port)
+
+    def hello_text(self) -> str:
+        """Return the encoded ``hello`` message that initializes a view."""
+        return messages.encode_json(self.hello())
+
+    def hello(
+        self, *, live: bool = True, frames: list[Frame] | None = None
+    ) -> dict[str, Any]:
+        """Return a view's full initial state, with `frames` or the latest frames."""
+        with self._lock:
+            frames = frames or self.frame_store.last_frames()
+            return {
+                "type": "hello",
+                "about": self._metadata(live=live and not self.has_ended),
+                **self.frame_store.initial_state(frames),
+                "settings": self.settings.as_dict(),
+                "play": self._playing,
+                "guide": self.guide,
+            }
+
+    def handle_message(
+        self, message: Mapping[str, Any], answer: Callable[[str], object]
+    ) -> None:
+        """Handle a message from a view; a command's reply goes to `answer`."""
+        match message:
+            case {"type": "set", "changes": dict() as changes}:
+                try:
+                    self.set(changes, str(message.get("from", "")))
+                except LocalProtocolError as error:
+                    text = messages.error_message(error)
+                    self.broadcast({"type": "lost", "text": text})
+            case {"type": "command"} if not self.has_ended:
+                if self._threads is not None:
+                    self._threads.workers.submit(message, answer)
+                else:
+                    answer(self.reply_to(message))
+            case {"type": "clear"}:
+                self._dismiss()
+                self._show_path(None, NO_PATH)
+            case _:
+                pass  # the port itself answers ``hello``
+
+    def reply_to(self, message: Mapping[str, Any]) -> str:
+        """Run the command in a message; return the encoded reply, or its error."""
+        try:
+            done = self.run_command(str(message.get("name")), message.get("args"))
+        except Exception as error:  # noqa: BLE001  # shown in the view that asked
+            failure = {"ok": False, "error": messages.error_message(error)}
+            return messages.encode_reply(message, failure)
+        return messages.encode_reply(message, {"ok": True, **done})
+
+    def run_command(self, name: str, arguments: Any) -> dict[str, Any]:
+        """Run a command of `view.commands`, and show its effect on the controls."""
+        answer = commands.run_command(self, name, arguments)
+        if name not in commands.QUERY_COMMANDS:
+            self.refresh()
+        return answer
+
+    def set(self, changes: dict[str, Any], sender: str = "") -> None:
+        """Change settings in the session and in every view."""
+        self.settings.change(changes)
+        for listener in self.listeners:
+            listener(changes)
+        self.broadcast({"type": "set", "from": sender, "changes": changes})
+
+    def play(self, what: Any, speed: float | None, *, step: bool = False) -> int:
+        """Play a path in every view; return its number of hops."""
+        if not (hops := self._hops(what)):
+            reason = "this path has no hops to play: the node sent no request"
+            raise LocalProtocolError(reason)
+        self._dismiss()
+        message = messages.play_message(hops, speed, hops[0].label, step=step)
+        changes = steps.changes_of(what, hops, getattr(self.cluster, "trace", ()))
+        message["pictures"] = self._pictures(hops, changes, steps.MAX_LOOKS)
+        self._show_path(what, message, key_of(what))
+        return len(hops)
+
+    def _hops(self, what: Any) -> list[Hop]:
+        trace = getattr(self.cluster, "trace", ())
+        return hops_of(what, trace, self.frame_store.node_names())
+
+    def _pictures(
+        self, hops: list[Hop], changes: list[steps.Change], max_looks: int
+    ) -> list[Frame]:
+        """Return the protocol's own drawing of a path, step by step."""
+        if (run := self.controller.run) is None:
+            return []
+        return steps.draw_steps(run.frame_builder, hops, changes, max_looks)
+
+    def _show_path(
+        self, path: Any, message: dict[str, Any], key: int | None = None
+    ) -> None:
+        """Set or clear the animated path in all current and future views."""
+        with self._lock:
+            self.path = path
+            self.frame_store.key = key
+            number = self._playing["number"] + 1
+            label = "" if key is None else f"key {short(key, self._id_bits)}"
+            self._playing = {**message, "number": number, "key": label}
+            self._playing["key_at"] = None if key is None else key / 2**self._id_bits
+            places = self.frame_store.key_position()
+            self.broadcast({"type": "places", "places": places})
+            self.broadcast(self._playing)
+
+    @property
+    def pictures(self) -> list[Frame]:
+        """The protocol's drawing of the path that is played, see `steps.draw_steps`."""
+        return list(self._playing.get("pictures", ()))
+
+    def relayout(self, layout: str | None = None) -> None:
+        """Recompute the layout for every view, switching to `layout` if given."""
+        with self._lock:
+            self.broadcast(self.frame_store.relayout(layout))
+
+    def broadcast(self, message: Mapping[str, Any]) -> None:
+        self.broadcast_text(messages.encode_json(message))
+
+    def broadcast_text(self, text: str) -> None:
+        """Send an already encoded message to every connected view."""
+        with self._lock:
+            for port in self._ports:
+                port.send(text)
+
+    def refresh(self) -> None:
+        """Send any changes to the controls, the history and in-flight messages."""
+        if self._threads is not None and self.is_clock_running:
+            self._threads.resume_ticks()
+        with self._feed_lock:
+            self.follow_rewind()
+            desk = self.controller
+            self._show_outcomes()
+            state = desk.state() | self._in_flight_state()
+            with self._lock:
+                changes = {k: x for k, x in state.items() if self._state.get(k) != x}
+                self._state |= changes
+                if changes:
+                    self.broadcast({"type": "about", "changes": changes})
+
+    def _in_flight_state(self) -> dict[str, Any]:
+        desk = self.controller
+        if desk.clock is None or len(desk.cluster) > MAX_NODES_IN_FLIGHT:
+            return {}
+        if desk.clock.is_running and desk.clock.speed > MAX_IN_FLIGHT_SPEED:
+            self._flights_key = None
+            return {"flights": None}
+        moment = desk.run.carrier.state(), desk.cluster.journal.count
+        if moment == self._flights_key:
+            return {}
+        flights = panels.messages_in_flight(desk)
+        self._flights_key = moment
+        with self._lock:
+            self.frame_store.add_colors(one["label"] for one in flights)
+            return {"flights": flights, "message_colors": self.frame_store.colors}
+
+    def _show_outcomes(self) -> None:
+        """Add finished actions to the history, and show the latest one's messages."""
+        desk = self.controller
+        follower = desk.director.follower if desk.director else None
+        for outcome in desk.take_outcomes():
+            desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
+            # It began before the view or a rewind, so only the trace has its path.
+            if follower is None and outcome.path and self._hops(outcome.path):
+                self.play(outcome.path, None)
+        if follower is not None:
+            self._follow(follower)
+
+    def _follow(self, follower: Follower) -> None:
+        """Poll an action until it is complete, which also ends the hosts' logging."""
+        desk = self.controller
+        (before, polled_s, shown) = self._followed
+        now_s = desk.run.carrier.now()
+        is_stepping = desk.clock and not desk.clock.is_running
+        if follower is before and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
+            return
+        report = follower.report()
+        summary = messages.operation_message(follower, report)
+        state = follower, summary["cost"], report.is_complete
+        self._followed = follower, inf if report.is_complete else now_s, state
+        if state != shown and follower is not self._dismissed:
+            hops = report.hops[: messages.MAX_DRAWN_HOPS]
+            message = messages.play_message(hops, None, follower.title, step=False)
+            most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
+            message["pictures"] = self._pictures(hops, report.changes, most)
+            self._show_path(hops or None, message | summary, key_of(report.lookup))
+
+    def _dismiss(self) -> None:
+        """Show no more of the latest action."""
+        director = self.controller.director
+        self._dismissed = director and director.follower
+
+    def _metadata(self, *, live: bool) -> dict[str, Any]:
+        desk = self.controller
+        menu = self.menu if live else None
+        return {
+            "title": "Overlay",
+            **self._description,
+            **self._state,
+            "scene": self._scene,
+            "palette": messages.COLORS,
+            "live": live,
+            "virtual": desk.clock is not None,
+            "sockets": desk.clock is None and desk.run is not None,
+            "paced": desk.is_paced,
+            "can": commands.supported_commands(self) if live else [],
+            "menu": menu
+            and {"titles": menu.titles, "topics": menu.topics, "current": menu.current},
+        }
+
+    def _has_new_feed(self, ended: Any) -> bool:
+        """Return whether a rewind or a cluster switch replaced the ended feed."""
+        with self._feed_lock:
+            try:
+                return self._feed is not ended or self.follow_rewind()
+            except P2PError:  # the cluster is closed, which `end` reports
+                return False
+
+    def _store_frames(self, feed: Any, frames: list[Frame]) -> None:
+        if not frames:
+            return
+        try:
+            now_s = self.cluster.now()
+        except ClusterError:  # closed meanwhile; these are its last frames
+            now_s = frames[-1].at_s
+        with self._lock:
+            if feed is self._feed:
+                self.broadcast(self.frame_store.append(frames, now_s))
