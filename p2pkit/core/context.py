@@ -8,13 +8,12 @@ driver never delivers a message from inside `send`.
 
 import random
 from collections.abc import Callable, Iterable, Sequence
-from functools import lru_cache, partial
+from functools import lru_cache
 from hashlib import sha1
 from typing import Any, ClassVar
 from typing import Protocol as Interface
 
-import msgspec
-
+from p2pkit.core._plain_data import plain_attributes
 from p2pkit.core.addresses import Address, Contact, Edge, format_address
 from p2pkit.core.async_methods import DRIVER_HOOKS, AsyncMethods
 from p2pkit.core.complete_graph import Others, as_others, as_tuple, without
@@ -22,7 +21,7 @@ from p2pkit.core.driver import LazyRng, Socket
 from p2pkit.core.events import Event, Joined
 from p2pkit.core.message import Codec, Settings
 from p2pkit.core.operations import Operation
-from p2pkit.core.state import instance_attributes, state_of, stated_edges
+from p2pkit.core.state import state_of, stated_edges
 
 Rng = random.Random
 """A random number generator; a protocol must only use those that it is given."""
@@ -240,22 +239,15 @@ class Protocol(AsyncMethods):
         return edges_to(self, self.contacts, "contact")
 
     def inspect(self) -> dict[str, Any]:
-        """Return the node's state as plain data; by default, its public attributes."""
+        """Return the node's state as plain data; by default, its public attributes.
+
+        A set, a deque or an array becomes a list, an enum its value, and an object a
+        dictionary of its attributes. Timers, pending calls and functions are not data.
+        Data that cannot be copied appears as a text such as ``<cannot copy Cursor>``.
+        """
         if (state := state_of(type(self))) and state._inspect:
             return state._inspect(self)
-        public = {
-            name: value
-            for name, value in instance_attributes(self).items()
-            if name not in HIDDEN_ATTRIBUTES
-            and not name.startswith("_")
-            and isinstance(value, DATA_TYPES)
-        }
-        convert = partial(msgspec.to_builtins, builtin_types=(bytes,), enc_hook=_shown)
-        try:
-            plain: dict[str, Any] = convert(public, order="deterministic")
-        except TypeError:  # struct keys, or items that do not compare: None and "a"
-            plain = convert(_sorted_by_repr(public))
-        return plain
+        return plain_attributes(self)
 
     def save(self) -> bytes:
         """Return the state that survives a restart; by default, none."""
@@ -284,48 +276,6 @@ def edges_to(node: Protocol, peers: Sequence[Address], kind: str) -> Iterable[Ed
     if (others := as_others(peers)) is not None:
         return Others(others.members.mapped((kind, type(node)), edge_to), others.own)
     return map(edge_to, peers)
-
-
-HIDDEN_ATTRIBUTES = ("config", "contacts")
-"""Attributes that `Protocol.inspect` omits: shared, or reported by `neighbors`."""
-
-DATA_TYPES = (
-    bool, int, float, str, bytes, type(None), list, tuple, dict, set, frozenset,
-    msgspec.Struct,
-)  # fmt: skip
-"""The types that `Protocol.inspect` shows; excludes timers, generators and such."""
-
-
-def _shown(value: Any) -> Any:
-    """Return an id or a numpy value as a plain value, and else the class's name."""
-    base: Any
-    for base in (int, float, bytes, str):
-        if isinstance(value, base):
-            return str.__str__(value) if isinstance(value, str) else base(value)
-    is_numpy = type(value).__module__ == "numpy" and hasattr(value, "tolist")
-    return value.tolist() if is_numpy else type(value).__name__
-
-
-def _sorted_by_repr(value: Any) -> Any:
-    """Return nested data with its dicts and sets in an order that any types have."""
-    if isinstance(value, dict):
-        keys = sorted(value, key=repr)
-        return {_plain_key(key): _sorted_by_repr(value[key]) for key in keys}
-    if isinstance(value, (set, frozenset)):
-        value = sorted(value, key=repr)
-    if isinstance(value, (list, tuple)):
-        items = [_sorted_by_repr(one) for one in value]
-        return tuple(items) if isinstance(value, tuple) else items
-    return value
-
-
-def _plain_key(key: Any) -> Any:
-    """Return a key, or its `repr` if its plain form is a dict, as a struct's is."""
-    try:
-        msgspec.to_builtins({key: None}, builtin_types=(bytes,), enc_hook=_shown)
-    except TypeError:
-        return repr(key)
-    return key
 
 
 def done(verb: str) -> Operation[None]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache, lru_cache
+from enum import Enum
+from functools import cache
 from pkgutil import resolve_name
-from types import MemberDescriptorType
 from typing import TYPE_CHECKING, Any
 
+from p2pkit.core._attributes import data_attributes
 from p2pkit.core.addresses import Address, Contact, Edge, Id
 from p2pkit.core.driver import LazyRng
 from p2pkit.core.errors import LocalProtocolError, brief
@@ -42,17 +43,13 @@ def id_bits_of(config: Any) -> int:
     return int(getattr(config, "id_bits", 160))
 
 
-def instance_attributes(node: Any) -> dict[str, Any]:
-    """Return ``vars(node)`` and the attributes in the ``__slots__`` of its classes."""
-    kind: type = type(node)
-    slots = {x: getattr(node, x) for x in _slot_names(kind) if hasattr(node, x)}
-    return slots | getattr(node, "__dict__", {})
-
-
-@lru_cache(maxsize=64)
-def _slot_names(kind: type) -> list[str]:
-    members = (one for base in reversed(kind.__mro__) for one in vars(base).items())
-    return [name for name, x in members if isinstance(x, MemberDescriptorType)]
+def shown_state(node: Any) -> dict[str, Any]:
+    """Return a node's ``inspect()`` for a view, where a numbered enum has its name."""
+    state = dict(node.inspect())
+    for name, held in data_attributes(node).items():
+        if isinstance(held, Enum) and type(state.get(name)) is int:
+            state[name] = held.name if state[name] == held.value else state[name]
+    return state
 
 
 def read(node: Any, source: str | Callable[[Any], Any]) -> Any:

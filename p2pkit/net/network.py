@@ -22,6 +22,7 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
+from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import OnRecord, seeded
 from p2pkit.faults import Plan
@@ -210,6 +211,7 @@ class Network:
             if _identity:
                 node.rng.seed(f"{self.seed}/{_identity}")
             node.protocol = protocol_class(context, config)
+            note_initial_attributes(node.protocol)
             if saved is not None:
                 node.protocol.restore(saved)
         except BaseException:

@@ -316,11 +316,12 @@ def codec_declaration(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
 def tables_of(node: Any) -> Iterator[PanelTable]:
     """Yield the tables that a protocol object declares, or its neighbors and state."""
     from p2pkit.core.description import PanelTable, _Value
+    from p2pkit.core.state import shown_state
 
     if tables := find_description(type(node))[1].tables:
         yield from tables(node)
         return
     rows = ((edge.to, edge.kind) for edge in node.neighbors())
     yield PanelTable("Neighbors", ("node", "kind"), rows)
-    state = ((name, _Value(value)) for name, value in node.inspect().items())
+    state = ((name, _Value(value)) for name, value in shown_state(node).items())
     yield PanelTable("State", ("attribute", "value"), state)

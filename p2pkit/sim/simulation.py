@@ -31,6 +31,7 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
+from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import (
     MAX_DATAGRAM_BYTES,
@@ -529,6 +530,7 @@ class SimNode(Node):
     def run(self, protocol: Any) -> None:
         """Attach the protocol instance that receives this node's messages."""
         self.protocol = protocol
+        note_initial_attributes(self.protocol)
 
     def send_with_faults(self, to: Address, data: bytes) -> None:
         """Send a datagram, subject to the size limit and the fault plan."""

@@ -16,15 +16,17 @@ from typing import Any, Literal, NamedTuple
 from zlib import crc32
 
 from p2pkit.core import Contact, Id, Protocol, short
+from p2pkit.core._attributes import dotted_attributes, large_size, unpack
 from p2pkit.core.description import Drawing, Hue, Key, Look, Overview, State, Trail
-from p2pkit.core.state import id_bits_of, instance_attributes, state_of, stored_keys
-from p2pkit.core.value_text import COLLECTIONS, NameOf, is_address, is_id, value_text
+from p2pkit.core.state import id_bits_of, state_of, stored_keys
+from p2pkit.core.value_text import NameOf, is_address, is_id, value_text
 from p2pkit.protocols.registry import find_description
 
 MAX_NODES = 100
 """A larger cluster is drawn only if its `State` chooses an attribute."""
 
 MAX_ATTRIBUTES = 24
+MAX_ITEMS = 256  # of a larger collection, only the size is read
 MAX_ARROWS = 8  # of one node, if the chosen attribute is a collection
 MAX_KEYS = 3  # of one node
 MAX_COMMON_VALUES = 4  # that the legend lists because all nodes have them
@@ -43,8 +45,6 @@ CATEGORY_HUES: tuple[Hue, ...] = (
 ARROW_HUE: Hue = "purple"
 
 NO_FACTS = State()
-
-PLUMBING = ("ctx", "config", "contacts")
 
 Kind = Literal["none", "word", "flag", "number", "peer", "size"]
 
@@ -92,12 +92,14 @@ def _chosen(state: State) -> tuple[str | None, ...]:
 def read_attributes(node: Any) -> Look:
     """Return a look with the node's public and chosen attributes, and its keys."""
     state = state_of(type(node)) or NO_FACTS
-    names = instance_attributes(node)
-    public = (x for x in names if not x.startswith("_") and x not in PLUMBING)
-    values = {}
-    for name in (*islice(public, MAX_ATTRIBUTES), *filter(None, _chosen(state))):
-        if hasattr(node, name) and (value := _summary(getattr(node, name))):
-            values[name] = value
+    data = dotted_attributes(node)
+    public = [name for name in data if not name.startswith("_")]
+    public.sort(key=lambda name: name.count("."))  # helpers must not crowd out the rest
+    shown = {name: data[name] for name in public[:MAX_ATTRIBUTES]}
+    for name in filter(None, _chosen(state)):
+        if name in data or hasattr(node, name):
+            shown[name] = getattr(node, name, data.get(name))
+    values = {name: _summary(value) for name, value in shown.items()}
     keys = []
     if state.keys is not None:
         bits = id_bits_of(node.config)
@@ -106,8 +108,25 @@ def read_attributes(node: Any) -> Look:
     return Look(keys=keys, data=Attributes(values))
 
 
-def _summary(value: Any) -> Value | None:
-    """Return None for what a picture cannot show, such as a timer."""
+def _summary(value: Any) -> Value:
+    if size := large_size(value, MAX_ITEMS):
+        return Value("size", size, _addresses(islice(value, MAX_ARROWS)))
+    form, content = unpack(value)
+    if form == "scalar":
+        return _scalar_summary(content)
+    if peers := _addresses([value]):
+        return Value("peer", peers[0])
+    if isinstance(value, tuple) and 0 < len(value) <= 3 and all(map(_is_short, value)):
+        return Value("word", tuple(value))  # such as a ballot
+    if form in ("mapping", "set", "sequence"):
+        first = content[:MAX_ARROWS]
+        items = [key for key, _ in first] if form == "mapping" else first
+        return Value("size", len(content), _addresses(items))
+    text = content if form == "text" else value_text(value, max_chars=4 * MAX_CHARS)
+    return Value("word", _Text(text))
+
+
+def _scalar_summary(value: Any) -> Value:
     match value:
         case None:
             return Value("none", None)
@@ -123,15 +142,9 @@ def _summary(value: Any) -> Value | None:
             return Value("number", float(value))
         case str():
             return Value("word", str.__str__(value[: 4 * MAX_CHARS]))
-        case bytes():
+        case bytes() | bytearray():
             return Value("word", bytes(value[: 4 * MAX_CHARS]))
-    if peers := _addresses([value]):
-        return Value("peer", peers[0])
-    if isinstance(value, tuple) and 0 < len(value) <= 3 and all(map(_is_short, value)):
-        return Value("word", tuple(value))  # such as a ballot
-    if isinstance(value, (*COLLECTIONS, Mapping)):
-        return Value("size", len(value), _addresses(islice(value, MAX_ARROWS)))
-    return None
+    return Value("word", _Text(value_text(value, max_chars=MAX_CHARS)))
 
 
 def _is_short(value: Any) -> bool:

@@ -22,6 +22,7 @@ from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting, Tally
 from p2pkit.core.complete_graph import Members, Others, as_others
 from p2pkit.core.description import Look
 from p2pkit.core.driver import NodeState
+from p2pkit.core.state import shown_state
 from p2pkit.observe import NodeSnapshot
 from p2pkit.observe.frames import DownloadProgress, Fields, fields_of
 from p2pkit.observe.matching import Fit, Matcher
@@ -413,7 +414,7 @@ class Telemetry:
             has = None
             kind = type(node.protocol)
             if self._has_role.get(kind, True):
-                inside = node.protocol.inspect()
+                inside = shown_state(node.protocol)
                 self._has_role[kind] = "role" in inside
                 role = str(inside.get("role", ""))
                 has = DownloadProgress.of(inside)

@@ -11,9 +11,9 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from p2pkit.core import Record
+from p2pkit.core._attributes import dotted_attributes, form_of
 from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.trace import kept
-from p2pkit.harness.support.node_state import IGNORED_PACKAGES, data_attributes
 from p2pkit.observe.verdict import Verdict
 
 NETWORK_ERROR = re.compile(r"Connect|Timeout|BrokenPipe|EOF|IncompleteRead|gaierror")
@@ -21,6 +21,12 @@ NETWORK_ERROR = re.compile(r"Connect|Timeout|BrokenPipe|EOF|IncompleteRead|gaier
 
 TaskErrors = dict[str, list[Record]]
 """The `BackgroundError` records of a run, by the error's class and line."""
+
+IGNORED_PACKAGES = frozenset({"p2pkit", *sys.stdlib_module_names}) - {
+    "__main__",
+    "types",
+}
+"""Packages whose classes are not the user's."""
 
 _SHARED = WeakKeyDictionary[type, str]()
 """An attribute that a run changed, by protocol; a replay would leave it as it is."""
@@ -32,11 +38,16 @@ def class_state(protocol: type) -> dict[str, str]:
         f"{one.__name__}:{name}": value
         for one in _user_classes(protocol)
         for name, value in vars(one).items()
-        if not (name[:2] == "__" or callable(value))
+        if not (name[:2] == "__" or callable(value) or _is_library_object(value))
     }
-    return {
-        x: repr(value) for x, value in data_attributes(SimpleNamespace(**data), "", [])
-    }
+    attributes = dotted_attributes(SimpleNamespace(**data))
+    return {name: repr(value) for name, value in attributes.items()}
+
+
+def _is_library_object(value: Any) -> bool:
+    """Return whether a value is one, such as a codec, that nodes share by design."""
+    package = type(value).__module__.partition(".")[0]
+    return package in IGNORED_PACKAGES and form_of(type(value)) in ("object", "text")
 
 
 @lru_cache(maxsize=8)

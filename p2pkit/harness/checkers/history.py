@@ -18,6 +18,7 @@ from operator import attrgetter, length_hint
 from typing import Any, cast
 
 from p2pkit.core import LabError, RequestTimeout
+from p2pkit.core._plain_data import NOT_COPIED
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
 from p2pkit.harness.checkers.none_results import only_returns_none
@@ -285,6 +286,15 @@ def _listed(value: Any) -> Any:
     return {k: _listed(x) for k, x in value.items()} if type(value) is dict else value
 
 
+def _not_copied(key: Any) -> Iterator[str]:
+    """Yield what stands for missing data in a `frozen` result of ``inspect``."""
+    if isinstance(key, str) and NOT_COPIED in key:
+        yield key
+    elif isinstance(key, (tuple, frozenset)):
+        for part in key:
+            yield from _not_copied(part)
+
+
 def _lacks_return(function: Any) -> bool:
     """Return whether a function's code can return nothing but None."""
     code = getattr(getattr(function, "func", function), "__code__", None)
@@ -314,6 +324,9 @@ def converges(look: Callable[[Any], Any]) -> Claim:
         others = [node for node, value in seen.items() if frozen(value) != expected]
         if seen[first] is None and _lacks_return(look):
             return Verdict(name, 0, 0, "Its function returns nothing: add a return.")
+        if not others and (missing := min(_not_copied(expected), default="")):
+            advice = "define inspect() to return that data, or compare other attributes"
+            return Verdict(name, 0, 0, f"{first} has {missing}: {advice}.")
         if not others:
             only = "None" if seen[first] is None else "one node" * (len(seen) == 1)
             evidence = {"caveat": f"converges compared only {only}"} if only else {}

@@ -18,6 +18,7 @@ from p2pkit.core import (
     P2PError,
     RemoteProtocolError,
 )
+from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES, require_ran
 from p2pkit.core.events import detached
 from p2pkit.harness.exhaustive import deadlines
@@ -146,6 +147,7 @@ class ModelNode:
         rng.ids = rng.rounds = 0
         rng.begin_step(None, is_delivery=False)
         self.protocol = self.spec.protocol(self.ctx, self.spec.config)
+        note_initial_attributes(self.protocol)
         rng.ids = max(rng.ids, before[0])
         rng.rounds = max(rng.rounds, before[1])
         self.status = ALIVE

@@ -15,6 +15,7 @@ from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.injection.kinds import FAULTS, EndFault
 from p2pkit.cluster.injection.schedule import ScheduleRunner, Step
 from p2pkit.core import Event, LabError, Rng
+from p2pkit.core._plain_data import plain_data
 from p2pkit.harness.faults.triggers import Signal, Signals
 from p2pkit.harness.support.node_state import simulation_of, state_of
 from p2pkit.harness.support.validation import is_integer, is_number, require
@@ -258,7 +259,8 @@ class AimInjector:
             state = self.run.details(record)
         if callable(wanted):
             return bool(wanted(state))
-        return all(name in state and state[name] == wanted[name] for name in wanted)
+        found = {name: state[name] for name in wanted if name in state}
+        return bool(plain_data(found) == plain_data(dict(wanted)))
 
     def _arguments(self, aim: Aim, victim: int, peer: int | None) -> tuple[Any, ...]:
         fault = FAULTS[aim.do]

@@ -184,4 +184,6 @@ def _summarize(value: Any) -> Any:
         return value
     if type(value) is dict and len(value) <= MAX_COMPARED:
         return tuple(one if type(one) is int else None for one in value.values())
+    if getattr(value, "shape", None) == ():  # a numpy scalar has no length
+        return value.item()
     return ("length", len(value)) if isinstance(value, Sized) else None

@@ -1,11 +1,9 @@
 """Reach the nodes of a virtual run, extract their state, and format it as text."""
 
-import sys
-from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import fields, is_dataclass
 from enum import Enum
+from functools import partial
 from itertools import islice
 from typing import Any, cast
 
@@ -13,19 +11,9 @@ import msgspec
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Crashed, Protocol
-from p2pkit.core.context import DATA_TYPES, HIDDEN_ATTRIBUTES
-from p2pkit.core.driver import NodeTimer
+from p2pkit.core._attributes import dotted_attributes, unpack
 from p2pkit.observe.calls import shown
 from p2pkit.sim import Simulation
-
-STATE_TYPES = (*DATA_TYPES, Enum, deque, bytearray)
-"""Types of the attributes that count as state."""
-
-IGNORED_PACKAGES = frozenset({"p2pkit", *sys.stdlib_module_names}) - {
-    "__main__",
-    "types",
-}
-"""Packages whose objects are not state, such as sockets, timers and generators."""
 
 MAX_BYTES = 2_000
 """Maximum length of a payload that a report shows."""
@@ -51,33 +39,7 @@ def state_of(protocol: Any) -> dict[str, Any]:
     if has_own_inspect(protocol):
         found = protocol.inspect()
         return dict(found) if isinstance(found, Mapping) else {"inspect()": found}
-    return dict(data_attributes(protocol, "", [protocol]))
-
-
-def data_attributes(
-    holder: Any, prefix: str, seen: list[Any]
-) -> Iterator[tuple[str, Any]]:
-    """Yield an object's data by dotted name, including that of its helper objects."""
-    for name, value in _attributes(holder):
-        if name in HIDDEN_ATTRIBUTES or isinstance(value, NodeTimer):
-            continue
-        if isinstance(value, STATE_TYPES):
-            yield prefix + name, value
-        elif (
-            prefix.count(".") < 2
-            and type(value).__module__.partition(".")[0] not in IGNORED_PACKAGES
-            and not any(value is one for one in seen)
-        ):
-            seen.append(value)
-            yield from data_attributes(value, f"{prefix}{name}.", seen)
-
-
-def _attributes(value: Any) -> Iterable[tuple[str, Any]]:
-    if isinstance(value, msgspec.Struct):
-        return msgspec.structs.asdict(value).items()
-    if is_dataclass(value) and not isinstance(value, type):
-        return [(one.name, getattr(value, one.name, None)) for one in fields(value)]
-    return getattr(value, "__dict__", {}).items()
+    return dotted_attributes(protocol)
 
 
 def stable_text(
@@ -104,23 +66,30 @@ def stable_text(
         return name
     if not depth:
         return "..."
+    return _content_text(value, partial(stable_text, names=names, depth=depth - 1))
 
-    def inner(part: Any) -> str:
-        return stable_text(part, names, depth - 1)
 
-    if isinstance(value, Mapping):
-        pairs = (f"{inner(key)}: {inner(part)}" for key, part in value.items())
-        return _join_items("{}", pairs, len(value))
-    if isinstance(value, Set):
-        return _join_items("{}", sorted(map(inner, value)), len(value))
-    if isinstance(value, (tuple, list, deque)):
-        brackets = "()" if isinstance(value, tuple) else "[]"
-        return _join_items(brackets, map(inner, value), len(value))
+def _content_text(value: Any, show: Callable[[Any], str]) -> str:
     kind = type(value).__name__
-    is_struct = isinstance(value, msgspec.Struct) and not isinstance(value, NodeTimer)
-    if is_struct or is_dataclass(value):
-        parts = (f"{name}={inner(part)}" for name, part in _attributes(value))
-        return f"{kind}({', '.join(parts)})"
+    if isinstance(value, Protocol):  # a helper's reference to its node
+        return f"<{kind}>"
+    form, content = unpack(value)
+    match form:
+        case "scalar" | "text":
+            return str(content)
+        case "mapping":
+            pairs = (f"{show(key)}: {show(part)}" for key, part in content)
+            return _join_items("{}", pairs, len(content))
+        case "set":
+            return _join_items("{}", sorted(map(show, content)), len(content))
+        case "sequence":
+            brackets = "()" if isinstance(content, tuple) else "[]"
+            return _join_items(brackets, map(show, content), len(content))
+        case "record" if isinstance(value, tuple):
+            return _join_items("()", map(show, content.values()), len(content))
+        case "record" | "object":
+            parts = (f"{name}={show(part)}" for name, part in content.items())
+            return f"{kind}({', '.join(parts)})"
     return f"<{kind}>"
 
 
@@ -161,9 +130,10 @@ def message_text(kind: str, message: Any, names: Mapping[Address, str]) -> str:
     if any(one.__module__ == "p2pkit.aio.wire" for one in type(message).__mro__):
         # The other fields are a simulated header, which the program never sees.
         return f"{kind} {content(message.data)}".rstrip()
-    if not (isinstance(message, msgspec.Struct) or is_dataclass(message)):
+    _, fields = unpack(message)
+    if isinstance(message, tuple) or not isinstance(fields, dict):
         return f"{kind} {content(message)}"
-    parts = (f"{name}={content(value)}" for name, value in _attributes(message))
+    parts = (f"{name}={content(value)}" for name, value in fields.items())
     return f"{kind}({', '.join(parts)})"
 
 

@@ -1,13 +1,12 @@
 """Recording of state changes and timers during a watched run in virtual time."""
 
 import sys
-from collections import deque
-from collections.abc import Mapping
 from functools import partial, wraps
 from typing import Any, NamedTuple
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Crashed, Node, Record
+from p2pkit.core._attributes import unpack
 from p2pkit.core.driver import NodeTimer
 from p2pkit.harness.checkers.failed_assertions import Failure, failure_of
 from p2pkit.harness.faults.triggers import Observer
@@ -135,12 +134,13 @@ class Recording(Observer):
 
     def _value(self, value: Any) -> Value:
         show = partial(stable_text, names=self._names)
-        if isinstance(value, Mapping):
-            return {show(key): show(one) for key, one in value.items()}
-        text = show(value)
-        if isinstance(value, (list, deque)) and text.startswith("["):  # not an address
-            return [show(one) for one in value]
-        return text
+        form, content = unpack(value)
+        if form == "mapping":
+            return {show(key): show(item) for key, item in content}
+        is_list = form == "sequence" and isinstance(content, list)
+        if is_list and show(content, depth=0) == "...":  # an address has a name
+            return [show(item) for item in content]
+        return show(value)
 
 
 def _name_of(call: Any) -> str:

@@ -4,21 +4,16 @@ A copy holds only plain data, so copies from an edited class and its original ca
 compared, although the two have their own message classes.
 """
 
-import sys
 from collections import deque
 from collections.abc import Callable, Iterator
 from enum import Enum
 from functools import lru_cache
 from itertools import groupby
-from numbers import Number
 from operator import itemgetter
-from types import SimpleNamespace
 from typing import Any, Literal, NamedTuple
 
-import msgspec
-
 from p2pkit.core import Contact, Id, Reply, Request
-from p2pkit.core.state import instance_attributes
+from p2pkit.core._attributes import SCALARS, Form, data_attributes, large_size, unpack
 
 MAX_DEPTH = 6
 """Maximum nesting that is copied; a change below it is not seen."""
@@ -29,9 +24,7 @@ MAX_ITEMS = 10_000
 MAX_WHOLE_LIST = 8
 """A change in a longer list names the indexes."""
 
-_PLAIN = frozenset({type(None), bool, int, float, str, bytes, Id, Contact})
-_DRIVER_PACKAGES = ("p2pkit.core.", "p2pkit.sim.", "p2pkit.harness.", "p2pkit.cluster.")
-_NOT_STATE = frozenset({"ctx", "config", "receive", "_async_tasks"})
+_PLAIN = SCALARS | {Id, Contact}
 
 
 class Change(NamedTuple):
@@ -90,14 +83,15 @@ def _key_text(key: Any, show: Callable[[Any], str]) -> str:
 
 
 def attributes_of(node: Any) -> dict[str, Any]:
-    """Return a copy of the attributes that a protocol's own code can change."""
+    """Return a copy of a node's data, its contacts and its class's collections."""
     kind: type = type(node)
-    shared = {name: getattr(node, name) for name in _class_collections(kind)}
-    private = "_" if hasattr(node, "_given_packages") else "_AsyncMethods__"
+    names = (*_class_collections(kind), "contacts")
+    others = {name: getattr(node, name, None) for name in names}
+    hides_private = hasattr(node, "_given_packages")
     return {
         name: plain_copy(value, (id(node),))
-        for name, value in (shared | instance_attributes(node)).items()
-        if name not in _NOT_STATE and not name.startswith(private)
+        for name, value in (others | data_attributes(node)).items()
+        if not (hides_private and name.startswith("_"))
     }
 
 
@@ -113,52 +107,50 @@ def plain_copy(value: Any, parents: tuple[int, ...] = ()) -> Any:
     """Return a deep copy in built-in types; `parents` are the ids of its containers."""
     if type(value) in _PLAIN:
         return value
-    try:
-        return _copy(value, parents)
-    except Exception:  # noqa: BLE001  # a user's object must not fail the traced node
-        return _placeholder(type(value).__name__)
+    name = type(value).__name__
+    if length := large_size(value, MAX_ITEMS):
+        return _record_class(name, ("length",))([length])
+    form, content = unpack(value)
+    if form in ("scalar", "text"):
+        return _scalar_copy(content)
+    is_too_deep = len(parents) > MAX_DEPTH or id(value) in parents
+    if is_too_deep or form in ("opaque", "machinery"):
+        return _placeholder(name)
+    parents = (*parents, id(value))
+    if form in ("record", "object"):
+        is_rpc = isinstance(value, (Request, Reply))
+        names = _given_fields(value) if is_rpc else tuple(content)
+        fields = (plain_copy(content[field], parents) for field in names)
+        return _record_class(name, names)(fields)
+    return _collection_copy(form, content, parents)
 
 
-def _copy(value: Any, parents: tuple[int, ...]) -> Any:
-    if type(value).__module__ == "numpy" and hasattr(value, "tolist"):
-        return plain_copy(value.tolist(), parents)
+def _scalar_copy(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.name
-    if isinstance(value, (Number, str, bytes)):
-        return value
-    if isinstance(value, bytearray):
-        return bytes(value)
-    if len(parents) > MAX_DEPTH or id(value) in parents:
-        return _placeholder(type(value).__name__)
-    parents = (*parents, id(value))
-    if isinstance(value, (dict, list, deque, set, frozenset)) or type(value) is tuple:
-        return _collection_copy(value, parents)
-    if not (names := _field_names(value)):
-        is_data = isinstance(value, msgspec.Struct) and names is not None
-        name = type(value).__name__
-        return _record_class(name, ())() if is_data else _placeholder(name)
-    fields = (plain_copy(getattr(value, name, None), parents) for name in names)
-    return _record_class(type(value).__name__, names)(fields)
+    return bytes(value) if isinstance(value, bytearray) else value
 
 
-def _collection_copy(value: Any, parents: tuple[int, ...]) -> Any:
-    if len(value) > MAX_ITEMS:
-        return _record_class(type(value).__name__, ("length",))([len(value)])
-    if _PLAIN.issuperset(map(type, value)):
-        items = list(value)
-    else:
-        # Most of Kademlia's 160 buckets are empty.
-        items = [
-            [] if type(one) is list and not one else plain_copy(one, parents)
-            for one in value
-        ]
-    if isinstance(value, dict):
-        values = [plain_copy(one, parents) for one in value.values()]
-        pairs = list(zip(items, values, strict=True))
-        return dict(pairs) if _are_keys(items) else pairs
-    if isinstance(value, (set, frozenset)) and _are_keys(items):
+def _collection_copy(form: Form, content: Any, parents: tuple[int, ...]) -> Any:
+    if form == "mapping":
+        keys = _copies([key for key, _ in content], parents)
+        values = _copies([value for _, value in content], parents)
+        pairs = list(zip(keys, values, strict=True))
+        return dict(pairs) if _are_keys(keys) else pairs
+    items = _copies(content, parents)
+    if form == "set" and _are_keys(items):
         return frozenset(items)
-    return tuple(items) if isinstance(value, tuple) else items
+    return tuple(items) if isinstance(content, tuple) else items
+
+
+def _copies(values: Any, parents: tuple[int, ...]) -> list[Any]:
+    if _PLAIN.issuperset(map(type, values)):
+        return list(values)
+    # Most of Kademlia's 160 buckets are empty.
+    return [
+        [] if type(value) is list and not value else plain_copy(value, parents)
+        for value in values
+    ]
 
 
 def _are_keys(items: list[Any]) -> bool:
@@ -167,26 +159,6 @@ def _are_keys(items: list[Any]) -> bool:
         return len(set(items)) == len(items)
     except TypeError:
         return False
-
-
-def _field_names(value: Any) -> tuple[str, ...] | None:
-    """Return the fields of an object that holds data; None for timers and such."""
-    kind = type(value)
-    if isinstance(value, (Request, Reply)):
-        return _given_fields(value)
-    if isinstance(value, msgspec.Struct) and value.__struct_config__.eq:
-        return value.__struct_fields__
-    if isinstance(value, tuple):
-        return getattr(kind, "_fields", None)
-    if isinstance(value, SimpleNamespace):
-        return tuple(vars(value))
-    module = kind.__module__
-    is_standard = module.partition(".")[0] in sys.stdlib_module_names
-    if is_standard or module.startswith(_DRIVER_PACKAGES) or callable(value):
-        return None
-    return tuple(
-        name for name in instance_attributes(value) if not name.startswith("__")
-    )
 
 
 def _given_fields(message: Request | Reply) -> tuple[str, ...]:
