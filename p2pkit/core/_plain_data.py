@@ -126,7 +126,7 @@ def _simple_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | Non
         return map(msgspec.structs.astuple, values)
     fields = getattr(kind, "__dataclass_fields__", None)
     if fields and kind.__dictoffset__:
-        attributes = list(map(vars, values))
+        attributes: list[Any] = list(map(vars, values))
         has_only_fields = set().union(*attributes) == fields.keys()
         return map(dict.values, attributes) if has_only_fields else None
     return None

@@ -117,7 +117,7 @@ class Replica(Protocol):
         self.retry = self.ctx.after(600, print)
         self.pending[7] = Operation("wait")
         self.peer = Post(self.retry)
-        self.later = self.sleep(600)
+        self.later = Operation("later")
 
 
 def node_with(value):
