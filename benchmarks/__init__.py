@@ -2,5 +2,6 @@
 
 Each prints one JSON line per measurement on standard output. A line with the key
 ``figure`` is a performance goal: it has a ``target``, the value ``reached``, and
-whether that is ``ok``. ``python -m benchmarks`` collects those in one table.
+whether that is ``ok``. A benchmark that misses targets lists them last, and exits with
+status 1.
 """

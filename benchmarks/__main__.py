@@ -10,61 +10,17 @@ import argparse
 import json
 import subprocess
 import sys
-from importlib.util import find_spec
+from pathlib import Path
 from typing import Any
 
-from benchmarks.report import table
+from benchmarks.report import figure, run_benchmark, table
 
-NAMES = (
-    "imports",
-    "messages",
-    "seeds",
-    "sweep",
-    "maelstrom",
-    "asyncio_seeds",
-    "churn",
-    "contract",
-    "textbook",
-    "scale",
-    "converged_start",
-    "lookups",
-    "lookups_under_churn",
-    "long_links",
-    "cluster_start",
-    "networks",
-    "routers",
-    "machines",
-    "restarts",
-    "hashing",
-    "model_check",
-    "planted_bugs",
-    "gossip",
-    "gossip_scale",
-    "broadcast",
-    "swim",
-    "vivaldi",
-    "chord",
-    "gnutella",
-    "search",
-    "storage",
-    "swarm",
-    "delivery",
-    "ipfs",
-    "volunteers",
-    "chain",
-    "attack_matrix",
-    "watched",
-    "capture",
-    "packets",
-    "one_packet",
-    "pictures",
-    "grading",
-    "dht_compare",
-    "live",
-    "rewind",
-    "sliders",
-    "playground",
-)
+SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic"}
+NEED_ARGUMENTS = {"async_speed", "frame_rate", "torrent_clients", "trial_speed"}
+"""Benchmarks that compare with another checkout or environment."""
+
+MODULES = {path.stem for path in Path(__file__).parent.glob("[a-z]*.py")}
+NAMES = sorted(MODULES - SUPPORT_MODULES - NEED_ARGUMENTS)
 
 
 def run(name: str) -> list[dict[str, Any]]:
@@ -75,35 +31,35 @@ def run(name: str) -> list[dict[str, Any]]:
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as child:
         assert child.stdout is not None
         for text in child.stdout:
-            print(text, end="", flush=True)
-            if text.startswith("{"):
+            if text.startswith('{"figure":'):
                 found = json.loads(text)
-                figures += [found] if "figure" in found else []
+                figures.append(found)
+                label = f"{name}: {found['figure']}"
+                figure(label, found["target"], found["reached"], ok=found["ok"])
+            else:
+                print(text, end="", flush=True)
     if child.returncode:
-        reached = f"ended with status {child.returncode}"
-        figures.append({"figure": name, "target": "runs", "reached": reached})
+        figure(f"{name}: exit status", "0", str(child.returncode), ok=False)
     return figures
 
 
-def main() -> int:
-    """Run the selected benchmarks; return 1 if a target was missed."""
+def main() -> None:
+    """Run the selected benchmarks."""
     parser = argparse.ArgumentParser(prog="benchmarks", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(NAMES))
     names = parser.parse_args().names or NAMES
-    unknown = [name for name in names if name not in NAMES]
-    if unknown:
-        parser.error(f"no benchmark is called {unknown[0]}; there are {NAMES}")
+    for name in names:
+        if name in NEED_ARGUMENTS:
+            parser.error(f"{name} needs arguments; run python -m benchmarks.{name}")
+        if name not in NAMES:
+            parser.error(f"no benchmark is called {name}; there are {', '.join(NAMES)}")
     rows = []
     for name in names:
-        if find_spec(f"benchmarks.{name}") is None:
-            rows.append([name, "is there", "left out: no such module", "-"])
-            continue
-        for one in run(name):
-            verdict = "yes" if one.get("ok") else "no"
-            rows.append([one["figure"], one["target"], one["reached"], verdict])
+        for found in run(name):
+            verdict = "yes" if found["ok"] else "MISSED"
+            rows.append([found["figure"], found["target"], found["reached"], verdict])
     table("figures to reach", ["figure", "target", "reached", "ok"], rows)
-    return int(any(row[-1] == "no" for row in rows))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_benchmark(main)

@@ -7,7 +7,7 @@ The trees run in alternation, and are timed in processor time per message.
 import sys
 from pathlib import Path
 
-from benchmarks.report import figure
+from benchmarks.report import figure, run_benchmark
 from benchmarks.trial_speed import measure_s
 
 ROUNDS = 5
@@ -64,4 +64,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

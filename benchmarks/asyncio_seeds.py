@@ -18,7 +18,7 @@ from importlib.util import find_spec
 from statistics import median
 from typing import Any
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.aio import AsyncioNode
 from p2pkit.faults import Link
 from p2pkit.faults.link import Uniform
@@ -207,4 +207,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

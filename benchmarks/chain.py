@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from benchmarks.report import figure
+from benchmarks.report import figure, run_benchmark
 from p2pkit.core import topologies
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.systems.bitcoin.experiments import Regtest
@@ -40,4 +40,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -11,7 +11,7 @@ import os
 import time
 from typing import Any
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.harness import Chaos, Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols import Kademlia
@@ -57,4 +57,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

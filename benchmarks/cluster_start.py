@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import psutil
 
-from benchmarks.report import figure, line, table
+from benchmarks.report import figure, line, run_benchmark, table
 from p2pkit import Cluster
 from p2pkit.protocols import Kademlia
 
@@ -146,4 +146,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

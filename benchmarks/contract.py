@@ -14,7 +14,7 @@ from pathlib import Path
 from time import process_time
 from typing import Any
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.core.description import Contract
 from p2pkit.harness.contract.check import (
     DEFAULT_NODES,
@@ -103,8 +103,8 @@ def markdown(
     yield from (f"{number}. {one}" for number, one in enumerate(reasons, 1))
 
 
-def main() -> int:
-    """Run the selected cells; return 1 if a failure is not declared as inherent."""
+def main() -> None:
+    """Run the selected cells; only failures declared as inherent are allowed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--protocol", nargs="+", choices=list(rows()))
     parser.add_argument("--cell", nargs="+", choices=list(DISTURBANCES))
@@ -134,8 +134,7 @@ def main() -> int:
         before, _, rest = PAGE.read_text().partition(BEGIN)
         PAGE.write_text(f"{before}{BEGIN}\n\n{text}\n\n{rest[rest.index(END) :]}")
     figure("runs that break the contract", "0", str(failed), ok=not failed)
-    return int(failed > 0)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_benchmark(main)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from statistics import mean
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.systems.streaming.experiments import near_bound, show
 from p2pkit.systems.updates.experiments import rollout
 
@@ -69,4 +69,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

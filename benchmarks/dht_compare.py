@@ -24,7 +24,7 @@ import psutil
 
 from benchmarks.dht_systems import PACKAGES, SYSTEMS, Answer
 from benchmarks.loopback import datagrams_sent, enter_own_loopback, resident_mb
-from benchmarks.report import figure, line, table
+from benchmarks.report import figure, line, run_benchmark, table
 
 VALUES, SERIAL_GETS, PARALLEL_GETS, IN_FLIGHT = 64, 200, 2000, 16
 ROUND_LIMIT_S = 180.0
@@ -198,4 +198,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -11,7 +11,6 @@ from p2pkit.core import (
     Context,
     Edge,
     Message,
-    MsgpackCodec,
     Operation,
     RemoteProtocolError,
     Settings,
@@ -112,9 +111,3 @@ class Echo:
 
     def stop(self) -> None:
         """Stop without sending anything."""
-
-
-class TypedEcho(Echo):
-    """`Echo` with msgpack, the codec of protocols without a specified wire format."""
-
-    codec = MsgpackCodec(Ping, Pong)

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.live import MEASURE, READY_MS, SPAN_MS, WARM_MS, chromium
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 
 TURNS = 5
 
@@ -70,4 +70,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -20,7 +20,7 @@ from random import Random
 from time import process_time
 from typing import Any, NamedTuple
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 from p2pkit.protocols import Rumor
 from p2pkit.protocols.rumor import Learned
@@ -149,4 +149,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

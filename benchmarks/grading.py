@@ -24,7 +24,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.classroom.lab_files import Course, released
 from p2pkit.classroom.lab_files.verify import apply_wrong_answer, read_wrong
 
@@ -203,4 +203,4 @@ def _name(number: int, student: str, attempt: int, slug: str) -> str:
 
 
 if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+    run_benchmark(lambda: main(*map(int, sys.argv[1:])))

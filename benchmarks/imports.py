@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 
-from benchmarks.report import figure, line, table
+from benchmarks.report import figure, line, run_benchmark, table
 
 RUNS = 10
 HELP_S, IMPORT_S = 0.3, 0.5
@@ -62,4 +62,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 from random import Random
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 from p2pkit.systems.ipfs.protocol import Cid, Ipfs, by_content, by_size
 from tests.systems.ipfs.kubo import KUBO, TIMEOUT_S, Kubo
@@ -83,4 +83,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from benchmarks.report import figure, line, table
+from benchmarks.report import figure, line, run_benchmark, table
 from benchmarks.synthetic import Overlay
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
@@ -188,4 +188,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

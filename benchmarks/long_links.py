@@ -21,7 +21,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 from p2pkit.faults import Bandwidth, Constant
 from p2pkit.protocols import Chord, Kademlia
@@ -80,8 +80,8 @@ def compare(ours: Row, theirs: list[Row]) -> Row:
     return ours | {"ratio": ratio, "lost_before": best["lost"]}
 
 
-def main() -> int:
-    """Run the grid; return 1 if a cell is worse than in the better release."""
+def main() -> None:
+    """Run the grid, and compare each cell with the better release."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--protocol", nargs="+", choices=PROTOCOLS, default=PROTOCOLS)
     parser.add_argument("--ms", nargs="+", type=int, default=[20, 300, 700])
@@ -98,14 +98,13 @@ def main() -> int:
     for row in rows:
         line(row)
     if not releases:
-        return 0
+        return
     lossy = sum(row["lost"] > row["lost_before"] for row in rows)
     ratio = max(row["ratio"] for row in rows)
     figure("cells that lose more operations", "0", str(lossy), ok=not lossy)
     is_fast = ratio <= MAX_RATIO
     figure("time, in the worst cell", f"<= {MAX_RATIO} times", str(ratio), ok=is_fast)
-    return int(bool(lossy) or not is_fast)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_benchmark(main)

@@ -15,7 +15,7 @@ import random
 from statistics import fmean, median, quantiles
 from typing import Any
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 from p2pkit.core import P2PError
 from p2pkit.faults import Churn, LogNormal, Memoryless
@@ -73,4 +73,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -8,6 +8,7 @@ import time
 
 import psutil
 
+from benchmarks.report import figure, run_benchmark
 from p2pkit.cluster.machines.rack import SCHEDULER, Rack
 from p2pkit.cluster.processes.private import enter_private_network
 
@@ -15,7 +16,6 @@ from p2pkit.cluster.processes.private import enter_private_network
 def measure(rack: Rack, nodes: int, lookups: int) -> None:
     """Measure one cluster and print the results."""
     # Imported late: numpy starts threads, which prevent entering a private network.
-    from benchmarks.report import figure
     from p2pkit import Cluster, DaskLauncher
     from p2pkit.protocols import Kademlia
 
@@ -73,4 +73,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -11,7 +11,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.harness.maelstrom import Options, run_test
 
 NODES = Path(__file__).parents[1] / "tests" / "harness" / "maelstrom" / "nodes.py"
@@ -43,4 +43,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

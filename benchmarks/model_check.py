@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from benchmarks.report import figure, line, table
+from benchmarks.report import figure, line, run_benchmark, table
 from p2pkit.classroom.experiments.model_check import explore
 from p2pkit.protocols.chord import Chord
 from p2pkit.protocols.chord.naive import NaiveChord
@@ -48,4 +48,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -21,7 +21,7 @@ import time
 from pathlib import Path
 
 from benchmarks import packets as many
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.observe.capture import Packets, packets
 
 MAX_MS = 50.0
@@ -62,8 +62,8 @@ def in_a_fresh_process(path: Path) -> dict[str, float]:
     return found
 
 
-def main() -> int:
-    """Measure, print, and return 1 if a target was missed."""
+def main() -> None:
+    """Measure each capture, and report the slowest packet."""
     slowest = 0.0
     with tempfile.TemporaryDirectory() as folder:
         large = Path(folder, "large.pcapng")
@@ -79,11 +79,10 @@ def main() -> int:
         f"at most {slowest:.1f} ms",
         ok=slowest <= MAX_MS,
     )
-    return 0 if slowest <= MAX_MS else 1
 
 
 if __name__ == "__main__":
     if len(sys.argv) > 1:
         print(json.dumps(measure(Path(sys.argv[1]))))
-        sys.exit(0)
-    sys.exit(main())
+    else:
+        run_benchmark(main)

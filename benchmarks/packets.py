@@ -11,12 +11,11 @@ from __future__ import annotations
 import random
 import statistics
 import struct
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.core import Contact
 from p2pkit.observe.capture.reading import read, table
 from p2pkit.protocols.kademlia import messages as m
@@ -130,8 +129,8 @@ def by_scapy(path: Path) -> float:
     return took_s / SAMPLE
 
 
-def main() -> int:
-    """Measure, print, and return 1 if a target was missed."""
+def main() -> None:
+    """Write the file, and time reading it."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "million.pcapng")
         write_file(path)
@@ -158,8 +157,7 @@ def main() -> int:
         f"{took_s:.2f} s (scapy: {scapy_s * PACKETS:.0f} s)",
         ok=is_met,
     )
-    return 0 if is_met else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_benchmark(main)

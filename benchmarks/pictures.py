@@ -14,7 +14,7 @@ from pathlib import Path
 
 import networkx as nx
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.core import topologies
 from p2pkit.observe.frames import MessageTransit
 from p2pkit.view import space_time, still
@@ -94,4 +94,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -8,7 +8,7 @@ import statistics
 import time
 from math import inf
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from tests.harness.exhaustive import classics
 
 
@@ -27,4 +27,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

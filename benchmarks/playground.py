@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 
-from benchmarks.report import figure, line, table
+from benchmarks.report import figure, line, run_benchmark, table
 from docs.book import PLAYGROUND, ROOT
 from docs.playground.catalog import CHOICES
 from tests.site.playground_tab import PAGE, PlaygroundTab
@@ -99,4 +99,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

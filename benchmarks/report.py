@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+import sys
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from rich.console import Console
 from rich.table import Table
 
-from p2pkit.classroom.published import Row
-
 FILE_WIDTH = 120
 """Table width in columns when the output is not a terminal."""
+
+_missed: list[str] = []
 
 
 def line(measurement: dict[str, Any]) -> None:
@@ -23,17 +24,15 @@ def line(measurement: dict[str, Any]) -> None:
 def figure(name: str, target: str, reached: str, *, ok: bool) -> None:
     """Print a named target and the measured result as a JSON line."""
     line({"figure": name, "target": target, "reached": reached, "ok": ok})
+    if not ok:
+        _missed.append(f"MISSED {name}: reached {reached}; the target is {target}")
 
 
-def report_rows(rows: Iterable[Row]) -> None:
-    """Print an experiment's rows: with `figure` if they have a gate, else `line`."""
-    for one in rows:
-        name, reached = f"{one.setting}: {one.quantity}", f"{one.measured:.4g}"
-        reached += f" +- {one.error:.2g}" if one.error else ""
-        if one.ok is None:
-            line({"measured": name, "reached": reached, "published": one.published})
-        else:
-            figure(name, f"{one.published:.4g}, {one.gate}", reached, ok=one.ok)
+def run_benchmark(main: Callable[[], None]) -> None:
+    """Call `main`; if it missed targets, list them and exit with status 1."""
+    main()
+    if _missed:
+        sys.exit("\n".join(_missed))
 
 
 def table(title: str, columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:

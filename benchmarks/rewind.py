@@ -11,7 +11,7 @@ from __future__ import annotations
 import sys
 import time
 
-from benchmarks.report import figure, table
+from benchmarks.report import figure, run_benchmark, table
 from p2pkit.protocols import PROTOCOLS
 from p2pkit.scenes.start import start_scene
 from p2pkit.view.sessions.messages import Settings
@@ -54,4 +54,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

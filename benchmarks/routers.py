@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.classroom.experiments.routers import dht
 from p2pkit.cluster.processes.namespaces import why_no_routers
 
@@ -48,4 +48,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -16,7 +16,7 @@ from random import Random
 from time import process_time
 from typing import Any
 
-from benchmarks.report import figure, line, table
+from benchmarks.report import figure, line, run_benchmark, table
 from p2pkit import Cluster
 from p2pkit.protocols import Kademlia
 
@@ -91,4 +91,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

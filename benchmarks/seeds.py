@@ -22,7 +22,7 @@ from statistics import median
 from types import SimpleNamespace
 from typing import Any
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.core import Address, Context, Message, MsgpackCodec, Operation, Protocol
 from p2pkit.harness import Call, Chaos, Register, Step, Trial, last_write
 
@@ -290,4 +290,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

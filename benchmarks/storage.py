@@ -8,7 +8,7 @@ import time
 import timeit
 from functools import partial
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 from p2pkit.classroom.experiments import settled_cluster
 from p2pkit.protocols import Storage
@@ -75,10 +75,15 @@ def repair() -> None:
         figure(f"{k} of {n}: repair over its bound", "<= 1.3", reached, ok=ratio <= 1.3)
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """Run all parts, or the named one."""
     parts = {one.__name__: one for one in (coding, availability, repair)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("part", nargs="?", choices=parts)
     chosen = parser.parse_args().part
     for name in [chosen] if chosen else parts:
         parts[name]()
+
+
+if __name__ == "__main__":
+    run_benchmark(main)

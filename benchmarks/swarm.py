@@ -25,7 +25,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 from p2pkit.cli.node import run_loop
 from p2pkit.core import Address, Operation, parse_address
@@ -229,4 +229,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -6,7 +6,7 @@ import tempfile
 import time
 from typing import Any
 
-from benchmarks.report import figure
+from benchmarks.report import figure, run_benchmark
 from p2pkit.harness import sweep
 
 MIN_SPEEDUP, MAX_CACHED_S = 1.7, 1.0
@@ -41,4 +41,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 import networkx as nx
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster, check, protocols, textbook
 from p2pkit.faults import Memoryless, Turnover
 from p2pkit.harness.trials.seeded_bugs import Removal, disable
@@ -317,8 +317,8 @@ def write(name: str, text: str) -> None:
     PAGE.write_text(f"{before}{begin}\n\n{text}\n\n{rest[rest.index(end) :]}", "utf-8")
 
 
-def main() -> int:
-    """Measure the selected topics; return 1 if a difference has no explanation."""
+def main() -> None:
+    """Measure the selected topics; every difference needs an explanation."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--topic", nargs="+", choices=TOPICS, default=list(TOPICS))
     parser.add_argument("--seeds", type=int, default=3, help="runs behind a percentage")
@@ -339,8 +339,7 @@ def main() -> int:
         if asked.write:
             write(name, text)
     figure("fixes without a known cause", "0", str(unexplained), ok=not unexplained)
-    return int(unexplained > 0)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_benchmark(main)

@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from benchmarks.swarm import SEEDER, libtorrent_peer, random_torrent
 from p2pkit.systems.bittorrent.protocol import Metainfo
 
@@ -95,4 +95,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from benchmarks.report import figure
+from benchmarks.report import figure, run_benchmark
 
 ROUNDS = 5
 MIN_RATIO = 0.9
@@ -51,4 +51,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit.systems.boinc import volunteers
 from p2pkit.systems.boinc.experiments import vote
 from p2pkit.systems.boinc.protocol.config import MEAN_GFLOPS
@@ -93,4 +93,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

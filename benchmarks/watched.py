@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from benchmarks.echo import Echo
-from benchmarks.report import figure, line
+from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 
 NODES = 100
@@ -121,4 +121,4 @@ def report(what: str, off: list[float], on: list[float]) -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_benchmark(main)

@@ -1,7 +1,7 @@
 """Search experiments in virtual time: the reach and cost of floods and walks.
 
 The networks are too small for the published values, but the closed forms hold. For
-10,000 nodes, run ``python -m benchmarks search``.
+10,000 nodes, run ``p2pkit bench search``.
 """
 
 from __future__ import annotations

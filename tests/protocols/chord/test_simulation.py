@@ -4,7 +4,6 @@ import statistics
 
 import pytest
 
-from benchmarks.chord import churn_at, churn_run, key_load, lost_key_share
 from p2pkit import Cluster
 from p2pkit.classroom.experiments import chord_experiments as experiments
 from p2pkit.core import LocalProtocolError
@@ -12,6 +11,7 @@ from p2pkit.faults import Constant, Link
 from p2pkit.observe import check
 from p2pkit.protocols import Chord
 from p2pkit.protocols.chord import ChordConfig, NaiveChord
+from tests.protocols.chord.churn import LOOKUPS, lookups_under_churn
 from tests.protocols.chord.rings import ChordRing
 from tests.protocols.clusters import warnings
 from tests.support.sizes import large
@@ -244,34 +244,13 @@ def test_lookups_survive_half_of_all_nodes_dying_at_once(dead, path, timeouts):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("virtual_nodes", "p99", "p1"),
-    [large(1, 4.6, 0.01), (5, 2.3, 0.25), large(20, 1.65, 0.51)],
-)
-def test_load_imbalance_matches_the_published_table(virtual_nodes, p99, p1):
-    found = key_load(10_000, 500_000, 1, virtual_nodes)
-
-    assert found["p99"] == pytest.approx(p99, rel=0.1)
-    assert found["p1"] == pytest.approx(p1, rel=0.15, abs=0.02)
-
-
-@pytest.mark.slow
-def test_without_replication_key_loss_equals_the_node_failure_rate():
-    for dead in (0.05, 0.1, 0.2):
-        assert lost_key_share(5000, 50_000, dead, 1) == pytest.approx(dead, abs=0.01)
-    assert lost_key_share(5000, 50_000, 0.1, 1, replicas=4) < 0.001
-
-
-@pytest.mark.slow
 def test_churn_causes_timeouts_but_few_failed_lookups():
-    calm, busy = (
-        churn_run(churn_at(rate, 100), 1, nodes=100, seconds=200, stabilize_s=30)
-        for rate in (0.02, 0.4)
-    )
+    calm = lookups_under_churn(rate_hz=0.02)
+    busy = lookups_under_churn(rate_hz=0.4)
 
-    assert busy["went"] > calm["went"]
+    assert busy["departures"] > calm["departures"]
     assert busy["timeouts"] > calm["timeouts"]
-    assert max(calm["failed_per_10k"], busy["failed_per_10k"]) <= 150
+    assert max(calm["failed"], busy["failed"]) / LOOKUPS <= 0.015
 
 
 def _holders(ring):

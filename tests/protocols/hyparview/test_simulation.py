@@ -77,8 +77,8 @@ def test_active_views_are_symmetric_full_and_connected(thousand):
     assert views.filled(thousand, 30, "passive").share > 0.9
 
 
-# Baseline: a random 5-regular graph of the same size. The benchmark compares at 10,000
-# nodes, where the paper reports 6.39. Published tolerance: 3 %.
+# Baseline: a random 5-regular graph of the same size. The paper reports 6.39 for
+# 10,000 nodes. Published tolerance: 3 %.
 @pytest.mark.slow
 def test_path_length_is_within_3_percent_of_a_random_regular_graph(thousand):
     ideal = nx.Graph(topologies.regular(1000, 5, 7))

@@ -1,4 +1,4 @@
-"""SWIM's published numbers, in virtual time; larger runs are in `benchmarks swim`."""
+"""SWIM's published numbers, in virtual time; ``p2pkit bench swim`` has larger runs."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""The benchmarks import only names that exist, also inside their functions."""
+"""The benchmarks import only names that exist, and fail when they miss a target."""
 
 import ast
 
 import pytest
 
+from benchmarks import report
 from tests.repository import tree
 
 
@@ -20,3 +21,13 @@ def test_imports_from_this_project_succeed():
                     failed.append(f"{path.name}: {error}")
 
     assert not failed, "\n".join(failed)
+
+
+def test_only_a_missed_target_fails_a_benchmark(monkeypatch):
+    monkeypatch.setattr(report, "_missed", [])
+    report.run_benchmark(lambda: report.figure("start", "2 s", "1 s", ok=True))
+
+    with pytest.raises(SystemExit) as caught:
+        report.run_benchmark(lambda: report.figure("lookup", "2 s", "3 s", ok=False))
+
+    assert caught.value.code == "MISSED lookup: reached 3 s; the target is 2 s"
