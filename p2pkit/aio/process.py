@@ -26,6 +26,7 @@ from p2pkit.core import (
     P2PError,
     brief,
 )
+from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core.context import done
 from p2pkit.core.driver import CLUSTER_FOLDER, LazyRng
 from p2pkit.core.errors import close_on_error
@@ -108,6 +109,7 @@ class Process:
                 loop.fail(error)  # like a process that exits at startup
             else:
                 timer.cancel()
+                note_initial_attributes(self._adapter)
                 self._is_started = True
                 loop.after_turn.append(partial(self.ctx.emit, Joined(len(contacts))))
                 loop.after_turn.append(partial(operation.finish, None))

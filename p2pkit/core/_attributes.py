@@ -114,13 +114,11 @@ def data_attributes(node: Any) -> dict[str, Any]:
 
 
 def note_initial_attributes(node: Any) -> None:
-    """Tell `data_attributes` how the nodes of a class begin; call it on a new node."""
-    if type(node) not in _INITIAL_MACHINERY:
-        _INITIAL_MACHINERY[type(node)] = {
-            name: value is not None
-            for name, value in _instance_attributes(node).items()
-            if value is None or _is_machinery(value)
-        }
+    """Tell `data_attributes` how the nodes of a class begin; call it after set-up."""
+    began_as_machinery = _INITIAL_MACHINERY.setdefault(type(node), {})
+    for name, value in _instance_attributes(node).items():
+        if value is None or _is_machinery(value):
+            began_as_machinery.setdefault(name, value is not None)
 
 
 def dotted_attributes(node: Any) -> dict[str, Any]:
@@ -240,14 +238,25 @@ def _instance_attributes(instance: Any) -> dict[str, Any]:
 @_by_class
 def _slots_and_caches(kind: type) -> tuple[list[str], list[str]]:
     slots = []
-    caches = ["__orig_class__", "__networkx_cache__"]
+    caches = ["__orig_class__"] if hasattr(kind, "__class_getitem__") else []
+    if _derives_from(kind, ("networkx.",)):
+        caches.append("__networkx_cache__")
     for base in reversed(kind.__mro__):
+        # A user's protocol may create its state on first use.
+        has_caches = not _is_protocol(base) or base.__module__.startswith("p2pkit.")
         for name, member in vars(base).items():
             if isinstance(member, MemberDescriptorType) and name != "__dict__":
                 slots.append(name)
-            elif isinstance(member, cached_property):
+            elif has_caches and isinstance(member, cached_property):
                 caches.append(name)
     return slots, caches
+
+
+@_by_class
+def is_read_by_vars(kind: type) -> bool:
+    """Return whether the fields of a class's instances are exactly their ``vars``."""
+    is_object = form_of(kind) == "object" and not _is_protocol(kind)
+    return is_object and not any(_slots_and_caches(kind))
 
 
 @_by_class

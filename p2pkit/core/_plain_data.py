@@ -4,12 +4,19 @@ from collections.abc import Iterable
 from copy import copy
 from enum import Enum
 from functools import partial
-from itertools import chain
+from itertools import chain, repeat
+from operator import attrgetter
 from typing import Any
 
 import msgspec
 
-from p2pkit.core._attributes import SCALARS, data_attributes, form_of, unpack
+from p2pkit.core._attributes import (
+    SCALARS,
+    data_attributes,
+    form_of,
+    is_read_by_vars,
+    unpack,
+)
 from p2pkit.core.addresses import Contact, Id
 
 NOT_COPIED = "<cannot copy "
@@ -24,15 +31,67 @@ MAX_REPEATS = 20_000
 MAX_SIMPLE_DEPTH = 4
 
 _LEAVES = SCALARS | {Id, Contact}
+_BUILT_IN = SCALARS | {tuple, list, dict}
 
 
 def plain_attributes(node: Any) -> dict[str, Any]:
     """Return a copy of a node's public data, sorted by name."""
     return {
-        name: value if type(value) in SCALARS else plain_data(value, node)
+        name: value if type(value) in SCALARS else _attribute_copy(value, node)
         for name, value in sorted(data_attributes(node).items())
         if not name.startswith("_")
     }
+
+
+def _attribute_copy(value: Any, node: Any) -> Any:
+    if type(value) in (list, dict, set):
+        plain = _quick_copy(value)
+        return plain_data(value, node) if plain is None else plain
+    return _with_members(value, plain_data(value, node))
+
+
+def _quick_copy(value: Any) -> Any:
+    """Return the copy of a collection of a common shape; None for any other.
+
+    An invariant inspects every node after every event, so logs must be cheap to copy.
+    """
+    try:
+        if type(value) is set:
+            return sorted(value) if SCALARS.issuperset(map(type, value)) else None
+        first = next(iter(value.values() if type(value) is dict else value), None)
+        if type(first) not in _BUILT_IN:
+            return _flat_objects(value) if type(value) is list else None
+        if type(first) is tuple and not _BUILT_IN.issuperset(map(type, first)):
+            return None
+        plain = msgspec.to_builtins(
+            value, builtin_types=(bytes,), order="deterministic"
+        )
+        is_complete = plain == value
+    except Exception:  # noqa: BLE001  # `plain_data` copies or names what msgspec cannot
+        return None
+    return plain if is_complete else None
+
+
+def _flat_objects(values: list[Any]) -> list[dict[str, Any]] | None:
+    """Return the attributes of objects if all of them are scalars; else None."""
+    if not all(map(is_read_by_vars, set(map(type, values)))):
+        return None
+    rows = [value.__dict__.copy() for value in values]
+    fields = chain.from_iterable(map(dict.values, rows))
+    return rows if all(rows) and SCALARS.issuperset(map(type, fields)) else None
+
+
+def _with_members(value: Any, plain: Any) -> Any:
+    """Put enums back into the copy of an attribute, also of a helper object.
+
+    Otherwise ``state["role"] == Role.LEADER`` is never true, and invariants pass.
+    """
+    if isinstance(value, Enum):
+        return plain if isinstance(value, (int, str)) else value
+    if type(plain) is dict and form_of(type(value)) == "object":
+        _, fields = unpack(value)
+        return {name: _with_members(fields.get(name), plain[name]) for name in plain}
+    return plain
 
 
 def plain_data(value: Any, owner: Any = None) -> Any:
@@ -71,6 +130,8 @@ class _Copier:
             is_sentinel = type(value.value) is object
             return value.name if is_sentinel else self.copy(value.value, parents)
         form, content = unpack(value)
+        if isinstance(content, bytearray):  # msgspec would encode it as base64
+            return bytes(content)
         if form == "scalar":
             return _to_builtins(content)
         if form == "text":
@@ -124,12 +185,22 @@ def _simple_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | Non
         return None if has_sets else values
     if issubclass(kind, msgspec.Struct) and form_of(kind) == "record":
         return map(msgspec.structs.astuple, values)
+    if issubclass(kind, Enum):
+        return [map(attrgetter("_value_"), values)]
+    return _dataclass_parts(kind, values)
+
+
+def _dataclass_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | None:
+    """Return the fields of dataclasses, unless they have other attributes too."""
     fields = getattr(kind, "__dataclass_fields__", None)
-    if fields and kind.__dictoffset__:
-        attributes: list[Any] = list(map(vars, values))
-        has_only_fields = set().union(*attributes) == fields.keys()
-        return map(dict.values, attributes) if has_only_fields else None
-    return None
+    if not fields:
+        return None
+    if not kind.__dictoffset__:
+        columns = [map(getattr, values, repeat(name), repeat(None)) for name in fields]
+        return columns if set(kind.__slots__) <= fields.keys() else None
+    attributes: list[Any] = list(map(vars, values))
+    has_only_fields = set().union(*attributes) == fields.keys()
+    return map(dict.values, attributes) if has_only_fields else None
 
 
 def _plain_scalar(value: Any) -> Any:

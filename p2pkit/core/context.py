@@ -241,8 +241,8 @@ class Protocol(AsyncMethods):
     def inspect(self) -> dict[str, Any]:
         """Return the node's state as plain data; by default, its public attributes.
 
-        A set, a deque or an array becomes a list, an enum its value, and an object a
-        dictionary of its attributes. Timers, pending calls and functions are not data.
+        A set, a deque or an array becomes a list, and an object a dictionary of its
+        attributes. Timers, pending calls and functions are not data.
         Data that cannot be copied appears as a text such as ``<cannot copy Cursor>``.
         """
         if (state := state_of(type(self))) and state._inspect:

@@ -44,11 +44,13 @@ def id_bits_of(config: Any) -> int:
 
 
 def shown_state(node: Any) -> dict[str, Any]:
-    """Return a node's ``inspect()`` for a view, where a numbered enum has its name."""
+    """Return a node's ``inspect()`` for a view, where an enum has its name."""
     state = dict(node.inspect())
     for name, held in data_attributes(node).items():
-        if isinstance(held, Enum) and type(state.get(name)) is int:
-            state[name] = held.name if state[name] == held.value else state[name]
+        shown = state.get(name)
+        is_member = shown is held or (type(shown) is int and isinstance(held, int))
+        if isinstance(held, Enum) and is_member and shown == held:
+            state[name] = held.name
     return state
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import date
 from enum import Enum
 from fractions import Fraction
+from functools import cached_property
 from types import SimpleNamespace
 
 import networkx as nx
@@ -16,6 +17,7 @@ import numpy as np
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.aio import AsyncioNode
 from p2pkit.cluster.telemetry.default_drawing import read_attributes
 from p2pkit.core import Message, MsgpackCodec, Operation, Protocol
 from p2pkit.harness import Trial, converges
@@ -38,6 +40,11 @@ class Post(Message, frozen=True):
 
 @dataclass(frozen=True)
 class Entry:
+    term: int
+
+
+@dataclass(slots=True)
+class SlottedEntry:
     term: int
 
 
@@ -71,7 +78,12 @@ def queue_of(item):
 # How to make a value from a number, and what `inspect` gives for the number 1.
 VALUES = {
     "deque": (lambda n: deque([n]), [1]),
-    "enum": (Role, 1),
+    "enum": (Role, Role.FOLLOWER),
+    "enum_in_helper": (lambda n: Slotted(Role(n)), {"value": Role.FOLLOWER}),
+    "enum_in_log": (lambda n: [Entry(Role(n))], [{"term": 1}]),
+    "log": (lambda n: [Entry(0), Helper(n)], [{"term": 0}, {"_value": 1}]),
+    "slotted_log": (lambda n: [SlottedEntry(n)], [{"term": 1}]),
+    "mixed_log": (lambda n: [0, Store(n)], [0, {"size": 0, "log": [1]}]),
     "dataclass": (Entry, {"term": 1}),
     "extra_attribute": (lambda n: [Store(n)], [{"size": 0, "log": [1]}]),
     "defaultdict": (lambda n: defaultdict(deque, a=deque([n])), {"a": [1]}),
@@ -161,6 +173,47 @@ def test_node_panel_names_the_member_of_an_enum():
     _, state = tables_of(node)
 
     assert [(name, cell.value) for name, cell in state.rows] == [("value", "LEADER")]
+
+
+def test_an_invariant_finds_two_leaders_by_the_member_of_an_enum():
+    class Usurper(Replica):
+        def lead(self):
+            self.role = Role.LEADER
+
+    def one_leader(run):
+        return sum(node.inspect().get("role") is Role.LEADER for node in run) <= 1
+
+    trial = Trial(Usurper, {"lead": None}, [], always=[one_leader], nodes=3)
+
+    assert str(trial.seeds(1, processes=1).outcome) == "fails"
+
+
+def test_a_task_does_not_make_asyncio_programs_differ():
+    class Program(AsyncioNode):
+        async def start(self, peers):
+            self.task = None
+
+        async def work(self):
+            self.task = asyncio.create_task(asyncio.sleep(600))
+
+    with Cluster(Program, 2, carrier="virtual") as cluster:
+        cluster.wait_ready()[0].work()
+
+        assert cluster[0].inspect() == cluster[1].inspect() == {"task": None}
+
+
+def test_state_that_a_protocol_creates_on_first_use_is_copied():
+    class Lazy(Protocol):
+        @cached_property
+        def log(self):
+            return []
+
+    node = Lazy(None)
+    node.log.append(Helper(1))
+    state = node.inspect()
+    node.log[0]._value = 2
+
+    assert state == {"log": [{"_value": 1}]}
 
 
 def test_cached_views_of_a_graph_are_not_state():

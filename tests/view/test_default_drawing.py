@@ -1,6 +1,7 @@
 """A class without a drawing is drawn from its attributes."""
 
 from enum import Enum
+from types import SimpleNamespace
 
 import pytest
 
@@ -74,6 +75,21 @@ def test_a_word_is_the_color_a_number_the_badge_and_an_address_an_arrow():
         )
         state = director(cluster).tables(1)[1]["rows"]
         assert ["parent", "n00"] in [row["cells"] for row in state]
+
+
+def test_of_a_helper_object_only_what_varies_is_drawn():
+    class Adapter(Tree):
+        def __init__(self, ctx, config):
+            super().__init__(ctx, config)
+            self.library = SimpleNamespace(alpha=3, role="leaf")
+
+        def grow(self):
+            self.library.role = "root"
+            super().grow()
+
+    with grown(Adapter) as cluster:
+        assert drawn(cluster, "color")[0] == "library.role = 'root'"
+        assert "alpha" not in str(current_scene(cluster.run).legend.notes)
 
 
 def test_the_description_chooses_each_attribute():

@@ -224,7 +224,13 @@ class AttributePicture:
                 columns.setdefault(name, {})[node] = value
                 if self._first_values.setdefault(name, value) != value:
                     self._varied.add(name)
-        return columns
+        # What is constant inside a helper object is mostly a library's settings.
+        wanted = {*self._varied, *_chosen(self._state)}
+        return {
+            name: column
+            for name, column in columns.items()
+            if "." not in name or name in wanted
+        }
 
     # Choosing. Among equals, the order is that of the assignments in ``__init__``.
 
