@@ -5,11 +5,11 @@ wake a wait for a lock, and ipykernel's interrupt wakes no wait at all. Elsewher
 another thread may receive the signal. So a long wait is a series of short ones.
 """
 
-import concurrent.futures
 import math
 import time
 from collections.abc import Callable, Iterable
-from concurrent.futures import Future
+from concurrent.futures import CancelledError, Future
+from contextlib import suppress
 from typing import Any
 
 SIGNAL_CHECK_S = 0.2
@@ -27,12 +27,27 @@ def wait_in_slices(wait: Callable[[float], object], timeout_s: float | None) -> 
     return True
 
 
-def wait_for_all(futures: Iterable[Future[Any]], timeout_s: float | None) -> bool:
-    """Wait until all futures are done; return False after `timeout_s`."""
-    pending = set(futures)
+def wait_for_all(
+    futures: Iterable[Future[Any]],
+    timeout_s: float | None,
+    meanwhile: Callable[[], None] = lambda: None,
+) -> bool:
+    """Wait until all futures are done; return False after `timeout_s`.
+
+    `meanwhile` is called several times a second during a long wait.
+    """
+    pending = list(futures)
 
     def wait(slice_s: float) -> bool:
-        pending.difference_update(concurrent.futures.wait(pending, slice_s).done)
+        # This costs a fraction of `concurrent.futures.wait`.
+        try:
+            with suppress(CancelledError):
+                pending[-1].exception(slice_s)
+        except TimeoutError:
+            meanwhile()
+            return False
+        while pending and pending[-1].done():
+            pending.pop()
         return not pending
 
-    return wait_in_slices(wait, timeout_s)
+    return not pending or wait_in_slices(wait, timeout_s)

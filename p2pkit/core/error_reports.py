@@ -6,7 +6,7 @@ import sysconfig
 import traceback
 from collections.abc import Callable
 from functools import wraps
-from types import TracebackType
+from types import FrameType, TracebackType
 from typing import Any, TypeVar, cast
 
 from p2pkit.core.errors import P2PError
@@ -126,6 +126,16 @@ def user_line(error: BaseException) -> str:
             lines.append(_format_frame(one, one.filename.removeprefix(folder)))
             break
     return "; raised ".join(lines)
+
+
+def running_line(innermost: FrameType) -> str:
+    """Return a stack's last user line, or its last line if it has none."""
+    frames = traceback.extract_stack(innermost)
+    not_own = (*LIBRARY_DIRS, "<frozen ")
+    # The first frame is the script that started the process.
+    own = [frame for frame in frames[1:] if not frame.filename.startswith(not_own)]
+    last = (own or frames)[-1]
+    return _format_frame(last, os.path.basename(last.filename))
 
 
 def _format_frame(frame: traceback.FrameSummary, file: str) -> str:

@@ -14,7 +14,7 @@ from zlib import crc32
 
 import msgspec
 
-from p2pkit.core import LocalProtocolError, Recent
+from p2pkit.core import Id, LocalProtocolError, Recent
 from p2pkit.observe.values import copied
 
 MAX_VALUE_LENGTH = 256
@@ -250,7 +250,7 @@ class History:
         )
 
     def _store_value(self, value: Any) -> Any:
-        if type(value) is int:
+        if type(value) in (int, Id):
             return value
         if isinstance(value, (bytes, str)) and len(value) > MAX_VALUE_LENGTH:
             if self._long_bytes + len(value) > MAX_LONG_BYTES:

@@ -28,6 +28,7 @@ from p2pkit.classroom.grading.notebooks import Unreadable, content
 from p2pkit.classroom.lab_files.release import copy_package
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.cluster.processes import private
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.libraries import load
 
 TIMEOUT_S = 180.0
@@ -162,6 +163,7 @@ def _missing(walls: Sequence[str]) -> str:
     return f"this machine cannot isolate a Jupyter kernel with {' and '.join(missing)}"
 
 
+@undebugged_children()
 def _run(command: list[str], place: Path, limit_s: float) -> bool:
     """Run a command with a time limit; return whether it finished in time."""
     process = subprocess.Popen(

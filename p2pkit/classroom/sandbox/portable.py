@@ -36,6 +36,7 @@ from p2pkit.classroom.sandbox.child import (
 )
 from p2pkit.classroom.sandbox.isolation import SHARED_LIMITS, TRIAL_LIMITS, Limits
 from p2pkit.core import LabError
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.harness import LocalSubject, ProtocolSpec, Verdict
 from p2pkit.harness.scenarios.student_calls import (
@@ -102,6 +103,7 @@ def run_check(request: Request, preload: Sequence[str], closed: Sequence[str]) -
         return Reply(Verdict(seed=seed, stopped=reason), printed)
 
 
+@undebugged_children()
 def _run_program(
     command: list[str], request: bytes, env: dict[str, str], limit_s: float
 ) -> subprocess.CompletedProcess[bytes]:

@@ -26,6 +26,7 @@ from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAccount
 from p2pkit.classroom.sandbox.own_time import ChildSocket, family_cpu_s
 from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.context import StreamContext
 from p2pkit.core.driver import signal_name
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
@@ -119,6 +120,7 @@ class Sandbox:
         self._zygote_of: dict[int, ZygoteClient] = {}
         self._collect_at = COLLECT_THRESHOLD
 
+    @undebugged_children()
     def __enter__(self) -> Self:
         environment = zygote.ENVIRONMENT | {"LANG": "C.UTF-8", "PATH": ""}
         # A Python from `module load` may not start without it.

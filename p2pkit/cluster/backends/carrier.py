@@ -80,6 +80,9 @@ class HostRunner(Protocol):
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         """Wait until all futures are done; return False on timeout."""
 
+    def why_blocked(self) -> str:
+        """Return which nodes keep their hosts from answering; empty if none does."""
+
     def now(self) -> float:
         """Return the seconds since the run began."""
 

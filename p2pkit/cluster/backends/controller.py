@@ -5,7 +5,6 @@ through a queue and wait for a `Future`, so Ctrl-C interrupts only the wait.
 """
 
 import itertools
-import pickle
 import socket
 import sys
 import threading
@@ -22,13 +21,22 @@ from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes import sockets
 from p2pkit.cluster.processes.launcher import HostExit, Launcher
 from p2pkit.cluster.processes.pickling import Packer, unpack
-from p2pkit.cluster.processes.wire import HostStartup, unpack_value
+from p2pkit.cluster.processes.wire import HostStartup, Item, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
 POLL_MS = 250
 """Polling interval for what raises no event: some host exits, and reconnections."""
 
-REPORT_KINDS = ("records", "news", "printed", "warned", "notes", "counters", "losses")
+REPORT_KINDS = (
+    "records",
+    "news",
+    "printed",
+    "warned",
+    "notes",
+    "counters",
+    "losses",
+    "stall",
+)
 """The kinds of message that hosts send without a request."""
 
 LOG_LINES = 12
@@ -44,7 +52,7 @@ class HostLink:
         self.ready = ready
         self.identity = f"{number}.{generation}".encode()
         self.pending: dict[int, Future[Any]] = {}
-        self.unsent: deque[bytes] = deque()
+        self.unsent: list[Item] = []
         self.up = False
         self.why_down = "it has not started"
 
@@ -72,12 +80,13 @@ class Controller:
         self._on_host_exit = on_gone
         self.fleet = launcher if isinstance(launcher, Fleet) else None
         self._links: dict[int, HostLink] = {}
-        self._disconnected: set[HostLink] = set()  # disconnected, with unsent commands
+        self._backlogged: set[HostLink] = set()  # those with unsent commands
         self._calls = itertools.count(1)
         self._todo: deque[Callable[[], None]] = deque()
         self._wake_send, self._wake_recv = socket.socketpair()
         self._wake_send.setblocking(False)
         self._closing = False
+        self._thread_id: int | None = None
         self.packer = Packer()
 
     def open(self, sys_path: list[str], preload: list[str]) -> Future[None]:
@@ -105,9 +114,8 @@ class Controller:
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
         """Send a command to a host; the future completes on its reply or its exit."""
         future: Future[Any] = Future()
-        call = next(self._calls)
-        data = pickle.dumps((call, command, self._pack(args)))
-        self._post(lambda: self._submit(host, call, data, future))
+        item = command, next(self._calls), self._pack(args)
+        self._post(lambda: self._submit(host, item, future))
         return future
 
     def close(self) -> None:
@@ -145,7 +153,8 @@ class Controller:
             reason = "this cluster is closed: make a new one"
             raise ClusterError(reason)
         self._todo.append(call)
-        self._wake_thread()
+        if threading.get_ident() != self._thread_id:
+            self._wake_thread()
 
     def _wake_thread(self) -> None:
         # It fails if thousands of wake-ups are pending, or if the thread has exited.
@@ -153,6 +162,7 @@ class Controller:
             self._wake_send.send(b"!")
 
     def _run(self) -> None:
+        self._thread_id = threading.get_ident()
         poller = zmq.Poller()
         handlers: dict[Any, Callable[[], object]] = {
             self._router: self._on_router,
@@ -166,15 +176,15 @@ class Controller:
             poller.register(one, zmq.POLLIN)
         try:
             while not self._closing:
-                must_poll = exits_fd is None or self._disconnected
+                must_poll = exits_fd is None or self._backlogged
                 for one, _ in poller.poll(POLL_MS if must_poll else None):
                     handlers[one]()
                 if exits_fd is None:
                     self._on_deaths()
-                for link in list(self._disconnected):
-                    self._send(link)
                 while self._todo:
                     self._todo.popleft()()
+                for link in list(self._backlogged):
+                    self._send(link)
         finally:
             self._shut_down()
 
@@ -198,7 +208,7 @@ class Controller:
             orders.append((number, generation))
         self.launcher.launch(orders)
 
-    def _submit(self, host: int, call: int, data: bytes, future: Future[Any]) -> None:
+    def _submit(self, host: int, item: Item, future: Future[Any]) -> None:
         link = self._links[host]
         if not link.up:
             future.set_exception(_lost_error(host, link.why_down))
@@ -206,41 +216,40 @@ class Controller:
             reason = f"{sockets.MAX_IN_FLIGHT:,} calls wait for host {host} already"
             future.set_exception(ClusterError(reason))
         else:
+            _, call, _ = item
             link.pending[call] = future
-            link.unsent.append(data)
-            self._send(link)
+            link.unsent.append(item)
+            self._backlogged.add(link)
 
     def _send(self, link: HostLink) -> None:
         # A connection closes before its host's exit is reported with the cause. A live
         # host reconnects or exits by itself, so queued commands do not wait long.
         try:
-            while link.unsent:
-                frames = [link.identity, link.unsent[0]]
-                self._router.send_multipart(frames, zmq.NOBLOCK)
-                link.unsent.popleft()
+            sockets.send_to(self._router, link.identity, link.unsent)
         except zmq.ZMQError:
-            self._disconnected.add(link)
-        else:
-            self._disconnected.discard(link)
+            return
+        link.unsent.clear()
+        self._backlogged.remove(link)
 
     def _on_router(self) -> None:
         # Read a bounded batch, so that host exits and new calls are not starved.
         for _ in range(256):
-            try:
-                identity, data = self._router.recv_multipart(zmq.NOBLOCK)
-            except zmq.Again:
+            identity = self._router.recv()
+            self._on_message(identity, self._router.recv())
+            if not sockets.has_message(self._router):
                 return
-            if self.fleet is not None and identity.startswith(b"agent"):
-                self.fleet.on_agent_message(identity, data)
-                continue
-            number, _, generation = identity.decode().partition(".")
-            link = self._links[int(number)]
-            if link.generation == int(generation):
-                self._on_host_message(link, *unpack(data))
 
-    def _on_host_message(
-        self, link: HostLink, kind: str, number: int, inner: bytes
-    ) -> None:
+    def _on_message(self, identity: bytes, data: bytes) -> None:
+        if self.fleet is not None and identity.startswith(b"agent"):
+            self.fleet.on_agent_message(identity, data)
+            return
+        number, generation, *_ = identity.split(b".")  # a host has two sockets
+        link = self._links[int(number)]
+        if link.generation == int(generation):
+            for item in unpack(data):
+                self._on_item(link, *item)
+
+    def _on_item(self, link: HostLink, kind: str, number: int, inner: bytes) -> None:
         outcome, value = unpack_value(kind, inner)
         if kind == "hello":
             link.up = not link.ready.done()
@@ -273,10 +282,11 @@ class Controller:
         link.up = False
         link.why_down = why
         link.unsent.clear()
+        self._backlogged.discard(link)
         if self.fleet is not None:  # on a merely silent machine it may still be running
             with suppress(zmq.ZMQError):
-                order = [link.identity, pickle.dumps((0, "exit", self._pack(())))]
-                self._router.send_multipart(order, zmq.NOBLOCK)
+                order = "exit", 0, self._pack(())
+                sockets.send_to(self._router, link.identity, [order])
         if not link.ready.done():
             reason = f"host {number} did not start: {why}{self._log_tail()}"
             link.ready.set_exception(SpawnFailed(reason))

@@ -4,13 +4,16 @@ import asyncio
 import io
 import json
 import os
+import pickle
 import signal
 import sys
 import threading
 import warnings
+from collections import deque
 from collections.abc import Callable
+from functools import cached_property
 from pkgutil import resolve_name
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 import zmq
@@ -19,14 +22,16 @@ import zmq.utils.monitor
 from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.backends.population import Population, import_error
 from p2pkit.cluster.backends.socket_population import MAX_SUSPEND_S, SocketPopulation
+from p2pkit.cluster.backends.stalls import watch_for_stalls
 from p2pkit.cluster.processes import wire
 from p2pkit.cluster.processes.descriptors import detach_stdin
 from p2pkit.cluster.processes.pickling import unpack
-from p2pkit.cluster.processes.sockets import connect_dealer
+from p2pkit.cluster.processes.sockets import connect_dealer, has_message
 from p2pkit.cluster.telemetry import reporter as snapshots
 from p2pkit.cluster.telemetry.reporter import TelemetryBudget, next_tick_s
-from p2pkit.core import ClusterError, Counters, Crashed, Dropped, Operation, Record
+from p2pkit.core import Counters, Crashed, Dropped, Operation, Record
 from p2pkit.core.driver import infrequent_gc
+from p2pkit.core.error_reports import running_line
 from p2pkit.core.libraries import uvloop_factory
 from p2pkit.core.trace_losses import Losses
 from p2pkit.faults import Plan
@@ -38,6 +43,10 @@ DISCONNECT_GRACE_S = 5.0
 
 BATCH_S = 0.05
 """How long records are collected before they are sent."""
+
+REPLY_TURNS = 12
+"""Turns of the event loop for which a result waits for those of other running calls.
+Unlike a timer, this delays nothing in an idle host, whose turns take microseconds."""
 
 # A host reports its counters this often, in case it crashes; a large one less often, so
 # that reporting takes under 1 % of its time.
@@ -56,6 +65,8 @@ MAX_RECORDS = 20_000
 def serve(handover: wire.HostStartup, identity: bytes, life_line: int) -> None:
     """Run a host until the controller exits, which shows as EOF on `life_line`."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
+    if not os.environ.get("PYTHONBREAKPOINT"):
+        sys.breakpointhook = _skip_breakpoint
     # A thread, so that a protocol that never returns cannot keep the process alive.
     threading.Thread(target=_exit_on_eof, args=[life_line], daemon=True).start()
     # ZeroMQ needs `add_reader`, which the default loop of Windows lacks.
@@ -76,13 +87,19 @@ class Host:
     """A host process's end of the control connection, and its command handlers."""
 
     def __init__(self, handover: wire.HostStartup, identity: bytes) -> None:
+        self._handover = handover
+        self._identity = identity
         self._context = zmq.Context()
         self._dealer = connect_dealer(self._context, handover, identity)
         self._monitor = self._dealer.get_monitor_socket(
             zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_SUCCEEDED
         )
         self._exit_timer: asyncio.TimerHandle | None = None
+        self._commands: deque[wire.Item] = deque()  # received, not yet executed
+        self._running = 0  # commands that have not ended
+        self._replies: list[wire.Item] = []
         self._records: list[Record] = []
+        self._records_timer: asyncio.TimerHandle | None = None
         self._losses = Losses(items=None)
         self._budget = TelemetryBudget()
         self._update_timer: asyncio.TimerHandle | None = None
@@ -91,13 +108,13 @@ class Host:
     async def run(self) -> None:
         """Serve until the process ends."""
         self._loop = asyncio.get_running_loop()
-        sys.stdout = self._stdout = StdoutForwarder(self._loop, self._send_stdout)
+        sys.stdout = self._stdout = StdoutForwarder(self._loop, self._flush)
         self._log_warning = warnings.showwarning
         warnings.showwarning = self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
         self._setup = self._loop.create_future()
-        self._listen(self._dealer, self._on_message)
-        self._listen(self._monitor, self._on_connection)
+        self._listen(self._dealer, self._read_commands)
+        self._listen(self._monitor, self._read_connection_events)
         self._send(wire.pack_reply("hello", 0, os.getpid()))
         call, setup = await self._setup
         try:
@@ -123,7 +140,20 @@ class Host:
             self._population = kind(network, node_class, config, plan)
             self._population.send_notes = self._send_tap_records
             self._send(wire.pack_reply("done", call, os.getpid()))
+            if not is_external(protocol_class):  # those wait for their programs
+                args = self._loop, self._population, self._report_stall
+                threading.Thread(
+                    target=watch_for_stalls, args=args, daemon=True
+                ).start()
             await self._report_counters(self._population)
+
+    @cached_property
+    def _stall_dealer(self) -> zmq.Socket[bytes]:
+        """A second connection, since two threads must not share a ZeroMQ socket."""
+        return connect_dealer(self._context, self._handover, self._identity + b".stall")
+
+    def _report_stall(self, text: str) -> None:
+        self._stall_dealer.send(pickle.dumps([wire.pack_reply("stall", 0, text)]))
 
     async def _report_counters(self, population: Population) -> None:
         """Send the controller the nodes' counters periodically, forever."""
@@ -133,30 +163,29 @@ class Host:
             if (counters := population.do_counters()) != reported:
                 self._send(wire.pack_reply("counters", 0, reported := counters))
 
-    def _listen(
-        self, socket: zmq.Socket[bytes], on_frames: Callable[[list[bytes]], None]
-    ) -> None:
-        """Call `on_frames` for each message on a ZeroMQ socket.
+    def _listen(self, socket: zmq.Socket[bytes], read: Callable[[], None]) -> None:
+        """Call `read` whenever a ZeroMQ socket may have messages.
 
         Its descriptor is edge-triggered, and any use of the socket may consume an edge.
         So read until the socket is empty, and check again after each send.
         """
+        self._loop.add_reader(socket.fileno(), read)
+        self._loop.call_soon(read)
 
-        def pump() -> None:
-            while cast("int", socket.events) & zmq.POLLIN:
-                on_frames(socket.recv_multipart(zmq.NOBLOCK))
+    def _send(self, *items: wire.Item) -> None:
+        self._dealer.send(pickle.dumps(items), zmq.NOBLOCK)
+        self._loop.call_soon(self._read_commands)
 
-        self._loop.add_reader(socket.fileno(), pump)
-        self._loop.call_soon(pump)
-        if socket is self._dealer:
-            self._pump = pump
+    def _read_commands(self) -> None:
+        while self._commands or has_message(self._dealer):
+            self._on_command(*self._next_command())
 
-    def _send(self, data: bytes) -> None:
-        self._dealer.send(data, zmq.NOBLOCK)
-        self._loop.call_soon(self._pump)
+    def _next_command(self) -> wire.Item:
+        if not self._commands:
+            self._commands.extend(unpack(self._dealer.recv(zmq.NOBLOCK)))
+        return self._commands.popleft()
 
-    def _on_message(self, frames: list[bytes]) -> None:
-        call, command, packed = unpack(frames[0])
+    def _on_command(self, command: str, call: int, packed: bytes) -> None:
         try:
             args = unpack(packed)
         except Exception as error:  # noqa: BLE001  # unpickling may raise anything
@@ -171,7 +200,7 @@ class Host:
         elif command == "hold":
             self._suspend(call)
         elif command == "flush":
-            self._send_records()
+            self._flush()
             self._send_update(None)
             self._send(wire.pack_reply("done", call, None))
         else:
@@ -182,23 +211,22 @@ class Host:
         if self._population:
             for stream in list(self._network.streams):
                 stream._flush()  # what is counted as sent must be on the wire
+        self._flush()
         self._send(wire.pack_reply("done", call, None))
         deadline_s = self._loop.time() + MAX_SUSPEND_S
         later = []
         while (left_s := deadline_s - self._loop.time()) > 0:
-            if not self._dealer.poll(int(left_s * 1000) + 1):
+            if not self._commands and not self._dealer.poll(int(left_s * 1000) + 1):
                 continue
-            frames = self._dealer.recv_multipart(zmq.NOBLOCK)
-            number, command, _ = unpack(frames[0])
+            command, number, packed = self._next_command()
             if command == "release":
                 self._send(wire.pack_reply("done", number, None))
                 break
             if command in SUSPENDED_COMMANDS:
-                self._on_message(frames)
+                self._on_command(command, number, packed)
             else:
-                later.append(frames)
-        for frames in later:
-            self._on_message(frames)
+                later.append((command, number, packed))
+        self._commands.extendleft(reversed(later))
 
     def _execute(self, call: int, command: str, args: tuple[Any, ...]) -> None:
         assert self._population is not None, "a command came before the setup"
@@ -207,26 +235,30 @@ class Host:
         except Exception as error:  # noqa: BLE001  # goes to who gave the command
             self._send(wire.pack_error(call, error))
             return
-        operation.then(lambda done: self._reply(call, done))
+        self._running += 1
+        operation.then(lambda done: self._reply(call, command, done))
 
-    def _reply(self, call: int, operation: Operation[Any]) -> None:
-        self._send_records()  # so that the trace arrives before the result
-        if operation.verb == "watch":
+    def _reply(self, call: int, command: str, operation: Operation[Any]) -> None:
+        self._running -= 1
+        if command == "watch":
+            self._flush()
             self._send_update(None)  # so that a watcher starts with the full state
             self._update_timer = self._update_timer or self._schedule_update()
-        if operation.error is not None:
-            self._send(wire.pack_error(call, operation.error))
-            return
-        try:
-            data = wire.pack_reply("done", call, operation.result)
-        except Exception as error:  # noqa: BLE001  # pickling may raise anything
-            reason = f"the result of {operation.verb} cannot be sent: {error}"
-            data = wire.pack_error(call, ClusterError(reason))
-        self._send(data)
+        self._replies.append(wire.pack_outcome(call, operation))
+        if command != "call" or not self._running:
+            self._flush()
+        elif len(self._replies) == 1:
+            self._flush_after(REPLY_TURNS)
+
+    def _flush_after(self, turns: int) -> None:
+        if not turns:
+            self._flush()
+        elif self._replies:
+            self._loop.call_soon(self._flush_after, turns - 1)
 
     def _on_record(self, record: Record) -> None:
-        if not self._records:
-            self._loop.call_later(BATCH_S, self._send_records)
+        if self._records_timer is None:
+            self._records_timer = self._loop.call_later(BATCH_S, self._on_records_timer)
         if len(self._records) < MAX_RECORDS or type(record.event) in (Crashed, Dropped):
             self._records.append(record)
         else:
@@ -249,20 +281,25 @@ class Host:
     def _send_tap_records(self, data: bytes) -> None:
         self._send(wire.pack_reply("notes", 0, (os.getpid(), data)))
 
-    def _send_stdout(self) -> None:
-        if text := self._stdout.take():
-            self._send(wire.pack_reply("printed", 0, text))
+    def _on_records_timer(self) -> None:
+        self._records_timer = None
+        self._flush()
 
-    def _send_records(self) -> None:
-        self._send_stdout()
-        if self._records:
-            records = self._records
-            losses = self._losses
-            self._records = []
+    def _flush(self) -> None:
+        """Send all that is ready; replies last, so a result never lacks its trace."""
+        items = []
+        if text := self._stdout.take():
+            items.append(wire.pack_reply("printed", 0, text))
+        if self._losses.count:
+            items.append(wire.pack_reply("losses", 0, self._losses))
             self._losses = Losses(items=None)
-            if losses.count:
-                self._send(wire.pack_reply("losses", 0, losses))
-            self._send(wire.pack_records(records))
+        if self._records:
+            items.append(wire.pack_records(self._records))
+            self._records = []
+        items += self._replies
+        self._replies = []
+        if items:
+            self._send(*items)
 
     def _schedule_update(self) -> asyncio.TimerHandle:
         return self._loop.call_later(next_tick_s(), self._on_update_timer)
@@ -277,8 +314,12 @@ class Host:
         if found := self._population and self._population.collect_update(budget_s):
             self._send(wire.pack_reply("news", 0, snapshots.encode(found)))
 
-    def _on_connection(self, frames: list[bytes]) -> None:
-        event = zmq.utils.monitor.parse_monitor_message(frames)["event"]
+    def _read_connection_events(self) -> None:
+        while has_message(self._monitor):
+            message = zmq.utils.monitor.recv_monitor_message(self._monitor)
+            self._on_connection(message["event"])
+
+    def _on_connection(self, event: int) -> None:
         if self._exit_timer is not None:
             self._exit_timer.cancel()
             self._exit_timer = None
@@ -305,6 +346,14 @@ class StdoutForwarder(io.TextIOBase):
         """Return and clear the buffered text."""
         text, self._text = self._text, ""
         return text
+
+
+def _skip_breakpoint(*_: object, **__: object) -> None:
+    reason = (
+        "a debugger cannot stop a node in a host process: use virtual time, with "
+        f'carrier="virtual". Skipped {running_line(sys._getframe())}'
+    )
+    warnings.warn(reason, stacklevel=2)
 
 
 def _exit_on_eof(life_line: int) -> None:

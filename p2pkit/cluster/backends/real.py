@@ -1,6 +1,7 @@
 """The real backend: host processes that each run some nodes on real sockets."""
 
 import concurrent.futures
+import logging
 import socket
 import sys
 import threading
@@ -76,6 +77,8 @@ class RealCarrier:
         self._is_open = False
         self._printed: list[str] = []
         self._warned: dict[str, bool] = {}  # whether each warning was shown
+        self._stalls: dict[int, str] = {}  # the node and line that block each host
+        self._logged_stalls = ""
         self._programs = ProgramManager(launcher)
         self._controller = Controller(
             launcher, folder, self._on_report, self._on_host_exit
@@ -109,19 +112,41 @@ class RealCarrier:
         return numbers
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
-        return wait_for_all(futures, timeout_s)
+        return wait_for_all(futures, timeout_s, self._log_stalls)
+
+    def why_blocked(self) -> str:
+        if not self._stalls:
+            return ""
+        advice = (
+            "No other node of that process runs until this code returns. If it is an "
+            "endless loop, fix it and start a new cluster"
+        )
+        return "\n".join([*self._stalls.copy().values(), advice])
+
+    def _log_stalls(self) -> None:
+        """Log new stalls from the caller's thread, so that they appear in its cell."""
+        text = self.why_blocked()
+        if text and text != self._logged_stalls:
+            self._logged_stalls = text
+            logging.getLogger("p2pkit").warning(text)
 
     def now(self) -> float:
         return time.perf_counter() - self._began_s
 
     def advance(self, seconds: float) -> None:
         """Sleep for `seconds`; Ctrl-C interrupts it."""
-        wait_in_slices(time.sleep, seconds)
+
+        def sleep(slice_s: float) -> None:
+            time.sleep(slice_s)
+            self._log_stalls()
+
+        wait_in_slices(sleep, seconds)
 
     def step(self) -> None:
         """Wait until hosts have sent records or died, at most `STEP_S`."""
         self._activity.clear()
         self._activity.wait(STEP_S)
+        self._log_stalls()
 
     def deliver(self, messages: int, limit_s: float) -> None:
         """Raise `ClusterError`: real messages cannot be delivered step by step."""
@@ -140,6 +165,7 @@ class RealCarrier:
 
     def take_output(self) -> str:
         """Return what nodes printed, and repeat each of their warnings here once."""
+        self._log_stalls()
         for text, is_shown in list(self._warned.items()):
             if not is_shown:
                 self._warned[text] = True
@@ -256,7 +282,8 @@ class RealCarrier:
             for record in value:
                 self._on_record(record)
             self._on_update(None)
-            self._activity.set()
+            if not self._activity.is_set():  # setting it takes a lock
+                self._activity.set()
         elif kind == "losses":
             self.on_losses(value)
         elif kind == "counters":
@@ -266,15 +293,24 @@ class RealCarrier:
         elif kind == "warned":
             if len(self._warned) < MAX_WARNINGS:
                 self._warned.setdefault(value, False)
+        elif kind == "stall":
+            self._on_stall(host, value)
         elif kind == "notes":
             if self._fleet is not None and (keep := self._fleet.on_tap_records):
                 keep(host, *value)
         elif host in self._up:  # ignore late updates from a dead host
             self._on_update(telemetry.decode(value))
 
+    def _on_stall(self, host: int, text: str) -> None:
+        if text and host in self._up:
+            self._stalls[host] = text
+        else:
+            self._stalls.pop(host, None)
+
     def _on_host_exit(self, host: int) -> None:
         self._exiting.add(host)
         self._up.discard(host)
+        self._stalls.pop(host, None)
         self._on_exit(host)
         self._exiting.discard(host)
         self._activity.set()

@@ -190,6 +190,9 @@ class VirtualCarrier:
                 driver.tap = next_tap
                 self._publish(rest=False)
 
+    def why_blocked(self) -> str:
+        return ""  # a node that never returns blocks the caller too
+
     def take_output(self) -> str:
         """Return an empty string: the nodes' output is not captured."""
         return ""

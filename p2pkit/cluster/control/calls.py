@@ -10,7 +10,8 @@ from typing import Any
 
 from p2pkit.cluster.backends.arguments import Method
 from p2pkit.cluster.backends.carrier import HostRunner
-from p2pkit.core import ClusterError, P2PError, RequestTimeout, brief
+from p2pkit.cluster.control.hosts import timeout_error
+from p2pkit.core import ClusterError, P2PError, brief
 from p2pkit.core.context import is_public_method, public_methods
 
 Call = tuple[int, str, tuple[Any, ...]]
@@ -71,6 +72,10 @@ class CallBatch:
     ) -> None:
         self._start = start
         self._pending = deque(enumerate(calls))
+        for _, call in self._pending:
+            if len(call) != 3:
+                reason = f"a call is (node, method, arguments), not {brief(call)}"
+                raise TypeError(reason)
         self._remaining = len(self._pending)
         self._futures: list[Future[Any]] = [Future()] * self._remaining
         self._all_done: Future[None] = Future()
@@ -86,15 +91,18 @@ class CallBatch:
             raise ClusterError(reason)
         if not self._pending:
             self._all_done.set_result(None)
-        for _ in range(min(in_flight, len(self._pending))):
-            self._start_next()
-        if not carrier.wait([self._all_done], timeout_s):
-            self._pending.clear()
+        try:
+            for _ in range(min(in_flight, len(self._pending))):
+                self._start_next()
+            has_ended = carrier.wait([self._all_done], timeout_s)
+        finally:
+            self._pending.clear()  # after a timeout or an interrupt, start no more
+        if not has_ended:
             reason = (
                 f"{self._remaining} of {len(self._futures)} calls have not ended after "
-                f"{timeout_s:g} s: allow more with timeout_s"
+                f"{timeout_s:g} s"
             )
-            raise RequestTimeout(reason)
+            raise timeout_error(carrier, reason, "allow more with timeout_s")
         return self._futures
 
     def _start_next(self) -> None:

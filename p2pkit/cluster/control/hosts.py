@@ -14,6 +14,11 @@ COMMAND_TIMEOUT_S = 30.0
 """Timeout of a command that does not wait for a peer."""
 
 
+def timeout_error(carrier: HostRunner, what: str, advice: str) -> RequestTimeout:
+    """Return the error for a late `what`; a blocked host replaces the usual advice."""
+    return RequestTimeout(f"{what}: {carrier.why_blocked() or advice}")
+
+
 class Hosts:
     """Sends commands to hosts, any of which may be paused or may have exited.
 
@@ -58,24 +63,16 @@ class Hosts:
         futures = {host: self.carrier.begin(host, command, args[host]) for host in args}
         if not self.carrier.wait(futures.values(), timeout_s):
             late = [str(host) for host, one in futures.items() if not one.done()]
-            reason = (
-                f"{command} has not ended after {timeout_s:g} s on host "
-                f"{', '.join(late)}: allow more with timeout_s, or use fewer nodes"
-            )
-            raise RequestTimeout(reason)
+            hosts = ", ".join(late)
+            what = f"{command} has not ended after {timeout_s:g} s on host {hosts}"
+            advice = "allow more with timeout_s, or use fewer nodes"
+            raise timeout_error(self.carrier, what, advice)
         return {host: future.result() for host, future in futures.items()}
 
     def request_all(self, command: str, *args: Any) -> list[Any]:
         """Return the replies of all hosts, except those paused or exited."""
         futures = [self.carrier.begin(one, command, *args) for one in self.responsive()]
-        if not self.carrier.wait(futures, COMMAND_TIMEOUT_S):
-            late = sum(not one.done() for one in futures)
-            reason = (
-                f"{late} host processes do not answer: a protocol that never "
-                "returns from a call blocks its process; kill its node, or "
-                "close the cluster"
-            )
-            raise RequestTimeout(reason)
+        self._require_replies(futures)
         replies = (x for x in futures if not isinstance(x.exception(), ClusterError))
         return [one.result() for one in replies]
 
@@ -91,18 +88,29 @@ class Hosts:
 
     def wait_for(self, futures: list[Future[Any]]) -> None:
         """Wait for the futures of a `broadcast`; raise the first error."""
-        self.carrier.wait(futures, COMMAND_TIMEOUT_S)
+        self._require_replies(futures)
         for future in futures:
             future.result()
+
+    def _require_replies(self, futures: list[Future[Any]]) -> None:
+        if not self.carrier.wait(futures, COMMAND_TIMEOUT_S):
+            late = sum(not future.done() for future in futures)
+            what = f"{late} host processes do not answer"
+            advice = (
+                "a protocol that never returns from a call blocks its process; "
+                "close the cluster"
+            )
+            raise timeout_error(self.carrier, what, advice)
 
     def result(self, future: Future[Any], what: str, timeout_s: float) -> Any:
         """Wait for a future and return its result."""
         if not self.carrier.wait([future], timeout_s):
-            reason = (
-                f"{what} has not ended after {timeout_s:g} s: allow more with "
-                "timeout_s, or check the trace for the peer it is waiting for"
+            late = f"{what} has not ended after {timeout_s:g} s"
+            advice = (
+                "allow more with timeout_s, or check the trace for the peer it is "
+                "waiting for"
             )
-            raise RequestTimeout(reason)
+            raise timeout_error(self.carrier, late, advice)
         try:
             return future.result()
         except ClusterError as error:

@@ -30,7 +30,7 @@ from p2pkit.cluster.backends.carrier import (
 )
 from p2pkit.cluster.control import calls, members
 from p2pkit.cluster.control.calls import READ_ONLY_METHODS, UnknownVerb
-from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts
+from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts, timeout_error
 from p2pkit.cluster.control.members import JoinedNodes, NodeRecord, Uptime
 from p2pkit.cluster.control.watching import Watchers
 from p2pkit.cluster.processes.addresses import Addresses
@@ -48,7 +48,6 @@ from p2pkit.core import (
     NoSocketLeft,
     P2PError,
     Record,
-    RequestTimeout,
     Rng,
     Targets,
     brief,
@@ -663,7 +662,8 @@ class ClusterRun:
         Identical crashes share one warning: a bug usually crashes every node.
         Raises `ClusterError` if a scheduled step has failed since the last report.
         """
-        print(self.carrier.take_output(), end="")  # noqa: T201 (stdout may be None)
+        if output := self.carrier.take_output():
+            print(output, end="")  # noqa: T201 (stdout may be None)
         if self.socket_shortage is not None:
             why = self.socket_shortage.why
             self.socket_shortage = None
@@ -700,9 +700,10 @@ class ClusterRun:
         deadline_s = self.carrier.now() + timeout_s
         while not condition():
             if self.carrier.now() >= deadline_s:
-                reason = (
-                    f"the condition did not hold within {timeout_s:g} s: allow more "
-                    "with timeout_s, or look at the trace for what happened instead"
+                what = f"the condition did not hold within {timeout_s:g} s"
+                advice = (
+                    "allow more with timeout_s, or look at the trace for what "
+                    "happened instead"
                 )
-                raise RequestTimeout(reason)
+                raise timeout_error(self.carrier, what, advice)
             self.carrier.step()

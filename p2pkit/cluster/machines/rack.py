@@ -22,6 +22,7 @@ from p2pkit.cluster.processes import namespaces, private
 from p2pkit.cluster.processes.keeper import die_with_parent
 from p2pkit.cluster.processes.namespaces import in_namespace, run_ip
 from p2pkit.core import P2PError, SpawnFailed
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.core.errors import close_on_error
 
@@ -101,6 +102,7 @@ class Rack:
                 run_ip(address, "link set eth0 up", "link set lo up")
             self.start_worker(machine)
 
+    @undebugged_children()
     def _start_dask(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
         module = f"distributed.cli.dask_{program}"
         settings = {

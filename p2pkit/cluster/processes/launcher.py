@@ -21,6 +21,7 @@ from p2pkit.cluster.processes.keeper import send_line
 from p2pkit.cluster.processes.private import UNSHARE, NetworkRefused
 from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import ClusterError, ControlLost
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket
 
@@ -102,6 +103,7 @@ class ForkLauncher:
     def __init__(self, network: Network = "host") -> None:
         self.network = network
 
+    @undebugged_children()
     def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Start the supervisor, which then prepares in the background."""
         control, theirs = socket.socketpair()
@@ -226,6 +228,7 @@ class SpawnLauncher:
             _pipe(process).close()
         self._running.clear()
 
+    @undebugged_children()
     def _spawn(self, identity: str) -> subprocess.Popen[bytes]:
         with self._log.open("ab") as output:
             process = subprocess.Popen(

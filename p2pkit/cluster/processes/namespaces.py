@@ -25,6 +25,7 @@ import msgspec
 
 from p2pkit.cluster.processes import private
 from p2pkit.core import ClusterError, P2PError, TransportError
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.core.errors import os_errors_as
 from p2pkit.faults.nat import Home
@@ -96,6 +97,7 @@ def find_program(name: str) -> str:
     return found
 
 
+@undebugged_children()
 def why_no_routers() -> str:
     """Return why NATs cannot be built on real sockets here; empty if they can.
 

@@ -28,9 +28,10 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.cluster.processes import classes, modules
 from p2pkit.cluster.processes.modules import ModulePolicy, Source
+from p2pkit.core import Id
 from p2pkit.core._inspect import aliased, get_annotations, substituted
 from p2pkit.core.task_methods import nested_code
-from p2pkit.observe.values import pickled, struct_reducer
+from p2pkit.observe.values import ATOMIC_TYPES, pickled, struct_reducer
 from p2pkit.protocols.registry import package_of
 
 unpack = pickle.loads
@@ -42,6 +43,7 @@ _WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
 SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__")
 _GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
 _GENERATOR_TYPES = {"random": "Random", "numpy.random": "BitGenerator"}
+_SCALAR_TYPES = ATOMIC_TYPES | {Id}
 _registry_lock = threading.RLock()
 
 
@@ -63,6 +65,8 @@ class Packer:
         `first`: every receiver loads this pickle before any other, so later ones omit
         its modules. Raises `pickle.PicklingError`, or what the value's own code raises.
         """
+        if _is_plain(value):
+            return pickle.dumps(value)
         pickler = Pickler(self._modules, self._shared)
         try:
             data = pickler.pack(value)
@@ -94,11 +98,24 @@ def pack(value: Any) -> bytes:
 
 def pack_for_parent(value: Any) -> bytes:
     """Pickle a value for the process that this one has received its code from."""
+    if _is_plain(value):
+        return pickle.dumps(value)
     if not classes.received:
         # It fails for a lambda or a local class, which must go by value.
         with suppress(pickle.PicklingError, AttributeError, TypeError):
             return pickled(value)
     return Pickler(None, set()).pack(value)
+
+
+def _is_plain(value: Any, depth: int = 3) -> bool:
+    """Return whether a value has only scalars, in at most `depth` nested containers."""
+    kind = type(value)
+    if kind not in (tuple, list, dict) or not depth:
+        return kind in _SCALAR_TYPES
+    for item in value.items() if kind is dict else value:
+        if type(item) not in _SCALAR_TYPES and not _is_plain(item, depth - 1):
+            return False
+    return True
 
 
 class Call:

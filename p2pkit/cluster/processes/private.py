@@ -25,6 +25,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from p2pkit.core import TransportError
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket, require_enabled
 
@@ -236,6 +237,7 @@ PROBE_TIMEOUT_S = 20.0
 """Timeout of the probe, which takes about 0.2 s."""
 
 
+@undebugged_children()
 def why_no_private_network() -> NetworkRefused | None:
     """Try a private network in a child process; return the error, or None.
 

@@ -19,6 +19,7 @@ from typing import Any, Self
 from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import os_errors_as
 
@@ -267,6 +268,7 @@ class SpawnedProgram:
         self._returncode = returncode
 
 
+@undebugged_children()
 def start_program(
     argv: Sequence[str],
     env: Mapping[str, str],

@@ -1,11 +1,12 @@
 """The control plane's ZeroMQ sockets, encrypted and authenticated with CURVE."""
 
-from typing import Any
+import pickle
+from typing import Any, cast
 
 import zmq
 import zmq.utils.z85
 
-from p2pkit.cluster.processes.wire import HostStartup
+from p2pkit.cluster.processes.wire import HostStartup, Item
 
 HEARTBEAT_MS = 2_000
 """Time between two heartbeats on a control connection."""
@@ -17,6 +18,21 @@ stopped in a debugger keeps its cluster."""
 
 MAX_IN_FLIGHT = 100_000
 """Maximum calls awaiting a reply; also each control socket's high-water mark."""
+
+# Plain integers: arithmetic on pyzmq's enums costs as much as a send.
+_POLLIN = int(zmq.POLLIN)
+_FIRST_FRAME = int(zmq.NOBLOCK | zmq.SNDMORE)
+
+
+def has_message(socket: zmq.Socket[bytes]) -> bool:
+    """Return whether a message is waiting, and rearm the socket's descriptor."""
+    return bool(cast("int", socket.get(zmq.EVENTS)) & _POLLIN)
+
+
+def send_to(router: zmq.Socket[bytes], identity: bytes, items: list[Item]) -> None:
+    """Send a host one message; raise `zmq.ZMQError` if it is not connected."""
+    router.send(identity, _FIRST_FRAME)
+    router.send(pickle.dumps(items), zmq.NOBLOCK)
 
 
 def make_keys() -> tuple[str, str]:

@@ -3,15 +3,20 @@
 Only the controller and its host processes hold the keys, which are made for one cluster
 and passed on an inherited channel, or by Dask on other machines. The data plane never
 unpickles.
+
+A message is a list of items, since sending one costs far more than its size does. Each
+item's value is pickled separately, so one that cannot be loaded fails alone.
 """
 
-import pickle
 from typing import Any
 
 import msgspec
 
 from p2pkit.cluster.processes.pickling import pack_for_parent, unpack
-from p2pkit.core import ClusterError, Event, Record
+from p2pkit.core import ClusterError, Event, Operation, Record
+
+Item = tuple[str, int, bytes]
+"""A command or a kind of reply, the call's number (0 in a report), and a pickle."""
 
 
 class HostStartup(msgspec.Struct, frozen=True):
@@ -27,20 +32,31 @@ class HostStartup(msgspec.Struct, frozen=True):
     preload: list[str]  # modules that the supervisor imports before it forks
 
 
-def pack_reply(kind: str, number: int, value: Any) -> bytes:
-    """Pack a host's message; the value is pickled separately to isolate failures."""
-    return pickle.dumps((kind, number, pack_for_parent(value)), protocol=5)
+def pack_reply(kind: str, number: int, value: Any) -> Item:
+    """Pack a host's reply or report."""
+    return kind, number, pack_for_parent(value)
 
 
-def pack_error(call: int, error: BaseException) -> bytes:
+def pack_error(call: int, error: BaseException) -> Item:
     """Pack a failed call; an error that cannot be pickled is sent as text."""
     try:
-        data = pack_reply("failed", call, error)
-        unpack(unpack(data)[2])  # some errors pickle but cannot be unpickled
+        item = pack_reply("failed", call, error)
+        unpack(item[2])  # some errors pickle but cannot be unpickled
     except Exception:  # noqa: BLE001  # whatever a student's error class raises
         fallback = ClusterError(f"{type(error).__name__}: {error}")
-        data = pack_reply("failed", call, fallback)
-    return data
+        item = pack_reply("failed", call, fallback)
+    return item
+
+
+def pack_outcome(call: int, operation: Operation[Any]) -> Item:
+    """Pack the result or the error of an operation that has ended."""
+    if operation.error is not None:
+        return pack_error(call, operation.error)
+    try:
+        return pack_reply("done", call, operation.result)
+    except Exception as error:  # noqa: BLE001  # pickling may raise anything
+        reason = f"the result of {operation.verb} cannot be sent: {error}"
+        return pack_error(call, ClusterError(reason))
 
 
 class NotSent(Event, frozen=True):
@@ -50,7 +66,7 @@ class NotSent(Event, frozen=True):
     why: str  # the error message, with the remedy
 
 
-def pack_records(records: list[Record]) -> bytes:
+def pack_records(records: list[Record]) -> Item:
     """Pack records; an event that cannot be pickled is replaced by `NotSent`."""
     try:
         return pack_reply("records", 0, records)

@@ -9,6 +9,7 @@ from typing import Any, ClassVar
 
 from p2pkit.cluster.processes.addresses import index_of
 from p2pkit.core import Address, LocalProtocolError, NodeState, Operation, Protocol
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.context import Context
 from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.harness.servers.interface import IP, PacketCodec, host_of, is_listening
@@ -97,6 +98,7 @@ class Server(Protocol):
         """
         return None
 
+    @undebugged_children()
     def run(self, argv: Sequence[str | int | Path], stdin: str = "") -> str:
         """Run a command-line client beside the server, and return its output.
 

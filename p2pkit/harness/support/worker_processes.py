@@ -17,6 +17,7 @@ from types import ModuleType
 from typing import TypeVar
 
 from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core._waits import SIGNAL_CHECK_S
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.harness.support.watchdog import report_stalls
@@ -48,7 +49,7 @@ def map_parallel(
     context = get_context("spawn")  # the caller may have threads
     reader, writer = context.Pipe(duplex=False)
     others = max(1, min(most or processor_count(), len(cases)) - here_too)
-    with _safe_path():  # this starts the resource tracker
+    with undebugged_children(), _safe_path():  # this starts the resource tracker
         pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
     left = deque(enumerate(cases))
     running = dict[Future[bytes], int]()
@@ -105,7 +106,7 @@ def _submit(
 
     The worker must not import the main script, which would run again, nor get Ctrl-C.
     """
-    with _safe_path(), ExitStack() as undo:
+    with undebugged_children(), _safe_path(), ExitStack() as undo:
         if sys.platform != "win32":
             mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
             undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)

@@ -28,6 +28,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import Address, CaptureError, format_address, parse_address
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command, signal_name
 from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.observe.capture import pcapng, ring
@@ -57,6 +58,7 @@ class Recording:
     reason, if the ring cannot be created.
     """
 
+    @undebugged_children()
     def __init__(
         self,
         sock: socket.socket,

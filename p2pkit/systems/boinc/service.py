@@ -21,6 +21,7 @@ import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from p2pkit.core import Context, LocalProtocolError, Operation, P2PError, StreamContext
+from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.errors import close_on_error
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, values
@@ -194,6 +195,7 @@ def run_in_worker(
     return operation
 
 
+@undebugged_children()
 def _ask_worker(program: bytes, data: bytes) -> bytes:
     try:
         worker = _idle_workers.pop()

@@ -184,7 +184,7 @@ def test_call_to_a_dead_host_always_names_the_cause(each_alone) -> None:
         until(
             lambda: (
                 early_calls.append(carrier.begin(1, "flush"))
-                or carrier._controller._disconnected
+                or len(carrier._controller._links[1].unsent) > 2
             ),
             5,
         )

@@ -1,0 +1,236 @@
+"""DHT gets a second through `Cluster`, beside our bare nodes and libtorrent.
+
+Each system lives in a process of its own. All stay up and take turns in short slices,
+so a ratio is the median over pairs of slices that met the same load. Every value is
+checked. Our nodes run in two processes, with 16 gets in flight, or one in ``loop``.
+
+``watched`` has a live view, whose messages this process reads in place of a browser.
+``captured`` leaves out the time to start and end the capture. ``--beside`` adds the
+cluster of another checkout, such as the last release.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import random
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from http.client import HTTPResponse, IncompleteRead
+from pathlib import Path
+from statistics import median
+from threading import Thread
+from typing import Any
+from urllib.request import ProxyHandler, build_opener
+
+import psutil
+
+from benchmarks.dht_systems import SYSTEMS, Answer, Get
+from benchmarks.loopback import enter_own_loopback
+from benchmarks.report import figure, line, table
+from p2pkit import Cluster, watch
+from p2pkit.protocols import Kademlia
+
+VALUES = 64
+GETS = 1000
+IN_FLIGHT = 16
+PAUSE_S = 0.2
+"""Time after a slice, in which a view sends its last frames."""
+
+ROWS = {
+    "libtorrent": ("libtorrent", IN_FLIGHT),
+    "bare nodes": ("ours_in_two", IN_FLIGHT),
+    "call_many": ("cluster", IN_FLIGHT),
+    "watched": ("watched", IN_FLIGHT),
+    "captured": ("captured", IN_FLIGHT),
+    "loop": ("cluster", 1),
+    "other loop": ("other", 1),
+    "other call_many": ("other", IN_FLIGHT),
+}
+"""The system of each row, and its gets in flight."""
+
+TARGETS = (
+    ("call_many", "bare nodes", 0.7),
+    ("watched", "call_many", 0.8),
+    ("loop", "other loop", 1.5),
+)
+
+Slices = dict[str, list[dict[str, float]]]
+
+
+class ClusterDht:
+    """A `Cluster` with the methods of the adapters in `dht_systems`."""
+
+    def up(self, nodes: int) -> None:
+        """Start the nodes, and wait until their routing tables are complete."""
+        self.cluster = Cluster(Kademlia, nodes, processes=2, seed=1).wait_ready()
+
+    def put(self, node: int, value: bytes) -> Any:
+        """Store `value` from `node`; return its key."""
+        return self.cluster[node].put(value)
+
+    def gets(self, work: list[Get], in_flight: int) -> list[Answer]:
+        """Do every get of `work`, without timing each."""
+        if in_flight == 1:
+            values = [self.cluster[node].get(key) for node, key in work]
+        else:
+            calls = [(node, "get", (key,)) for node, key in work]
+            values = self.cluster.call_many(calls, in_flight)
+        return [(number, 0.0, value) for number, value in enumerate(values)]
+
+
+def family() -> list[psutil.Process]:
+    """Return this process and its descendants."""
+    own = psutil.Process()
+    return [own, *own.children(recursive=True)]
+
+
+def processor_s() -> float:
+    """Return the processor time of this process and its descendants."""
+    times = [process.cpu_times() for process in family()]
+    return sum(spent.user + spent.system for spent in times)
+
+
+def measure(
+    dht: Any, work: list[Get], stored: dict[Any, bytes], in_flight: int
+) -> dict[str, float]:
+    """Time one slice; only right answers count toward its rate."""
+    spent_s = processor_s()
+    began_s = time.perf_counter()
+    answers = dht.gets(work, in_flight)
+    took_s = time.perf_counter() - began_s
+    expected = [stored[key] for _, key in work]
+    right = sum(value == expected[number] for number, _, value in answers)
+    return {
+        "gets_per_s": right / took_s,
+        "wrong": len(work) - right,
+        "processor_ms": 1000 * (processor_s() - spent_s) / len(work),
+        "mb": sum(process.memory_full_info().pss for process in family()) / 1e6,
+    }
+
+
+def serve(system: str, nodes: int) -> None:
+    """Start a system; each line of input gives the gets in flight for one slice."""
+    if system in SYSTEMS:
+        enter_own_loopback()  # their ports are fixed
+    dht = SYSTEMS.get(system, ClusterDht)()
+    dht.up(nodes)
+    rng = random.Random(1)
+    values = [rng.randbytes(64) for _ in range(VALUES)]
+    stored = {dht.put(rng.randrange(nodes), value): value for value in values}
+    keys = list(stored)
+    url = ""
+    if system == "watched":
+        view = watch(dht.cluster, where="browser", show=False)
+        url = view.url
+    line({"url": url})
+    for in_flight in map(int, sys.stdin):
+        work = [(rng.randrange(nodes), rng.choice(keys)) for _ in range(GETS)]
+        with dht.cluster.capture() if system == "captured" else nullcontext():
+            measured = measure(dht, work, stored, in_flight)
+        line(measured)
+    if system == "libtorrent":
+        os._exit(0)  # it takes seconds to shut down
+
+
+def read_result(child: subprocess.Popen[str]) -> Any:
+    """Return the next JSON line of a system's process."""
+    assert child.stdout is not None
+    for text in child.stdout:
+        if text.startswith("{"):
+            return json.loads(text)
+    sys.exit(f"{child.args!r} ended with status {child.wait()}")
+
+
+def drain(events: HTTPResponse) -> None:
+    """Read a view's messages until its process ends."""
+    with events, suppress(IncompleteRead):
+        while events.read1():
+            pass
+
+
+@contextmanager
+def started(system: str, nodes: int, checkout: Path) -> Iterator[subprocess.Popen[str]]:
+    """Run a system with the code of `checkout`; yield its process once it is ready."""
+    command = [sys.executable, "-P", __file__, f"--child={system}", f"--nodes={nodes}"]
+    env = os.environ | {"PYTHONPATH": str(checkout)}
+    pipe = subprocess.PIPE
+    child = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=env)
+    with child:
+        if url := read_result(child)["url"]:
+            events = build_opener(ProxyHandler({})).open(url.replace("/?", "/events?"))
+            Thread(target=drain, args=[events], daemon=True).start()
+        yield child
+
+
+def compare(rows: list[str], nodes: int, rounds: int, other: Path) -> Slices:
+    """Return the slices of each row."""
+    slices: Slices = {row: [] for row in rows}
+    children = {}
+    with ExitStack() as stack:
+        for system in dict.fromkeys(ROWS[row][0] for row in rows):
+            checkout = other if system == "other" else Path(__file__).parents[1]
+            children[system] = stack.enter_context(started(system, nodes, checkout))
+        for row in rows * rounds:
+            system, in_flight = ROWS[row]
+            print(in_flight, file=children[system].stdin, flush=True)
+            slices[row].append(read_result(children[system]))
+            time.sleep(PAUSE_S)
+    return slices
+
+
+def ratio(slices: Slices, row: str, baseline: str) -> float:
+    """Return the median ratio of two rows' rates."""
+    pairs = zip(slices[row], slices[baseline], strict=True)
+    return median(ours["gets_per_s"] / theirs["gets_per_s"] for ours, theirs in pairs)
+
+
+def show(slices: Slices, nodes: int) -> None:
+    """Print the table for one size, and whether the targets are met."""
+    baselines = [row for row in ("libtorrent", "bare nodes") if row in slices]
+    cells = [
+        [
+            row,
+            f"{median(part['gets_per_s'] for part in parts):,.0f}",
+            *(f"{ratio(slices, row, baseline):.2f}" for baseline in baselines),
+            f"{median(part['processor_ms'] for part in parts):.2f}",
+            f"{parts[-1]['mb']:.0f}",
+            f"{sum(part['wrong'] for part in parts)}",
+        ]
+        for row, parts in slices.items()
+    ]
+    shares = [f"of {baseline}" for baseline in baselines]
+    columns = ["", "gets/s", *shares, "processor ms a get", "MB at the end", "wrong"]
+    table(f"{nodes} nodes", columns, cells)
+    for row, baseline, least in TARGETS:
+        if row in slices and baseline in slices:
+            reached = ratio(slices, row, baseline)
+            name = f"{row} beside {baseline}, {nodes} nodes"
+            figure(name, f"at least {least} x", f"{reached:.2f} x", ok=reached >= least)
+
+
+def main() -> None:
+    """Read the arguments and measure."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--nodes", type=int, nargs="+", default=[64, 256])
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rows", nargs="+", default=list(ROWS), choices=ROWS)
+    parser.add_argument("--beside", type=Path, metavar="CHECKOUT")
+    parser.add_argument("--child", help=argparse.SUPPRESS)
+    given = parser.parse_args()
+    if given.child:
+        serve(given.child, given.nodes[0])
+        return
+    if given.beside and not (given.beside / "p2pkit").is_dir():
+        parser.error(f"{given.beside} has no folder p2pkit: name a checkout's root")
+    rows = [row for row in given.rows if given.beside or ROWS[row][0] != "other"]
+    for nodes in given.nodes:
+        show(compare(rows, nodes, given.rounds, given.beside), nodes)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,103 @@
+"""Calls that share control messages keep their own results, traces and failures."""
+
+import _thread
+import os
+import threading
+from collections.abc import Iterator
+from concurrent.futures import Future
+from typing import Any
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import ClusterError, ControlLost, Joined, Protocol
+from tests.support.leaks import until
+from tests.support.pinger import Pinger
+
+pytestmark = pytest.mark.sockets
+
+
+class Echo(Protocol):
+    codec = Pinger.codec
+
+    def receive(self, sender: Any, message: Any) -> None:
+        pass
+
+    async def echo(self, number: int) -> int:
+        await self.sleep(0.001)
+        self.ctx.emit(Joined(number))
+        return number
+
+    async def lock(self) -> object:
+        await self.sleep(0.001)
+        return threading.Lock()
+
+    def exit(self) -> None:
+        os._exit(3)
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster(Echo, nodes=4, processes=2) as started:
+        yield started
+
+
+def echoes(count: int) -> list[Any]:
+    return [(number % 4, "echo", (number,)) for number in range(count)]
+
+
+def test_a_result_never_arrives_before_its_trace(cluster: Cluster) -> None:
+    traced = []
+
+    def check(call: Future[int]) -> None:
+        events = [record.event for record in cluster.trace]
+        traced.append(Joined(call.result()) in events)
+
+    for number in range(200):
+        cluster.begin(number % 4, "echo", number).add_done_callback(check)
+    until(lambda: len(traced) == 200, 30)
+
+    assert all(traced)
+
+
+def test_an_unsendable_result_fails_alone(cluster: Cluster) -> None:
+    calls = [(0, "lock", ()), *echoes(40)]
+
+    unsendable, *results = cluster.call_many(calls, return_errors=True)
+
+    assert "cannot be sent" in str(unsendable)
+    assert results == list(range(40))
+
+
+def test_a_malformed_batch_starts_no_call(cluster: Cluster) -> None:
+    with pytest.raises(TypeError, match="node, method, arguments"):
+        cluster.call_many([*echoes(40), (0, "echo")])
+
+    assert not len(cluster.run.history)
+
+
+def test_a_host_that_dies_in_a_batch_fails_only_its_calls(cluster: Cluster) -> None:
+    calls = echoes(200)
+    calls[101] = (1, "exit", ())
+
+    results = cluster.call_many(calls, return_errors=True)
+
+    assert results[::2] == list(range(0, 200, 2))
+    assert isinstance(results[101], ControlLost)
+    assert all(isinstance(result, ClusterError) for result in results[101::2])
+
+
+def test_an_interrupted_batch_starts_no_more_calls(cluster: Cluster) -> None:
+    history = cluster.run.history
+
+    def interrupt() -> None:
+        until(lambda: len(history) > 50, 30)
+        _thread.interrupt_main()
+
+    threading.Thread(target=interrupt).start()
+    with pytest.raises(KeyboardInterrupt):
+        cluster.call_many(echoes(100_000))
+    started = len(history)
+
+    assert cluster.call_many(echoes(100)) == list(range(100))
+    assert len(history) <= started + 101  # one call may have been starting
