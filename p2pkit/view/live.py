@@ -25,6 +25,11 @@ __getattr__ = getattr_for(__name__)
 
 DisplayTarget = Literal["auto", "cell", "browser", "still"]
 
+GUIDE_TEXT = (
+    "This guide runs on a small cluster of its own, in virtual time. "
+    "To see your cluster, leave out guided=True."
+)
+
 
 def watch(
     cluster: Any,
@@ -65,7 +70,8 @@ def watch(
     port : int
         The page's port; 0 picks a free one.
     speed : float
-        In virtual time, the simulated seconds per wall-clock second.
+        In virtual time, the simulated seconds per wall-clock second. On sockets, the
+        speed at which messages are animated and the recording is played.
     show : bool
         Whether to display the view immediately; otherwise call `LiveView.show`.
     guided : bool
@@ -131,6 +137,8 @@ def watch(
             view.play(path)
         if folder := os.environ.get(recording.FOLDER):
             view._record(Path(folder))
+    if guided and hasattr(cluster, "frames"):
+        print(GUIDE_TEXT)  # noqa: T201
     if show:
         view.show()
     return view

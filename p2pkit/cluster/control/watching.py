@@ -70,7 +70,8 @@ class Watchers:
             before = self._sample_size()
             self._watchers[watcher] = marks_hz
             if is_first:
-                self.frame_builder.begin_scene()
+                is_real = bool(self._hosts.carrier.epoch_s)
+                self.frame_builder.begin_scene(is_paced=is_real)
                 self._report_paused()
             if is_first or self._sample_size() != before:
                 self.request_all("watch", self._sample_size())
@@ -93,6 +94,7 @@ class Watchers:
         """Send a command to all responsive hosts, and return their replies."""
         futures = self._hosts.broadcast(command, *args)
         self._hosts.carrier.wait(futures, COMMAND_TIMEOUT_S)
+        self.frame_builder.catch_up()
         # Skip lost hosts: their nodes are dead.
         return [one.result() for one in futures if one.done() and not one.exception()]
 

@@ -20,6 +20,7 @@ import msgspec
 from p2pkit.cluster.telemetry import reporter as telemetry
 from p2pkit.cluster.telemetry.looks import LookTracker
 from p2pkit.cluster.telemetry.overlay import Member, Names, OverlayTracker
+from p2pkit.cluster.telemetry.pacing import FramePacer
 from p2pkit.core import Address, ClusterError, Contact, Finished, Record
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import Closing
@@ -32,6 +33,9 @@ from p2pkit.observe.paths import UNANSWERED, forwarder
 
 MAX_MARKS = 4_000
 """Maximum message animations buffered for the next frame; the rest are counted."""
+
+MAX_DELAYED_MARKS = 100
+"""Animations in a delayed frame beyond which no further lookup's steps are added."""
 
 
 class FrameBuilder:
@@ -65,6 +69,8 @@ class FrameBuilder:
         self._notes: list[Note] = []
         self._tree = BlockTree()
         self._looks = LookTracker(id_bits, self.names)
+        self._pacer = FramePacer(self.flush, self._lock)
+        self._is_paced = False
 
     def add_node(
         self, name: str, node_id: int, address: Address, is_attacker: bool = False
@@ -90,7 +96,7 @@ class FrameBuilder:
         """Show a labeled status line beside the attack metrics in the live view."""
         with self._lock:
             self.meters.status[label] = text
-            self.emit_frame()
+            self.flush()
 
     def read_meters(self) -> tuple[Meter, ...]:
         """Return the current attack metrics, even if no live view is open."""
@@ -102,7 +108,7 @@ class FrameBuilder:
         with self._lock:
             if self._graph.set_state(name, state):
                 self._looks.is_stale = True
-                self.emit_frame()
+                self.flush()
 
     def begin_note(self, key: object, text: str) -> None:
         """Add a timeline note for an ongoing fault, identified by `key`."""
@@ -110,7 +116,7 @@ class FrameBuilder:
             self._end_note(key)
             self._active_notes[key] = note = self._note(key, text)
             self._notes.append(note)
-            self.emit_frame()
+            self.flush()
 
     def faults_of_link(self, a: str, b: str) -> list[Any]:
         """Return the installed rules that cut or slow the link between two nodes."""
@@ -152,13 +158,13 @@ class FrameBuilder:
         with self._lock:
             for key in [one for one in self._active_notes if isinstance(one, kind)]:
                 self._end_note(key)
-            self.emit_frame()
+            self.flush()
 
     def end_note(self, key: object) -> None:
         """End the timeline note with this key; does nothing if it has ended."""
         with self._lock:
             self._end_note(key)
-            self.emit_frame()
+            self.flush()
 
     def apply_update(self, news: telemetry.HostUpdate) -> None:
         """Apply an update from a host."""
@@ -206,8 +212,17 @@ class FrameBuilder:
                 self._notes.append(note)
 
     def emit_frame(self) -> None:
-        """If anything changed, build a frame and push it to all feeds."""
+        """Have the changes sent to all feeds: at once, or soon on busy sockets."""
         with self._lock:
+            if self._is_paced and self._is_watched:
+                self._pacer.request()
+            else:
+                self.flush()
+
+    def flush(self) -> None:
+        """If anything changed, build a frame now and push it to all feeds."""
+        with self._lock:
+            self._pacer.cancel()
             if not self._is_watched:
                 self._notes.clear()
                 return
@@ -221,16 +236,17 @@ class FrameBuilder:
     def open(self, marks_hz: float, on_close: Callable[[Feed], None]) -> Feed:
         """Return a new feed whose first frame holds the cluster's full state."""
         with self._lock:
-            self.emit_frame()
+            self.flush()
             self.scene.at_s = self._now()
             feed = Feed(self.scene.frame(), marks_hz, on_close)
             self.feeds.append(feed)
             return feed
 
-    def begin_scene(self) -> None:
+    def begin_scene(self, *, is_paced: bool = False) -> None:
         """Reset the view's state to what is known locally; host updates follow."""
         with self._lock:
             self._is_watched = True
+            self._is_paced = is_paced
             self.scene = Scene()
             self._looks.begin(self._protocol_class, len(self._graph.members))
             self._graph.clear()
@@ -241,6 +257,7 @@ class FrameBuilder:
     def end_scene(self) -> None:
         """Discard the view's state, which would go stale without watchers."""
         with self._lock:
+            self._pacer.cancel()
             self._is_watched = False
             self.scene = Scene()
             self._graph.clear()
@@ -250,7 +267,14 @@ class FrameBuilder:
             if feed in self.feeds:
                 self.feeds.remove(feed)
 
+    def catch_up(self) -> None:
+        """Build the frame that was put off, if any."""
+        with self._lock:
+            if self._pacer.is_waiting:
+                self.flush()
+
     def close(self, why: str) -> None:
+        self.catch_up()
         for feed in list(self.feeds):
             feed.close(why)
 
@@ -292,6 +316,8 @@ class FrameBuilder:
         self._mark(Mark("message", mark.source, target, mark.kind, *flight, *content))
 
     def _mark_steps(self, name: str, event: Finished) -> None:
+        if self._pacer.is_waiting and len(self._marks) >= MAX_DELAYED_MARKS:
+            return
         for step in event.steps:
             before = forwarder(step, event.steps)
             source = name if before is None else self.names.of_id(before)

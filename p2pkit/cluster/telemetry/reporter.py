@@ -100,6 +100,16 @@ class UpdateBuilder:
         self.holdings: dict[str, DownloadProgress] = {}
         self.looks: dict[str, bytes] = {}
 
+    @property
+    def changes_picture(self) -> bool:
+        """Whether an edge, a look or a download has changed."""
+        return bool(self._linked or self._unlinked or self.looks or self.holdings)
+
+    @property
+    def count(self) -> int:
+        """The number of changes so far."""
+        return len(self._nodes) + len(self.looks)
+
     def add(
         self, node: NodeUpdate, linked: Iterable[Edge], unlinked: Iterable[Edge]
     ) -> None:
@@ -259,6 +269,16 @@ def unpack_host(
 ACTIVE_SHARE = 0.7
 """Fraction of a sweep's time budget for active nodes; the rest is for all others."""
 
+# A timer or a call can change a node without a message. After a sweep of all nodes that
+# found no such change, a host waits this many times as long as the sweep took.
+PAUSE_FACTOR = 15
+MAX_PAUSE_TICKS = 60
+
+# After this many ticks with no change and only light traffic, such as maintenance, a
+# host reports once in `CALM_PERIOD_TICKS`.
+CALM_TICKS = 40
+CALM_PERIOD_TICKS = 6
+
 Totals = tuple[int, int, int, int]
 """Messages and bytes sent, messages and bytes received."""
 
@@ -299,7 +319,12 @@ class Telemetry:
         self._reported: dict[str, ReportedState] = {}
         self._builder = UpdateBuilder()
         self._visited: set[str] = set()  # each node appears once per update
-        self._active_at = self._idle_at = 0  # where each sweep resumes
+        self._active_at = 0  # where the sweep of active nodes resumes
+        self._idle_left: deque[str] = deque()  # of the current sweep of all nodes
+        self._idle_ticks = 0  # spent on that sweep
+        self._has_idle_changed = False
+        self._pause_ticks = 0
+        self._calm_ticks = 0
         self._has_role: dict[type, bool] = {}  # by class, after its first inspect
         self._look_of: Callable[[Any], Any] = cache(
             lambda kind: look_function(kind, len(nodes))
@@ -318,15 +343,20 @@ class Telemetry:
         `rest`, idle nodes are compared too.
         """
         began_s = time.perf_counter()
+        if budget_s is not None and self._skip_tick():
+            return None
         self._update_totals()
         active = [name for name in self._nodes if self._is_active(name)]
         first_s = None if budget_s is None else began_s + budget_s * ACTIVE_SHARE
         self._active_at = self._sweep(active, self._active_at, first_s)
-        if rest:
-            until_s = None if budget_s is None else began_s + budget_s
-            self._idle_at = self._sweep(list(self._nodes), self._idle_at, until_s)
+        if rest and budget_s is not None:
+            self._sweep_idle(began_s + budget_s)
+        elif rest:
+            self._sweep(list(self._nodes), 0, None)
         self._visited.clear()
         maker = self._builder
+        if maker.changes_picture:
+            self._calm_ticks = 0
         self._builder = UpdateBuilder()
         marks, sampled, sightings = self.sampler.take()
         let_go = self.sent - self._reported_sent - sampled
@@ -357,6 +387,37 @@ class Telemetry:
             reported.edges or reported.unlisted
         )
         return has_died or reported.totals != self._totals[name]
+
+    def _skip_tick(self) -> bool:
+        """Count a tick; return whether its report can wait for a later one."""
+        self._pause_ticks = max(0, self._pause_ticks - 1)
+        self._calm_ticks = self._calm_ticks + 1 if self.sampler.is_light else 0
+        if self._calm_ticks < CALM_TICKS or self._calm_ticks % CALM_PERIOD_TICKS == 0:
+            return False
+        if self._idle_left:
+            return False
+        self.sampler.renew_quotas()
+        return True
+
+    def _sweep_idle(self, until_s: float) -> None:
+        """Continue the sweep of all nodes, and pause after one that found nothing."""
+        if self._pause_ticks:
+            return
+        if not self._idle_left:
+            self._idle_left.extend(self._nodes)
+            self._idle_ticks = 0
+            self._has_idle_changed = False
+        self._idle_ticks += 1
+        before = self._builder.count
+        while self._idle_left:
+            name = self._idle_left.popleft()
+            if name in self._nodes and name not in self._visited:
+                self._report(name)
+                if time.perf_counter() >= until_s:
+                    break
+        self._has_idle_changed |= self._builder.count > before
+        if not self._idle_left and not self._has_idle_changed:
+            self._pause_ticks = min(PAUSE_FACTOR * self._idle_ticks, MAX_PAUSE_TICKS)
 
     def _sweep(self, names: list[str], begin: int, until_s: float | None) -> int:
         """Compare nodes round-robin from `begin`; return the index to resume at."""
@@ -389,11 +450,8 @@ class Telemetry:
             self._builder.holdings[name] = reported.holding = has
         elif (edges, unlisted, totals, role) == reported.summary():
             return
-        old, new = dict.fromkeys(reported.edges), dict.fromkeys(edges)
-        added = [one for one in new if one not in old]
-        removed = [one for one in old if one not in new]
         update = NodeUpdate(name, is_fresh, role, *totals, unlisted)
-        self._builder.add(update, added, removed)
+        self._builder.add(update, *_edge_changes(reported.edges, edges))
         reported.unlisted = unlisted
         reported.edges = edges
         reported.role = role
@@ -421,6 +479,19 @@ class Telemetry:
         except Exception:  # noqa: BLE001  # a bug in the class must not end its host
             return reported.edges, reported.role, reported.holding
         return edges, role, has
+
+
+def _edge_changes(
+    before: Sequence[Edge], after: Sequence[Edge]
+) -> tuple[list[Edge], list[Edge]]:
+    """Return the added and the removed edges."""
+    if before == after:
+        return [], []
+    old = dict.fromkeys(before)
+    new = dict.fromkeys(after)
+    added = [edge for edge in new if edge not in old]
+    removed = [edge for edge in old if edge not in new]
+    return added, removed
 
 
 _NO_TRAFFIC = Counters()
@@ -493,6 +564,12 @@ class Sampler:
         self._sampled = self._window_left = 0
         self._exact_until_s = 0.0
         self._start_batch()
+
+    @property
+    def is_light(self) -> bool:
+        """Whether all messages of this tick were sampled, and no window is open."""
+        has_quota = self._send_quota > 0 and self._receive_quota > 0
+        return has_quota and not (self._window_left or self._sightings)
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Count a sent message, and sample it if the batch's quota allows."""
@@ -576,12 +653,16 @@ class Sampler:
             self._sightings.append(seen)
 
     def _start_batch(self) -> None:
+        self._sampled = 0
+        self._last: bytes | None = None
+        self.renew_quotas()
+
+    def renew_quotas(self) -> None:
+        """Allow another tick's messages into the batch."""
         self._send_quota = self._receive_quota = self.sample
         self._count_quota = MAX_COUNTED_MESSAGES
         if self._exact_until_s > self._now():
             self._count_quota = sys.maxsize
-        self._sampled = 0
-        self._last: bytes | None = None
         self._update_flags()
 
     def _update_flags(self) -> None:

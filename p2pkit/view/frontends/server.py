@@ -18,6 +18,7 @@ import socket
 import threading
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
+from concurrent.futures import Future, wait
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
@@ -25,6 +26,7 @@ from urllib.parse import urlsplit
 from p2pkit.core import TransportError
 from p2pkit.core.errors import Closing
 from p2pkit.view.browser import csp_header, page
+from p2pkit.view.frontends.background import BACKGROUND
 from p2pkit.view.sessions.session import Session
 
 if TYPE_CHECKING:
@@ -107,7 +109,7 @@ class Page(Closing):
         self.token = secrets.token_urlsafe(24)
         self._tabs: list[Tab] = []
         self._server: Any = None
-        self._thread: threading.Thread | None = None
+        self._serving: Future[None] | None = None
 
     @property
     def url(self) -> str:
@@ -129,10 +131,7 @@ class Page(Closing):
         self.port = listener.getsockname()[1]
         started = threading.Event()
         self._server = _make_server(self._application(), started)
-        self._thread = threading.Thread(
-            target=self._server.run, args=([listener],), name="page", daemon=True
-        )
-        self._thread.start()
+        self._serving = BACKGROUND.submit(self._server.serve([listener]))
         if not started.wait(THREAD_TIMEOUT_S):
             self.close()
             reason = f"the page's server did not start within {THREAD_TIMEOUT_S:g} s"
@@ -147,12 +146,14 @@ class Page(Closing):
 
     def close(self) -> None:
         """Stop the server; open pages then report that it does not respond."""
-        if self._thread is not None:
-            self._server.should_exit = True
+        if (serving := self._serving) is not None:
+            self._serving = None
+            self._server.stop()
             for tab in list(self._tabs):
                 tab.end()
-            self._thread.join(THREAD_TIMEOUT_S)
-            self._thread = None
+            if wait([serving], THREAD_TIMEOUT_S).done:
+                BACKGROUND.join_if_unused()
+                serving.result()
 
     def _application(self) -> Any:
         from starlette import applications, routing
@@ -275,10 +276,16 @@ def is_loopback(host: str) -> bool:
 def _make_server(application: Starlette, started: threading.Event) -> Any:
     import uvicorn
 
+    stopped = Future[None]()
+
     class Server(uvicorn.Server):
-        async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-            await super().startup(sockets=sockets)
+        async def main_loop(self) -> None:
             started.set()
+            await asyncio.wrap_future(stopped)  # uvicorn would poll ten times a second
+
+        def stop(self) -> None:
+            self.should_exit = True
+            stopped.set_result(None)
 
     config = uvicorn.Config(
         application,

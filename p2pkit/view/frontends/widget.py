@@ -4,9 +4,11 @@ Its settings are synced traits, so ``jslink``, ``observe`` and Python can drive 
 Everything else travels as custom messages, which reach the page while a cell runs.
 """
 
+import asyncio
 import secrets
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from typing import Any
 
 import anywidget
@@ -14,6 +16,7 @@ import traitlets
 
 from p2pkit.core.libraries import notebook_shell
 from p2pkit.view.browser import STATIC, module, style
+from p2pkit.view.frontends.background import BACKGROUND
 from p2pkit.view.frontends.comms import skip_cell_hooks
 from p2pkit.view.sessions.messages import DEFAULTS, QUANTITIES, encode_json
 from p2pkit.view.sessions.session import Session
@@ -134,11 +137,16 @@ class OverlayWidget(anywidget.AnyWidget):
         session.listeners.append(self._on_settings)
         self._port = AcknowledgedConnection(self.send_text, _call_in_kernel)
         session.subscribe(self._port)
-        self._has_ended = threading.Event()
-        threading.Thread(target=self._keep_pinging, name="ping", daemon=True).start()
+        self._ended = Future[None]()
+        BACKGROUND.submit(self._keep_pinging())
 
-    def _keep_pinging(self) -> None:
-        while not self._has_ended.wait(PING_S) and not self._session.has_ended:
+    async def _keep_pinging(self) -> None:
+        ended = asyncio.wrap_future(self._ended)
+        while True:
+            await asyncio.wait([ended], timeout=PING_S)
+            if ended.done() or self._session.has_ended:
+                ended.cancel()
+                return
             self._port.ping()
 
     def _on_message(self, _: Any, content: Any, __: Any) -> None:
@@ -170,7 +178,7 @@ class OverlayWidget(anywidget.AnyWidget):
 
     def end(self) -> None:
         """Keep the last state, for views that open later."""
-        self._has_ended.set()
+        self._ended.cancel()
         # At exit no view opens any more, and zmq would tear a message of over 64 kB.
         if threading.main_thread().is_alive():
             self.opening = encode_json(self._session.hello(live=False))

@@ -242,6 +242,8 @@ class Session:
 
     def catch_up(self) -> None:
         """Return when all frames produced so far have been stored."""
+        if (run := self.controller.run) is not None:
+            run.frame_builder.catch_up()
         if self._threads is not None:
             self._threads.wait_for_pump()
         else:
@@ -459,6 +461,7 @@ class Session:
         menu = self.menu if live else None
         return {
             "title": "Overlay",
+            "speed": self._speed,
             **self._description,
             **self._state,
             "scene": self._scene,

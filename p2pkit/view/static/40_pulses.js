@@ -5,6 +5,7 @@
 const MAX_PULSES = 1500; // drawn or waiting; further ones are left out
 const SHORTEST_MS = 400, LONGEST_MS = 2500; // how long a message is seen
 const LINE_MS = { step: 1200, told: 900 }; // how long a request's or a rumor's line stays
+const MAX_STRETCH = 10; // by which the speed lengthens or shortens a live pulse
 const MAX_NAMED = 16; // flights up to which each has its type written beside it
 const REACH_PX = 10; // how near a click must be
 
@@ -60,8 +61,10 @@ class Pulses extends Layer {
   add(mark, now, age_ms) {
     if (this.live.length >= MAX_PULSES) return;
     if (this.flown.size && this.flown.delete(arrivalKey(mark, mark.at_s + mark.took_s))) return;
-    const lasts = lasts_ms(mark);
-    this.live.push({ mark, lasts, began: now + 1000 * mark.delay_s - clamp(age_ms, 0, 0.25 * lasts) });
+    const { about, timeline } = this.view; // real time cannot be slowed, but its animation can
+    const stretch = about.sockets ? clamp(1 / timeline.speed, 1 / MAX_STRETCH, MAX_STRETCH) : 1;
+    const lasts = stretch * lasts_ms(mark);
+    this.live.push({ mark, lasts, began: now + 1000 * stretch * mark.delay_s - clamp(age_ms, 0, 0.25 * lasts) });
   }
 
   // The queue knows when a message arrives. It was sent since the last look at the queue.

@@ -3,10 +3,12 @@
 
 import { CodeView } from "./modules/code.js";
 import { Guide } from "./modules/guide.js";
+import { Pace } from "./modules/pace.js";
 import { Presentation } from "./modules/presentation.js";
 import { Theme } from "./modules/theme.js";
 
 const CHROME_MS = 200; // between two updates of what stands around the drawing
+const IDLE_CHROME_MS = 1000;
 const RESTYLE_MS = 500; // between two colorings by a quantity that always changes
 const HELLO_MS = 1000; // between two requests for the whole film
 
@@ -30,6 +32,7 @@ class View {
     element.append(this.root);
     this.theme = new Theme(this.root, () => this.retheme());
     this.presentation = new Presentation(this);
+    this.pace = new Pace(this);
     this.observer = new IntersectionObserver((entries) => this.see(entries.at(-1).isIntersecting));
     this.observer.observe(this.root);
     port.onMessage((message) => this.receive(message));
@@ -40,6 +43,7 @@ class View {
     if (this.guide && message.type !== "reply") return this.guide.hold(message);
     if (message.guide && this.guide === undefined) return (this.guide = new Guide(this, message)).show(); // null after it
     const handlers = { hello: "onHello", frames: "onFrames", set: "onSet", reply: "onReply", play: "onPlay", places: "onPlaces", about: "onAbout", ended: "onEnded", lost: "onLost", silence: "onSilence" };
+    if (message.type in handlers && message.type !== "frames") this.pace.attend();
     if (message.from !== this.me && message.type in handlers) this[handlers[message.type]](message);
   }
 
@@ -75,6 +79,7 @@ class View {
     for (const frame of message.frames) {
       if (frame.number <= this.film.latest.number) continue;
       this.film.append(frame);
+      this.pace.onFrame(frame);
       if (this.isLive) {
         this.take(frame);
         if (this.isVisible && this.stage) for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (message.now_s - mark.at_s));
@@ -296,7 +301,7 @@ class View {
   wake() {
     if (this.ticking || !this.stage || !this.isVisible) return;
     this.ticking = true;
-    requestAnimationFrame((now) => this.tick(now));
+    this.pace.schedule((now) => this.tick(now));
   }
 
   tick(now) {
@@ -314,8 +319,9 @@ class View {
     const isTelling = this.guide?.paintMessages(this.pulses, now);
     if (!this.guide) this.pulses.paint(now);
     this.stats.painted(performance.timeOrigin + performance.now());
-    if (now - this.chromeAt > CHROME_MS) this.chrome(now);
-    else this.later ??= setTimeout(() => this.chrome(), CHROME_MS);
+    const chrome_ms = this.pace.isIdle ? IDLE_CHROME_MS : CHROME_MS;
+    if (now - this.chromeAt > chrome_ms) this.chrome(now);
+    else this.later ??= setTimeout(() => this.chrome(), chrome_ms);
     if (isTelling || this.pulses.isBusy || this.player.isBusy || this.stage.moving.size || this.timeline.playing) this.wake();
   }
 

@@ -2,6 +2,7 @@
 
 import json
 import queue
+import threading
 
 import pytest
 
@@ -264,7 +265,6 @@ def test_add_node_is_not_offered_with_a_fixed_topology(do):
 
 def test_command_to_a_closed_cluster_gets_an_error_reply(do, cluster):
     answers, workers = queue.Queue(), Workers(do.session.reply_to)
-    workers.start()
     cluster.close()
 
     workers.submit({"name": "kill", "args": {"node": "n01"}, "call": "7"}, answers.put)
@@ -275,14 +275,27 @@ def test_command_to_a_closed_cluster_gets_an_error_reply(do, cluster):
     assert "closed" in answer["error"]
 
 
-def test_command_queue_is_bounded(do):
-    answers, workers = [], Workers(do.session.reply_to)  # not started
+def test_command_queue_is_bounded():
+    is_running = threading.Event()
+    may_end = threading.Event()
+
+    def reply_to(message):
+        is_running.set()
+        may_end.wait(30)
+        return ""
+
+    answers = []
+    workers = Workers(reply_to)
+    workers.submit({"name": "details"}, answers.append)
+    assert is_running.wait(30)
 
     for _ in range(MAX_QUEUED_COMMANDS + 3):
         workers.submit({"name": "details", "args": {"node": "n01"}}, answers.append)
 
     assert len(answers) == 3
     assert all(QUEUE_FULL_TEXT in one for one in answers)
+    may_end.set()
+    workers.close()
 
 
 def test_an_error_is_reported_in_one_line():
