@@ -21,8 +21,8 @@ from benchmarks import report
 from p2pkit import Cluster, protocols, watch
 
 NODES = 32
-SETTLE_S = 5.0
-SPAN_S = 6.0
+SETTLE_S = 20.0  # new Kademlia nodes still look up their neighbors
+SPAN_S = 10.0
 REPEATS = 4
 MAX_RATIOS = {"python_percent": 1 / 3, "browser_percent": 1 / 3, "python_mb": 1.0}
 

@@ -69,7 +69,8 @@ export class Drawing {
       changed.all = true;
       view.fit();
     }
-    this.isUnpainted ||= scene.looks.size > 0 && (this.chart || scene.lookedAt !== this.lookedAt || changed.all);
+    const isChartMoving = this.chart && !(this.chart[1] === "bars" && view.pace?.isIdle); // bars have no time axis
+    this.isUnpainted ||= scene.looks.size > 0 && (isChartMoving || scene.lookedAt !== this.lookedAt || changed.all);
     this.lookedAt = scene.lookedAt;
   }
 

@@ -30,7 +30,7 @@ export class Pace {
   }
 
   schedule(paint) {
-    if (this.isIdle) setTimeout(() => requestAnimationFrame(paint), IDLE_FRAME_MS);
-    else requestAnimationFrame(paint);
+    if (this.isIdle) setTimeout(() => globalThis.requestAnimationFrame(paint), IDLE_FRAME_MS);
+    else globalThis.requestAnimationFrame(paint);
   }
 }
