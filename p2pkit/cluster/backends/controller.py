@@ -5,6 +5,7 @@ through a queue and wait for a `Future`, so Ctrl-C interrupts only the wait.
 """
 
 import itertools
+import selectors
 import socket
 import sys
 import threading
@@ -24,7 +25,7 @@ from p2pkit.cluster.processes.pickling import Packer, unpack
 from p2pkit.cluster.processes.wire import HostStartup, Item, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
 
-POLL_MS = 250
+POLL_S = 0.25
 """Polling interval for what raises no event: some host exits, and reconnections."""
 
 REPORT_KINDS = (
@@ -163,30 +164,44 @@ class Controller:
 
     def _run(self) -> None:
         self._thread_id = threading.get_ident()
-        poller = zmq.Poller()
-        handlers: dict[Any, Callable[[], object]] = {
-            self._router: self._on_router,
-            self._authenticator.socket: self._authenticator.answer,
+        # `zmq.Poller` makes several times as many system calls as a selector.
+        handlers: dict[int, Callable[[], object]] = {
+            self._router.fileno(): self._on_router,
+            self._authenticator.socket.fileno(): self._on_authentication,
             self._wake_recv.fileno(): lambda: self._wake_recv.recv(65536),
         }
         exits_fd = self.launcher.fileno()
         if exits_fd is not None:
             handlers[exits_fd] = self._on_deaths
-        for one in handlers:
-            poller.register(one, zmq.POLLIN)
         try:
-            while not self._closing:
-                must_poll = exits_fd is None or self._backlogged
-                for one, _ in poller.poll(POLL_MS if must_poll else None):
-                    handlers[one]()
-                if exits_fd is None:
-                    self._on_deaths()
-                while self._todo:
-                    self._todo.popleft()()
-                for link in list(self._backlogged):
-                    self._send(link)
+            with selectors.DefaultSelector() as selector:
+                for fd, handler in handlers.items():
+                    selector.register(fd, selectors.EVENT_READ, handler)
+                self._on_authentication()
+                while not self._closing:
+                    self._turn(selector, polls_exits=exits_fd is None)
         finally:
             self._shut_down()
+
+    def _turn(self, selector: selectors.BaseSelector, polls_exits: bool) -> None:
+        """Wait for events and handle them, then send each host its commands at once."""
+        timeout_s = POLL_S if polls_exits or self._backlogged else None
+        # The router's descriptor is edge-triggered, and a send may consume an edge.
+        if sockets.has_message(self._router):
+            self._on_router()
+            timeout_s = 0
+        for key, _ in selector.select(timeout_s):
+            key.data()
+        if polls_exits:
+            self._on_deaths()
+        while self._todo:
+            self._todo.popleft()()
+        for link in list(self._backlogged):
+            self._send(link)
+
+    def _on_authentication(self) -> None:
+        while sockets.has_message(self._authenticator.socket):
+            self._authenticator.answer()
 
     def _shut_down(self) -> None:
         self._closing = True
@@ -234,10 +249,10 @@ class Controller:
     def _on_router(self) -> None:
         # Read a bounded batch, so that host exits and new calls are not starved.
         for _ in range(256):
-            identity = self._router.recv()
-            self._on_message(identity, self._router.recv())
             if not sockets.has_message(self._router):
                 return
+            identity = self._router.recv()
+            self._on_message(identity, self._router.recv())
 
     def _on_message(self, identity: bytes, data: bytes) -> None:
         if self.fleet is not None and identity.startswith(b"agent"):
