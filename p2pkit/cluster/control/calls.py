@@ -3,7 +3,7 @@
 import inspect
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sized
 from concurrent.futures import Future
 from functools import lru_cache, partial
 from typing import Any
@@ -64,6 +64,12 @@ def after_callbacks(reply: Future[Any]) -> Future[Any]:
     return later
 
 
+def _require_triple(call: Sized) -> None:
+    if len(call) != 3:
+        reason = f"a call is (node, method, arguments), not {brief(call)}"
+        raise TypeError(reason)
+
+
 class CallBatch:
     """Many calls with bounded concurrency: the next starts when one finishes."""
 
@@ -73,9 +79,7 @@ class CallBatch:
         self._start = start
         self._pending = deque(enumerate(calls))
         for _, call in self._pending:
-            if len(call) != 3:
-                reason = f"a call is (node, method, arguments), not {brief(call)}"
-                raise TypeError(reason)
+            _require_triple(call)
         self._remaining = len(self._pending)
         self._futures: list[Future[Any]] = [Future()] * self._remaining
         self._all_done: Future[None] = Future()

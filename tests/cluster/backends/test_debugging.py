@@ -1,7 +1,6 @@
 """Endless loops, breakpoints and JupyterLab's debugger in a cluster on sockets."""
 
 import os
-import time
 from pathlib import Path
 
 import pytest
@@ -28,7 +27,7 @@ class Buggy(Pinger):
 
 def wait_for_file(path: str) -> None:
     while not Path(path).exists():
-        time.sleep(0.01)
+        pass
 
 
 @pytest.mark.slow
