@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
+from numbers import Real
 from typing import Any, Literal, Protocol
 
 import msgspec
@@ -282,8 +283,8 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
 
     Parameters
     ----------
-    latency : Latency
-        The distribution of one-way delays.
+    latency : Latency or float
+        The distribution of one-way delays; a number of seconds becomes a `Constant`.
     loss, duplication, reordering, corruption : float
         Probability that a datagram is dropped, arrives twice, is delayed by
         `reordering_s`, or has one bit flipped. On a stream, loss and corruption appear
@@ -316,10 +317,13 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
         if not (self.bandwidth is None or hasattr(self.bandwidth, "wait_s")):
             reason = f"bandwidth is a Bandwidth(rate), not {brief(self.bandwidth)}"
             raise LocalProtocolError(reason)
+        given: object = self.latency
+        if not isinstance(given, bool) and isinstance(given, Real):
+            msgspec.structs.force_setattr(self, "latency", Constant(float(given)))
         if isinstance(self.latency, type) or not hasattr(self.latency, "sample"):
             reason = (
-                f"latency is a distribution, not {brief(self.latency)}: "
-                "write Constant(0.05) for a fixed delay of 50 ms"
+                f"latency is seconds or a distribution, not {brief(self.latency)}: "
+                "write 0.05 for a fixed delay of 50 ms"
             )
             raise LocalProtocolError(reason)
 

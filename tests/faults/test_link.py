@@ -125,6 +125,11 @@ def test_corruption_flips_exactly_one_bit():
     assert flip_one_bit(b"", rng) == b""
 
 
-def test_rejects_a_number_as_latency():
-    with pytest.raises(LocalProtocolError, match=r"not 0\.001: write Constant"):
-        Link(latency=0.001)
+def test_a_number_is_a_constant_latency():
+    assert Link(latency=0.02) == Link(latency=Constant(0.02))
+
+
+@pytest.mark.parametrize("latency", ["20ms", True, -1, float("nan"), Constant])
+def test_rejects_what_is_no_latency(latency):
+    with pytest.raises(LocalProtocolError, match="latency"):
+        Link(latency=latency)
