@@ -13,7 +13,7 @@ from p2pkit.core import LabError, P2PError, parse_address
 from p2pkit.harness import Nemesis, Trial
 from p2pkit.harness.conformance.suites import conform
 from p2pkit.harness.exhaustive import results as explorations
-from p2pkit.harness.reports import evidence
+from p2pkit.harness.reports import _replay, evidence
 from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 
 # Default limits, in seeds and seconds, for testing with a `Nemesis`.
@@ -102,14 +102,19 @@ def _parse_bound(text: str) -> tuple[str, Any]:
 def replay_report(file: Path, only: _Selection, page: Path) -> None:
     """Replay the run stored in a report."""
     if counterexample := explorations.read(page):
-        trials = _trials_of(file, only).values()
+        trials = list(_trials_of(file, only).values())
+        *_, version = counterexample
+        if version == 1:  # from before the seed chose addresses
+            trials = [_replay.on_port(trial) for trial in trials]
         replays = [explorations.replay_steps(one, *counterexample) for one in trials]
         say("\n".join(text for _, text in replays))
         _exit_if_failed(not all(verdict for verdict, _ in replays))
         return
     case = evidence.read(page)
-    played = [one.play(case) for one in _trials_of(file, only).values()]
-    say("\n".join(map(repr, played)))
+    addresses = _replay.read_addresses(page, case)
+    trials = list(_trials_of(file, only).values())
+    played = [_replay.replay(trial, case, addresses) for trial in trials]
+    say("\n".join(map(_replay.describe, played)))
     for wrong in (x for one in played for x in one.wrong):  # scripts match this text
         say(f"Does this property hold in the replay? NO: {wrong.claim}")
     _exit_if_failed(not all(one.holds for one in played))

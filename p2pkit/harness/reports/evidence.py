@@ -24,6 +24,7 @@ from p2pkit.core import Codec, LabError, Protocol
 from p2pkit.core.canonical import canonical
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.trace import kept
+from p2pkit.harness.reports._replay import origin_html
 from p2pkit.harness.reports.html_page import render_page, section
 from p2pkit.harness.reports.timeline import Timeline
 from p2pkit.harness.reports.timeline_diagram import Overview
@@ -78,6 +79,7 @@ def save(trial: Trial, played: Played, path: Path, command: str) -> None:
         more.append(section(title, _executed_source(trial, played.case)))
     more.append(section("To replay this run", command + replay_advice(trial.protocol)))
     more.append(f"{BEGIN}{escape(played.case.text())}{END}")
+    more.append(origin_html(played))
     html = render_page(Timeline(played, trial.protocol.codec), more)
     Path(path).write_text(html, encoding="utf-8")
 
