@@ -7,6 +7,7 @@ that is interrupted leaves the one before it whole.
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import sha256
@@ -16,7 +17,8 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import msgspec
 
-from p2pkit.core import Address, P2PError
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.core import Address, ClusterError, P2PError, format_address
 
 if TYPE_CHECKING:
     from p2pkit.protocols.recovery import RestoreCall
@@ -151,6 +153,51 @@ def _read(path: Path, remedy: str) -> bytes:
         why = str(error.strerror)
     reason = f"{path} cannot be read ({why}): {remedy}"
     raise BackupError(reason)
+
+
+def _require_places(
+    run: ClusterRun,
+    folder: Path,
+    disks: Sequence[SavedState],
+    *,
+    in_place: bool,
+    needs_ids: bool,
+) -> None:
+    """Raise `ClusterError` unless each disk has a node that can restart from it.
+
+    With `needs_ids`, other addresses mean other ids. They are refused if ``port=``
+    would give the saved ones, and otherwise cause a warning in the log.
+    """
+    for disk in disks:
+        if disk.node not in run.by_name:
+            reason = (
+                f"{folder} has the disk of {disk.node}, which is not a node of this "
+                "cluster: restore it into a cluster like the one that was saved"
+            )
+            raise ClusterError(reason)
+    moved = [disk for disk in disks if run.by_name[disk.node].address != disk.address]
+    if not moved or not (in_place or needs_ids):
+        return
+    name, saved, _ = moved[0]
+    here = run.by_name[name].address
+    mismatch = (
+        f"{folder} has the disk of {name} at {format_address(saved)}, but here that "
+        f"node is at {format_address(here)}"
+    )
+    is_port_enough = (
+        run.is_virtual and run.addresses.kind == "own" and here[0] == saved[0]
+    )
+    if in_place or is_port_enough:
+        reason = (
+            f"{mismatch}: start this cluster with port={saved[1]}, or with the seed "
+            "and addresses= of the one that was saved"
+        )
+        raise ClusterError(reason)
+    logging.getLogger("p2pkit").warning(
+        "%s and has another id, so lookups may miss its values until it stores them "
+        'again: to keep the ids, give both clusters addresses="shared" and one port=',
+        mismatch,
+    )
 
 
 def replay(

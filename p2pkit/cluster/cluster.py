@@ -27,9 +27,9 @@ from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.class_warnings import warn_of_mistakes
 from p2pkit.cluster.control import in_flight, journal
 from p2pkit.cluster.control.calls import Call, CallBatch
+from p2pkit.cluster.control.convergence import settle
 from p2pkit.cluster.control.joining import (
     join,
-    settle,
     start_converged,
     topology_mismatch,
 )
@@ -82,7 +82,6 @@ from p2pkit.core import (
     Tally,
     Targets,
     brief,
-    format_address,
 )
 from p2pkit.core.async_methods import wrap_async_methods
 from p2pkit.core.context import is_public_method
@@ -212,8 +211,6 @@ class Cluster:
     ClusterError, LocalProtocolError
         If an argument is invalid.
     """
-
-    _silent_rounds: float = inf  # see `settle`
 
     @resolves_keywords
     def __init__(
@@ -365,13 +362,13 @@ class Cluster:
         Raises
         ------
         ClusterError
-            On timeout; the message says what is missing.
+            On timeout, or on sockets once maintenance changes nothing any more. The
+            message says what is missing, such as a node without a live neighbor.
         """
         run = self.run
         with closing(progress(self._options.progress, "converging", len(self))) as bar:
             limit_s = self._timeout_s(timeout_s)
-            k = getattr(self.config, "k", 8)
-            settle(run, k, limit_s, bar, self._silent_rounds)
+            settle(run, limit_s, bar, nemesis._has_pending_steps)
         self._check_topology()
         self._is_topology_checked = True  # later changes may be the caller's own
         run.report()
@@ -678,7 +675,7 @@ class Cluster:
 
     @record_calls
     def link(self, link: Link | None = None, **fields: Any) -> None:
-        """Set the link model for all packets, as in ``link(loss=0.1)``.
+        """Set the link model for all packets, as in ``link(latency=0.02, loss=0.1)``.
 
         Parameters
         ----------
@@ -880,6 +877,7 @@ class Cluster:
         is there, and the cluster may have another size and other settings. With other
         protocols each node restarts from the saved disk of the same name, and in
         virtual time the date (not `now`) moves forward to that of the backup.
+        If the seed chose the nodes' addresses and ids, they take the saved ones.
 
         Restore before writing: two clusters with one seed may use the same writer ids.
         Restoring again undoes no write in `Dynamo` or `Crdt`, but does in `Chord`.
@@ -897,7 +895,12 @@ class Cluster:
             If the backup is damaged or incompatible; nothing is changed. Or if a part
             could not be restored; the rest is restored.
         """
-        from p2pkit.cluster.backup import backup_date_s, read_backup, replay
+        from p2pkit.cluster.backup import (
+            _require_places,
+            backup_date_s,
+            read_backup,
+            replay,
+        )
         from p2pkit.protocols.recovery import recovery_of
 
         disks = read_backup(Path(folder), self.protocol_class)
@@ -911,25 +914,13 @@ class Cluster:
                 reason = f"a disk in {folder} is damaged ({error}): use another backup"
                 raise ClusterError(reason) from error
             return
-        moves = in_place and len(disks) == len(self) and self._has_seeded_addresses()
-        for disk in disks:
-            node = run.by_name.get(disk.node)
-            if node is None:
-                reason = (
-                    f"{folder} has the disk of {disk.node}, which is "
-                    "not a node of this cluster: restore it into a cluster "
-                    "like the one that was saved"
-                )
-                raise ClusterError(reason)
-            if in_place and not moves and node.address != disk.address:
-                reason = (
-                    f"{folder} has the disk of {disk.node} at "
-                    f"{format_address(disk.address)}, but here that node is at "
-                    f"{format_address(node.address)}: start this cluster with "
-                    f"port={disk.address[1]}, or with the seed and addresses= of the "
-                    "one that was saved"
-                )
-                raise ClusterError(reason)
+        is_whole = {disk.node for disk in disks} == run.by_name.keys()
+        moves = is_whole and self._has_seeded_addresses()
+        if not moves:
+            needs_ids = has_seeded_addresses(self._task)
+            _require_places(
+                run, Path(folder), disks, in_place=in_place, needs_ids=needs_ids
+            )
         if run.is_virtual:  # runs share a start date, so the disks may be dated later
             simulation = cast("Any", run.carrier).simulation
             epoch_s = backup_date_s(Path(folder)) - run.carrier.now()

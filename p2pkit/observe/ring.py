@@ -528,7 +528,9 @@ def _node_positions(node: NodeSnapshot) -> Iterator[RingPosition]:
             groups.append((edge.to.id, defaultdict(list)))
         groups[-1][1][edge.kind].append(edge.to.id)
     for own, ids in groups:
-        *_, before = None, *ids[PREDECESSOR]
+        # The nearest, in whichever order a node lists several.
+        lower = [peer for peer in ids[PREDECESSOR] if peer < own]
+        before = max(lower or ids[PREDECESSOR], default=None)
         after = tuple(ids[SUCCESSOR])
         fingers = tuple(ids[FINGER])
         yield RingPosition(node.name, node.address, own, after, before, fingers)

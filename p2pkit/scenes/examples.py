@@ -37,10 +37,6 @@ NODES = 8
 READY_S = 60.0
 """Virtual seconds that a small cluster gets to converge."""
 
-SILENT_ROUNDS = 30
-"""Fruitless rounds of maintenance without a message, until they slow down. Nodes that
-know no peer would otherwise run over a thousand in `READY_S`."""
-
 LOOKUPS = 20
 MAX_KEYS = 3
 """How many lookups, and how many stored keys, `verdicts` checks."""
@@ -67,7 +63,6 @@ class _ForgivingCluster(Cluster):
     """A cluster that stays open if nodes crash or hang while they join."""
 
     join_error = ""
-    _silent_rounds = SILENT_ROUNDS
 
     def _join(self, nodes: Sequence[Any]) -> None:
         try:
@@ -100,7 +95,7 @@ def small_cluster(
         try:
             cluster.wait_ready(READY_S)
         except ClusterError as error:
-            first_gap = str(error).split("; ")[0].split(". Allow")[0]
+            first_gap = str(error).split("; ")[0].split(". ")[0]
             return cluster, f"The overlay has not converged: {first_gap}."
     return cluster, ""
 

@@ -125,7 +125,7 @@ def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
 
 @pytest.mark.slow
 def test_nodes_that_cannot_converge_say_so_after_few_messages(monkeypatch):
-    monkeypatch.setattr("p2pkit.cluster.control.joining.FRUITLESS_MESSAGES", 200)
+    monkeypatch.setattr("p2pkit.cluster.control.convergence.FRUITLESS_MESSAGES", 200)
 
     class Forgetful(textbook.Kademlia):
         def _bucket_index(self, contact):

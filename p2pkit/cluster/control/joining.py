@@ -1,4 +1,4 @@
-"""Cluster formation: nodes join in waves, then run maintenance until convergence.
+"""Cluster formation: nodes join in waves; ``convergence.py`` takes over from there.
 
 The first node starts alone. Each wave doubles the cluster, and each new node bootstraps
 through a few members: ten waves make a thousand nodes. With a given topology, all nodes
@@ -11,21 +11,17 @@ never returned to those that lack them.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from math import inf
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from p2pkit.cluster.backends.virtual import VirtualCarrier
 from p2pkit.cluster.control.members import NodeRecord, group_by_host
 from p2pkit.cluster.control.run import ClusterRun
-from p2pkit.cluster.options import NullProgressBar, progress
-from p2pkit.core import Address, ClusterError, Protocol, RequestTimeout, topologies
+from p2pkit.cluster.options import NullProgressBar
+from p2pkit.core import Address, ClusterError, RequestTimeout
 from p2pkit.core.complete_graph import as_others
-from p2pkit.core.state import id_bits_of, state_of
-from p2pkit.observe import Snapshot
-from p2pkit.observe.converged import edge_kinds, gaps
-from p2pkit.observe.ring import FINGER, SUCCESSOR, key_gaps, ring_gaps
+from p2pkit.core.state import state_of
+from p2pkit.observe.ring import SUCCESSOR, ring_gaps
 
 if TYPE_CHECKING:
     from tqdm import tqdm
@@ -38,10 +34,6 @@ MAX_STABILIZE_ROUNDS = 32
 
 FINGER_ROUNDS = 2
 """Further rounds after a wave, for fingers, which shorten the next wave's lookups."""
-
-FRUITLESS_MESSAGES = 1_500
-"""Per node: after so many messages without progress, rounds of maintenance slow down
-in virtual time, such that as many again use up the timeout. The DHTs need under 50."""
 
 
 def join(
@@ -78,7 +70,7 @@ def join(
             _stabilize_ring(run, deadline_s)
     if run.adjacency and is_first and not any(one.is_attacker for one in newcomers):
         _retry_joins(run, newcomers, failed, deadline_s)
-    _raise_crash(run, newcomers, "while they joined")
+    raise_crash(run, newcomers, "while they joined")
     return [f"{name}: {reason}" for name, reason in failed.items()]
 
 
@@ -110,7 +102,7 @@ def _stabilize_ring(run: ClusterRun, deadline_s: float) -> None:
     Otherwise all later nodes find the same few successors, and the ring untangles one
     node per round. This uses at most half of the remaining time.
     """
-    if SUCCESSOR not in _stated_links(run.task.protocol_class):
+    if SUCCESSOR not in stated_links(run.task.protocol_class):
         return
     members = [run.records[index] for index in run.members.indices()]
     names = {one.name for one in members}
@@ -123,17 +115,18 @@ def _stabilize_ring(run: ClusterRun, deadline_s: float) -> None:
             if not lacking or lacking == before:
                 break
             before = lacking
-            _maintain(run, [run.by_name[name] for name in lacking], until_s)
+            maintain(run, [run.by_name[name] for name in lacking], until_s)
         for _ in range(FINGER_ROUNDS):
-            _maintain(run, members, until_s)
+            maintain(run, members, until_s)
 
 
-def _stated_links(kind: type[Any]) -> Mapping[str, Any]:
+def stated_links(kind: type[Any]) -> Mapping[str, Any]:
+    """Return the kinds of links that the `State` of a class names."""
     state = state_of(kind)
     return state.links if state else {}
 
 
-def _maintain(run: ClusterRun, records: Sequence[NodeRecord], until_s: float) -> None:
+def maintain(run: ClusterRun, records: Sequence[NodeRecord], until_s: float) -> None:
     """Run one round of maintenance; raise `RequestTimeout` if it ends late."""
     hosts = group_by_host(records)
     names = {host: [one.name for one in some] for host, some in hosts.items()}
@@ -169,118 +162,9 @@ def _joined_neighbors(run: ClusterRun, record: NodeRecord) -> list[Address]:
     return [one.address for one in neighbors if one.joined]
 
 
-def settle(
-    run: ClusterRun,
-    k: int,
-    timeout_s: float,
-    bar: tqdm[NoReturn] | NullProgressBar,
-    silent_rounds: float = inf,
-) -> None:
-    """Run maintenance until the overlay has converged.
-
-    Each round calls `maintain()` on the nodes with incomplete state. If that did not
-    help, the next round calls it on all, since a node may be unknown to the peers that
-    should know it. Raises `ClusterError` on timeout, with a list of what is missing.
-    `silent_rounds` is like `FRUITLESS_MESSAGES`, for rounds that send no message.
-    """
-    deadline_s = run.carrier.now() + timeout_s
-    linked = {} if _is_complete(run) else dict(enumerate(run.adjacency or ()))
-    parts = list(topologies.parts(linked))
-    alive_once = [one for one in run.records if one.state == "alive"]
-    before: dict[str, str] = {}
-    ask_all = False
-    id_bits = getattr(run.task.config, "id_bits", 0)
-    if FINGER in _stated_links(run.task.protocol_class):
-        id_bits = id_bits_of(run.task.config)
-    backoff = _Backoff(run, deadline_s, silent_rounds)
-    while lacking := _convergence_gaps(run, parts, k, id_bits):
-        alive = [x for x in run.records if x.state == "alive" and not x.is_attacker]
-        bar.total = len(alive)
-        bar.update(len(alive) - len(lacking) - bar.n)
-        if lacking == before:
-            ask_all = not ask_all
-            run.carrier.step()
-        backoff.pause(len(lacking))
-        before = lacking
-        records = alive if ask_all else [run.by_name[name] for name in lacking]
-        left_s = deadline_s - run.carrier.now()
-        with suppress(RequestTimeout):  # reported below, with what is missing
-            if left_s > 0:
-                _repair(run, records, left_s)
-                continue
-        messages = list(lacking.values())
-        reason = _convergence_error(messages, len(alive), timeout_s, k)
-        raise ClusterError(reason + _contacts_advice(run.task.protocol_class))
-    bar.total = bar.n  # an unfinished bar would stay in the cell's output
-    _raise_crash(run, alive_once, "as the overlay converged")
-
-
-class _Backoff:
-    """Lets virtual time pass between rounds of maintenance that achieve nothing.
-
-    A round takes little virtual time, so the timeout alone would allow thousands.
-    """
-
-    def __init__(
-        self, run: ClusterRun, deadline_s: float, silent_rounds: float
-    ) -> None:
-        self._run = run
-        self._allowed_silent = silent_rounds
-        self._deadline_s = deadline_s
-        self._fewest_lacking = inf
-        self._progress_s = 0.0
-        self._sent_at_progress = 0
-        self._sent = 0
-        self._silent = 0  # rounds since the last progress
-
-    def pause(self, lacking: int) -> None:
-        """Pause before a round if that is due; `lacking` nodes have not converged."""
-        carrier = self._run.carrier
-        if not isinstance(carrier, VirtualCarrier):
-            return
-        sent = carrier.messages_sent()
-        self._silent += sent == self._sent
-        self._sent = sent
-        if lacking < self._fewest_lacking:
-            self._fewest_lacking = lacking
-            self._progress_s = carrier.now()
-            self._sent_at_progress = sent
-            self._silent = 0
-        allowance = FRUITLESS_MESSAGES * len(self._run.records)
-        message_share = (sent - self._sent_at_progress) / allowance
-        used_share = min(max(message_share, self._silent / self._allowed_silent) - 1, 1)
-        due_s = self._progress_s + used_share * (self._deadline_s - self._progress_s)
-        if carrier.now() < due_s < inf:
-            carrier.advance(due_s - carrier.now())
-
-
-def _is_complete(run: ClusterRun) -> bool:
+def is_complete(run: ClusterRun) -> bool:
     """Return whether the topology is a complete graph whose edges are not listed."""
     return run.adjacency is not None and as_others(run.adjacency[0]) is not None
-
-
-def _convergence_gaps(
-    run: ClusterRun, parts: Sequence[Set[int]], k: int, id_bits: int
-) -> dict[str, str]:
-    """Return, by node name, what is still missing for convergence.
-
-    Attackers are excluded, and each component of a given topology is checked alone.
-    """
-    seen = run.snapshot(details=False)
-    if len(parts) < 2:
-        honest = (one for one in seen.nodes if not run.by_name[one.name].is_attacker)
-        lacking = gaps(Snapshot(seen.at_s, tuple(honest)), k, id_bits)
-        if lacking or not id_bits or SUCCESSOR not in edge_kinds(seen.nodes):
-            return lacking
-        if not any(one.counters.sent for one in seen.nodes):
-            return {}  # after a converged start: no key has had to move
-        alive = run.snapshot(details=True).alive
-        return key_gaps([one for one in alive if not one.is_attacker])
-    found: dict[str, str] = {}
-    for part in parts:
-        nodes = tuple(seen.nodes[place] for place in sorted(part))
-        found |= gaps(Snapshot(seen.at_s, nodes), k, id_bits)
-    return found
 
 
 def topology_mismatch(run: ClusterRun) -> str:
@@ -289,7 +173,7 @@ def topology_mismatch(run: ClusterRun) -> str:
     Only links between running nodes are expected.
     """
     nodes = run.snapshot(details=False).nodes
-    if _is_complete(run) and all(as_others(x.edges) for x in nodes if x.is_alive):
+    if is_complete(run) and all(as_others(x.edges) for x in nodes if x.is_alive):
         return ""
     alive = {one.address: place for place, one in enumerate(nodes) if one.is_alive}
     given = _given_links(run)
@@ -333,54 +217,7 @@ def _format_links(run: ClusterRun, pairs: Sequence[tuple[int, int]]) -> str:
     return ", ".join(names[:MAX_LISTED]) + more
 
 
-def _repair(run: ClusterRun, records: Sequence[NodeRecord], timeout_s: float) -> None:
-    """Run maintenance on nodes, and retry the join of those that failed it."""
-    outsiders = [one for one in records if not one.joined]
-    if outsiders and any(one.joined for one in run.records):
-        join(run, outsiders, (), timeout_s, progress("none", "joining", 0))
-    joined = [one for one in records if one.joined]
-    _maintain(run, joined, run.carrier.now() + timeout_s)
-
-
-def _contacts_advice(kind: type[Any]) -> str:
-    """Return advice for a class that joins in its own way but reports its contacts."""
-    reports_contacts = kind.neighbors is Protocol.neighbors and not _stated_links(kind)
-    name = kind.__name__
-    duties = []
-    if kind.bootstrap is not Protocol.bootstrap:
-        duties.append(f"{name}.bootstrap must call super().bootstrap(contacts)")
-    if hasattr(kind, "start_converged"):
-        duties.append(f"{name}.start_converged must set node.contacts")
-    if not (duties and reports_contacts):
-        return ""
-    return (
-        f". The neighbors of a node are its contacts, so {' and '.join(duties)}, "
-        "unless you also override neighbors"
-    )
-
-
-def _convergence_error(missing: list[str], total: int, timeout_s: float, k: int) -> str:
-    shown = "; ".join(missing[:MAX_LISTED])
-    hidden = len(missing) - MAX_LISTED
-    more = f"; and {hidden} more" if hidden > 0 else ""
-    advice = (
-        "Allow more time, look at faults that hold now, or leave out wait_ready and "
-        "watch the cluster as it is"
-    )
-    if k == 1:
-        # A lookup with one candidate stops when no closer node is returned, and a node
-        # that is in no bucket's single slot is never returned.
-        advice = (
-            "With k = 1 some nodes are never named to those who lack them: use k = 2 "
-            "or more, or go on without wait_ready"
-        )
-    return (
-        f"after {timeout_s:g} s {len(missing)} of {total} alive nodes still lack "
-        f"something: {shown}{more}. {advice}"
-    )
-
-
-def _raise_crash(run: ClusterRun, records: Sequence[NodeRecord], when: str) -> None:
+def raise_crash(run: ClusterRun, records: Sequence[NodeRecord], when: str) -> None:
     """Raise `ClusterError` if some of these nodes crashed meanwhile."""
     crashed = [(x.name, x.crash) for x in records if x.crash and x.state == "dead"]
     if crashed:

@@ -12,7 +12,9 @@ from functools import partial
 from inspect import iscoroutinefunction, isgeneratorfunction
 from math import inf
 from operator import attrgetter
+from threading import Lock
 from typing import Any, Protocol, Self
+from weakref import WeakSet
 
 import msgspec
 
@@ -145,6 +147,19 @@ class Step(msgspec.Struct, frozen=True):
             ScheduleRunner(run, [(self.lasts_s, end)])
 
 
+_SCHEDULES: WeakSet[ScheduleRunner] = WeakSet()
+"""The schedules on sockets; a pending timer keeps its schedule alive."""
+
+_SCHEDULES_LOCK = Lock()
+
+
+def _has_pending_steps(run: ClusterRun) -> bool:
+    """Return whether a step, or the end of a fault, is yet to come on sockets."""
+    with _SCHEDULES_LOCK:
+        schedules = [schedule for schedule in _SCHEDULES if schedule._run is run]
+    return any(schedule._call and not schedule._is_over for schedule in schedules)
+
+
 class ScheduleRunner:
     """Runs a schedule of calls in a run, until `stop`.
 
@@ -171,6 +186,9 @@ class ScheduleRunner:
         self._callback = self._run_next if run.is_virtual else self._run_next_locked
         self._due_s = self._began_s
         self._schedule_next(carrier)
+        if not run.is_virtual:
+            with _SCHEDULES_LOCK:
+                _SCHEDULES.add(self)
 
     @record_calls
     def stop(self) -> None:

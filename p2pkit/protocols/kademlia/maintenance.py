@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 MERGE_DELAY_S = 1.0  # lets peers that return together cause one refresh
 BACKOFF = 4  # the factor between successive intervals, up to `refresh_s`
 FAST_GROWTH = 1.5  # of the table between two refreshes; steady churn stays below this
+_FRUITLESS_REPAIRS = 2  # calls of `maintain` without effect, until it pings all
 
 
 class Maintenance:
@@ -47,6 +48,8 @@ class Maintenance:
         self.config = node.config
         self.interval_s = node.config.look_around_s
         self.size = 0  # of the routing table, at the last refresh
+        self._fruitless_repairs = 0
+        self._ids_at_repair: Sequence[int] = ()
         self.timer: Timer | None = None
         self.has_joined = self.is_stopped = False
         self.rejoiner = Rejoiner(
@@ -133,6 +136,22 @@ class Maintenance:
         """Ping questionable and idle contacts, refresh, and return the table's size."""
         peers = self.node.peers
         await end_of(partial(peers.checks.check_idle, self.config.questionable_s))
+        await self.refresh_buckets()
+        return len(peers.table)
+
+    async def _repair(self) -> int:
+        """Run a round on request; once those have not helped, ping every contact.
+
+        A full bucket is not refreshed, so it hides a dead contact for `questionable_s`.
+        """
+        peers = self.node.peers
+        ids = sorted(entry.contact.id for entry in peers.table)
+        if ids == self._ids_at_repair:
+            self._fruitless_repairs += 1
+        self._ids_at_repair = ids
+        if self._fruitless_repairs < _FRUITLESS_REPAIRS:
+            return await self.round()
+        await end_of(partial(peers.checks.check_idle, 0.0))
         await self.refresh_buckets()
         return len(peers.table)
 

@@ -218,7 +218,7 @@ class Kademlia(Protocol):
         """Check contacts and refresh buckets; resolves to the routing table's size."""
         operation: Operation[int] = Operation("maintain")
         self.maintenance.rejoiner.retry()
-        return run_as(operation, self._async_tasks, self.maintenance.round())
+        return run_as(operation, self._async_tasks, self.maintenance._repair())
 
     def receive(self, sender: Address, message: AnyQuery | m.Reply | m.Error) -> None:
         """Handle one message; calls never overlap."""
