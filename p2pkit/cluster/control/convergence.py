@@ -161,7 +161,7 @@ class _Overlay:
 
     def stalled_s(self) -> float:
         """Return the time since the last change if maintenance has stalled, or 0."""
-        rounds = min(self.fruitless_rounds[name] for name in self._lacking)
+        rounds = min((self.fruitless_rounds[name] for name in self._lacking), default=0)
         if rounds >= STALL_ROUNDS or (rounds >= SPLIT_STALL_ROUNDS and self._split()):
             return self._run.carrier.now() - self._changed_s
         return 0.0
@@ -171,7 +171,10 @@ class _Overlay:
         patience_s = STALL_SHARE * max(timeout_s, DEFAULT_TIMEOUT_S["real"])
         if self._run.is_virtual or self.stalled_s() < patience_s:
             return False
-        return self._has_maintain or not _has_timers(self._run)
+        if not self._has_maintain and _has_timers(self._run):
+            return False
+        # The last timer may have fired since the snapshot.
+        return bool(self.check()) and self.stalled_s() > 0
 
     def explain(self, total: int, waited_s: float) -> str:
         """Return what is missing, why, and what to do."""
