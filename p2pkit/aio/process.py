@@ -109,7 +109,7 @@ class Process:
                 loop.fail(error)  # like a process that exits at startup
             else:
                 timer.cancel()
-                note_initial_attributes(self._adapter)
+                note_initial_attributes(self._adapter, again=True)
                 self._is_started = True
                 loop.after_turn.append(partial(self.ctx.emit, Joined(len(contacts))))
                 loop.after_turn.append(partial(operation.finish, None))

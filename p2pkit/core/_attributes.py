@@ -113,8 +113,14 @@ def data_attributes(node: Any) -> dict[str, Any]:
     return data
 
 
-def note_initial_attributes(node: Any) -> None:
-    """Tell `data_attributes` how the nodes of a class begin; call it after set-up."""
+def note_initial_attributes(node: Any, *, again: bool = False) -> None:
+    """Tell `data_attributes` how the nodes of a class begin; call it on a new node.
+
+    Only a class's first node is read, because ``vars`` slows down later access to an
+    instance's attributes. `again` adds those of a later stage of the set-up.
+    """
+    if type(node) in _INITIAL_MACHINERY and not again:
+        return
     began_as_machinery = _INITIAL_MACHINERY.setdefault(type(node), {})
     for name, value in _instance_attributes(node).items():
         if value is None or _is_machinery(value):
@@ -242,8 +248,7 @@ def _slots_and_caches(kind: type) -> tuple[list[str], list[str]]:
     if _derives_from(kind, ("networkx.",)):
         caches.append("__networkx_cache__")
     for base in reversed(kind.__mro__):
-        # A user's protocol may create its state on first use.
-        has_caches = not _is_protocol(base) or base.__module__.startswith("p2pkit.")
+        has_caches = not _is_protocol(base)  # a node may create state on first use
         for name, member in vars(base).items():
             if isinstance(member, MemberDescriptorType) and name != "__dict__":
                 slots.append(name)
