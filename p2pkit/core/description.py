@@ -25,7 +25,7 @@ from p2pkit.core.errors import LocalProtocolError, P2PError, RequestTimeout, val
 from p2pkit.core.events import Event, Record
 
 if TYPE_CHECKING:
-    from p2pkit.core.guide import Guide
+    from p2pkit.core.guide import Guide, Narrator
 
 T = TypeVar("T")
 
@@ -482,6 +482,18 @@ class State:
         validate(is_count or isinstance(self.copies, str | None), wanted, self.copies)
 
 
+class _Narration(NamedTuple):
+    """What a class says about its messages, for the story of an operation."""
+
+    narrate: Narrator | None = None  # a listing has its guide's
+    has_result: Callable[[Any], bool] = lambda message: False
+    # The names of the classes of a lookup's messages
+    requests: Sequence[str] = ()
+    replies: Sequence[str] = ()
+    # If a lookup follows one path: the requests that each take it one hop further
+    path: Sequence[str] = ()
+
+
 @dataclass(frozen=True)
 class Description:
     """What a protocol declares about itself; assign it to the class's `description`.
@@ -554,3 +566,4 @@ class Description:
     drawing: Drawing = Drawing()
     guide: Guide | str | None = field(default=None, kw_only=True)
     state: State | None = field(default=None, kw_only=True)
+    _narration: _Narration | None = field(default=None, kw_only=True, repr=False)

@@ -2,6 +2,7 @@
 
 - A scene: ``start``, then ``director``, which runs ``scripts`` and ``actions``.
 - A guide or an example: ``examples``, ``example_scripts``, ``slides``, ``plain_story``.
-- One operation: ``following``, then ``narration``, ``steps`` and ``packets``.
+- One operation: ``joined_log``, ``following``, ``narration``, ``steps``, ``packets``.
+- What its picture says: ``story``, ``story_builder``, ``path_story``, ``story_text``.
 - The cell that repeats a run: ``as_python``.
 """

@@ -36,7 +36,7 @@ from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.actions import actions_of
 from p2pkit.scenes.example_scripts import example_of, wait_within_limits
-from p2pkit.scenes.following import Follower
+from p2pkit.scenes.following import Follower, Report
 from p2pkit.scenes.plain_story import PlainStory
 from p2pkit.scenes.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.scenes.slides import DrawnSlide, Part, run_slides
@@ -100,6 +100,10 @@ class Director:
         self._memory: dict[str, Any] = {}
         self._started = {"action": 0, "setup": 0, "workload": 0}
         self._completed = self._failed = self._in_progress = 0
+
+    def latest_report(self) -> Report | None:
+        """Return the report of the latest operation that was followed, for a still."""
+        return self.follower.report() if self.follower else None
 
     def about(self) -> dict[str, Any]:
         """Return the protocol's title, summary, hints, colors and action forms."""
@@ -349,7 +353,7 @@ class Director:
             # Receipts have positive numbers, and the lowest bit is `VIA_TIMER`.
             title = name.replace("_", " ")
             cause = -2 * self._started[purpose]
-            follower = self.follower = Follower(self._run, title, cause)
+            follower = self.follower = Follower(self._run, title, cause, node)
         future = Future[Outcome]()
         began_s = stage.now()
 
@@ -362,6 +366,8 @@ class Director:
             text = str(text or "")
             outcome = Outcome(name, ok, text, began_s, stage.now(), path)
             if follower is not None:
+                follower.outcome = text
+                follower.error = "" if ok else text
                 follower.ended_s = outcome.ended_s
             if purpose != "setup":
                 self._completed += ok

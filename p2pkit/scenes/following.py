@@ -4,10 +4,8 @@ A message belongs to the operation if one of its calls, or the receipt of one of
 messages, caused it. Gossip waits for a periodic timer, which breaks that chain, so a
 message also belongs to it if it is a copy of a broadcast that the operation began.
 
-Receipts are matched with sends by their payloads. Messages on one link with the same
-size and first 512 bytes are matched in order, which may be wrong, and a note counts
-them; a request id in each message rules that out. A handler that sends the queued work
-of several operations has it all counted for its own cause.
+A handler that sends the queued work of several operations has it all counted for its
+own cause.
 
 A hop number counts the different nodes on a message's chain of causes. A lookup's own
 `Step.hop` counts referrals instead, and is used where it is higher.
@@ -17,8 +15,7 @@ from __future__ import annotations
 
 import threading
 from collections import Counter, defaultdict
-from dataclasses import dataclass, field
-from functools import cache, partial
+from collections.abc import Iterator
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -26,16 +23,18 @@ from msgspec.structs import replace
 
 from p2pkit.cluster.telemetry.causes import LogEntry
 from p2pkit.cluster.telemetry.reporter import FLIGHT_TIMEOUT_S
-from p2pkit.core import Address, Finished, Record
+from p2pkit.core import Finished, Record
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.capture.encapsulation import WireCost
-from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
-from p2pkit.observe.matching import EXACT, IMPOSSIBLE, POSSIBLE, Matcher
 from p2pkit.observe.paths import Hop, hops_of
-from p2pkit.scenes.narration import narrated
-from p2pkit.scenes.packets import Carried, total_cost
+from p2pkit.scenes.joined_log import JoinedLog, LoggedMessage
+from p2pkit.scenes.narration import MessageReader
+from p2pkit.scenes.packets import Carried, costs_of, total_cost
 from p2pkit.scenes.steps import Change, mentions
+from p2pkit.scenes.story import Story
+from p2pkit.scenes.story_builder import Facts, StoryBuilder
+from p2pkit.scenes.story_text import sentence_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
@@ -48,9 +47,6 @@ MAX_TAIL_S = 15.0
 
 MIN_ID_BYTES = 8
 """A shorter id of a broadcast could occur in an unrelated payload by chance."""
-
-LOSSES_IN_FLIGHT = ("dropped by hand", "no listener")
-"""Reasons for a loss that may concern any message on a link, not only the newest."""
 
 NOTES = {
     "full": "Incomplete: there was too much traffic to record.",
@@ -80,57 +76,23 @@ class Report(NamedTuple):
     changes: list[Change]  # its events, and the looks of all nodes meanwhile
     messages: list[Carried]  # one for each hop
     cost: WireCost  # of them all
-
-
-@dataclass(eq=False)
-class _Message:
-    sent: LogEntry
-    target: str
-    end: LogEntry | None = None  # its receipt or its loss
-    heard: LogEntry | None = None
-    lost: str = ""
-    is_ambiguous: bool = False  # an equal message was in flight on the same link
-    is_continued: bool = False  # it led to a message that is not a reply
-    receipts: list[int] = field(default_factory=list)  # several if it was duplicated
-    chain: tuple[str, ...] = ()  # the distinct nodes from the first cause to its target
-    parent: _Message | None = None
-    is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
-
-    def carried(self) -> Carried:
-        sent = self.sent
-        data, size_bytes = sent.what
-        return Carried(sent.node, self.target, data, size_bytes, sent.is_stream)
-
-    def end_with(self, end: LogEntry) -> None:
-        self.end = end
-        self.heard = None
-        self.lost = end.kind
-        self.receipts = []
-        if end.way == "heard":
-            self.heard = end
-            self.target = end.node
-            self.receipts = [end.cause]
-
-    def descend_from(self, parent: _Message | None, is_copy: bool) -> None:
-        self.parent = parent
-        before = parent.chain if parent else ()
-        self.chain = tuple(dict.fromkeys((*before, self.sent.node, self.target)))
-        # A broadcast that meets an earlier node again is not a reply.
-        self.is_return = not is_copy and self.target in before
-        while parent and not parent.is_continued and not self.is_return:
-            parent.is_continued = True
-            parent = parent.parent
+    story: Story
 
 
 class Follower:
     """Makes the hosts log causes, for the operation whose calls have this `cause`."""
 
-    def __init__(self, run: ClusterRun, title: str, cause: int) -> None:
+    def __init__(
+        self, run: ClusterRun, title: str, cause: int, origin: str = ""
+    ) -> None:
         self._run = run
+        self.origin = origin
+        self.is_action = True
+        self.outcome = self.error = ""
         self.title = title
         self.cause = cause
         self.ended_s: float | None = None  # when the operation had its result
-        self._log = _JoinedLog(run)
+        self._log = JoinedLog(run)
         self._last: Report | None = None
         self._lock = threading.Lock()  # several views may show one cluster
         run.watching.request_all("follow", cause)
@@ -151,141 +113,21 @@ class Follower:
                 taken = run.watching.request_all("causes", self.cause)
                 self._log.extend([one for some in taken for one in some], now_s)
                 operation = _Operation(run, self._log, self.cause, ended_s)
-                self._last = operation.report(now_s)
+                others = sum(one.state != "dead" for one in run.records) - 1
+                story = Story(
+                    title=self.title,
+                    origin=self.origin,
+                    shape="other",
+                    messages=[],
+                    others=others,
+                    error=self.error,
+                )
+                self._last = operation.report(now_s, story)
+                story.sentence = sentence_of(story, self.outcome)
                 if self._last.is_complete:
-                    self._log = _JoinedLog(run)  # frees the entries
+                    self._log = JoinedLog(run)  # frees the entries
                     run.hosts.broadcast("unfollow", self.cause)
             return self._last
-
-
-class _JoinedLog:
-    """The logs of all hosts: `messages` with their receipts or losses, and `events`."""
-
-    def __init__(self, run: ClusterRun) -> None:
-        self.messages: list[_Message] = []
-        self.events: list[LogEntry] = []
-        self.receipts: list[LogEntry] = []  # of broadcasts; `what` is a `Heard`
-        self._name_of = cache(run.frame_builder.names.of_address)
-        self._listening = {one.address for one in run.records}
-        self._skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
-        self._matcher = Matcher[_Message]()
-        # By payload, source and target
-        self._ended: dict[Any, list[_Message]] = defaultdict(list)
-        self._run = run
-        self._may_duplicate = _duplicates(run.link, *run.rules)
-        self._later: list[LogEntry] = []
-
-    def extend(self, entries: list[LogEntry], until_s: float) -> None:
-        """Add entries; all hosts have reported up to `until_s`, so later ones wait."""
-
-        def due_s(entry: LogEntry) -> float:
-            # Clocks differ slightly, and a receipt must come after its send.
-            return entry.at_s + self._skew_s if entry.way == "heard" else entry.at_s
-
-        self._may_duplicate |= _duplicates(self._run.link, *self._run.rules)
-        entries = sorted(self._later + entries, key=due_s)
-        self._later = []
-        for entry in entries:
-            if due_s(entry) > until_s and self._skew_s:
-                self._later.append(entry)
-            elif entry.way == "sent":
-                self._on_sent(entry)
-            elif entry.way == "heard":
-                self._on_heard(entry)
-            elif entry.way == "lost":
-                self._on_lost(entry)
-            else:
-                self._on_event(entry)
-
-    def _on_event(self, entry: LogEntry) -> None:
-        self.events.append(entry)
-        if entry.way == "event" and (heard := receipt_of(entry.what)) is not None:
-            self.receipts.append(entry._replace(what=heard))
-
-    def _on_sent(self, sent: LogEntry) -> None:
-        message = _Message(sent, self._name_of(sent.peer))
-        self.messages.append(message)
-        self._matcher.add(sent.what, message)
-
-    def _on_lost(self, loss: LogEntry) -> None:
-        """Match a loss with a message that was just sent, or else with the oldest."""
-
-        def is_on_link(message: _Message) -> bool:
-            return message.sent.node == loss.node and message.sent.peer == loss.peer
-
-        ended = self._ended[loss.what, loss.node, self._name_of(loss.peer)]
-        candidates = self._matcher.candidates(loss.what, is_on_link)
-        last_sent_s = candidates[-1].sent.at_s if candidates else -inf
-        was_just_sent = loss.at_s <= last_sent_s + self._skew_s
-        is_at_sender = was_just_sent and loss.kind not in LOSSES_IN_FLIGHT
-        if is_at_sender:
-            message = self._matcher.match_newest(loss.what, is_on_link)
-        else:
-            message = self._matcher.match_oldest(loss.what, is_on_link)
-        if message is None:
-            self._on_surplus(loss, ended)
-            return
-        message.end_with(loss)
-        if not is_at_sender:
-            ended.append(message)
-            if len(candidates) > 1:
-                _mark_ambiguous(candidates)
-
-    def _on_heard(self, heard: LogEntry) -> None:
-        """Match a receipt with the oldest equal message whose two ends fit best."""
-        ended = self._ended[heard.what, self._name_of(heard.peer), heard.node]
-        fit = partial(self._fit_of_ends, heard)
-        candidates = self._matcher.candidates(heard.what, fit)
-        message = self._matcher.match_oldest(heard.what, fit)
-        if message is None:
-            self._on_surplus(heard, ended)
-            return
-        message.end_with(heard)
-        ended.append(message)
-        if len({candidate.sent.cause for candidate in candidates}) > 1:
-            _mark_ambiguous(candidates)
-
-    def _on_surplus(self, end: LogEntry, ended: list[_Message]) -> None:
-        """Take a receipt or a loss when all equal messages on its link have `ended`.
-
-        Either the network has duplicated the last one, or the first outcome was that of
-        a message sent before the log began, and each belongs to the message before.
-        """
-        if ended and self._may_duplicate:
-            ended[-1].is_ambiguous = True
-            if end.way == "heard":
-                ended[-1].receipts.append(end.cause)
-        elif ended:
-            next_ends = [message.end or end for message in ended[1:]] + [end]
-            for message, next_end in zip(ended, next_ends, strict=True):
-                message.end_with(next_end)
-            _mark_ambiguous(ended)
-
-    def _fit_of_ends(self, heard: LogEntry, message: _Message) -> float:
-        target_fit = self._fit_of_address(message.sent.peer, heard.node)
-        source_fit = self._fit_of_address(heard.peer, message.sent.node)
-        return source_fit * target_fit
-
-    def _fit_of_address(self, address: Address, name: str) -> float:
-        if self._name_of(address) == name:
-            return EXACT
-        # The address of a stream, a NAT or a relay may belong to any node.
-        return IMPOSSIBLE if address in self._listening else POSSIBLE
-
-
-def _mark_ambiguous(messages: list[_Message]) -> None:
-    for message in messages:
-        message.is_ambiguous = True
-
-
-def _duplicates(*rules: Any) -> bool:
-    """Return whether any of these links or fault rules may deliver a packet twice."""
-    return any(
-        getattr(one, "duplication", 0)
-        or getattr(one, "field", "") == "duplication"
-        or (hasattr(one, "rule") and _duplicates(one.rule))
-        for one in rules
-    )
 
 
 class _Copies:
@@ -297,19 +139,19 @@ class _Copies:
 
     def __init__(
         self,
-        messages: list[_Message],
-        firsts: set[_Message],
+        messages: list[LoggedMessage],
+        firsts: set[LoggedMessage],
         ids: list[bytes],
         foreign: set[tuple[str, int]],
     ) -> None:
-        def has_id(message: _Message) -> bool:
+        def has_id(message: LoggedMessage) -> bool:
             return any(one in message.sent.what[0] for one in ids)
 
         self._kinds = {one.sent.kind for one in firsts}
         similar = [one for one in messages if one.sent.kind in self._kinds]
         by_receipt = {(one.target, x): one for one in similar for x in one.receipts}
-        answered = set[_Message]()
-        self.confirmed = set[_Message]()  # their replies have the id
+        answered = set[LoggedMessage]()
+        self.confirmed = set[LoggedMessage]()  # their replies have the id
         for reply in messages:
             message = by_receipt.get((reply.sent.node, reply.sent.cause))
             if message is not None and reply.target == message.sent.node:
@@ -340,7 +182,7 @@ class _Operation:
     """The messages of a log that descend from the calls with the cause `root`."""
 
     def __init__(
-        self, run: ClusterRun, log: _JoinedLog, root: int, ended_s: float | None
+        self, run: ClusterRun, log: JoinedLog, root: int, ended_s: float | None
     ) -> None:
         self._run = run
         self._log = log.events
@@ -348,7 +190,7 @@ class _Operation:
         self._root = root
         self._names = {one.id: one.name for one in run.records}
         self._dead = {one.name for one in run.records if one.state == "dead"}
-        self._by_receipt: dict[tuple[str, int], _Message] = {}
+        self._by_receipt: dict[tuple[str, int], LoggedMessage] = {}
         origins = None
         for _ in range(2):  # a message may start a broadcast, as at the end of a stem
             before = origins
@@ -364,7 +206,9 @@ class _Operation:
     def _is_caused(self, entry: LogEntry) -> bool:
         return self._is_root(entry) or self._cause_of(entry) is not None
 
-    def _find_broadcasts(self, sent: list[_Message], origins: list[LogEntry]) -> None:
+    def _find_broadcasts(
+        self, sent: list[LoggedMessage], origins: list[LogEntry]
+    ) -> None:
         """Find the first receipt of the operation's broadcasts at each node."""
 
         def item_of(entry: LogEntry) -> tuple[str, str]:
@@ -396,15 +240,15 @@ class _Operation:
     def _is_root(self, entry: LogEntry) -> bool:
         return entry.cause & ~VIA_TIMER == self._root
 
-    def _cause_of(self, entry: LogEntry) -> _Message | None:
+    def _cause_of(self, entry: LogEntry) -> LoggedMessage | None:
         return self._by_receipt.get((entry.node, entry.cause & ~VIA_TIMER))
 
     def _select(
-        self, messages: list[_Message], origins: list[LogEntry], ended_s: float
+        self, messages: list[LoggedMessage], origins: list[LogEntry], ended_s: float
     ) -> None:
         """Find the operation's messages, the parent of each, and when it is over."""
         first_copy_at = {origin.node: self._cause_of(origin) for origin in origins}
-        self._ours: list[_Message] = []
+        self._ours: list[LoggedMessage] = []
         self._by_receipt = {}
         self._counts = Counter[str]()  # for `NOTES`
         self._end_s = ended_s + QUIET_S
@@ -434,7 +278,7 @@ class _Operation:
             self._count_doubts(message, is_caused)
 
     def _include(
-        self, message: _Message, parent: _Message | None, is_caused: bool
+        self, message: LoggedMessage, parent: LoggedMessage | None, is_caused: bool
     ) -> None:
         """Add a message to the operation, and wait for what its receipt causes."""
         self._ours.append(message)
@@ -453,7 +297,7 @@ class _Operation:
         may_be_ours = is_informed and self._copies.may_be_copy(sent)
         self._counts["unmarked" if may_be_ours else "other"] += 1
 
-    def _count_doubts(self, message: _Message, is_caused: bool) -> None:
+    def _count_doubts(self, message: LoggedMessage, is_caused: bool) -> None:
         """Count the ways in which including a message makes the total inexact."""
         if not is_caused:
             self._counts["carried"] += 1
@@ -462,7 +306,8 @@ class _Operation:
         if message.is_ambiguous:
             self._counts["ambiguous"] += 1
 
-    def report(self, now_s: float) -> Report:
+    def report(self, now_s: float, story: Story) -> Report:
+        """Return the report, and fill in its `story`."""
         self._counts["full"] = sum(
             entry.way == "full" and entry.at_s <= self._end_s for entry in self._log
         )
@@ -470,37 +315,83 @@ class _Operation:
             self._counts["other"] += self._counts.pop("unmarked", 0)
         is_complete = now_s >= self._end_s
         log = [entry for entry in self._log if entry.at_s <= self._end_s]
-        lookups = [
-            Record(one.at_s, one.node, one.what)
-            for one in log
-            if isinstance(one.what, Finished)
-            and one.what.steps
-            and self._is_caused(one)
-        ]
-        is_broadcast = bool(self._carriers)
-        steps = _LookupSteps([] if is_broadcast else lookups, self._names)
-        hops = []
-        for number, message in enumerate(self._ours, start=1):
-            hop = self._hop(message, number, is_complete)
-            hop = steps.annotate(hop, message.sent.what)
-            hops.append(narrated(self._run, hop, message.sent.what[0]))
-        last_lookup = lookups[-1] if lookups else None
         self._counts["looks"] = sum(one.way == "no more looks" for one in log)
-        is_lower_bound = any(self._counts[note] for note in INCOMPLETE)
-        notes = self._notes()
-        changes = self._changes(log)
+        ends = [
+            entry
+            for entry in log
+            if isinstance(entry.what, Finished) and self._is_caused(entry)
+        ]
+        lookups = [
+            Record(end.at_s, end.node, end.what) for end in ends if end.what.steps
+        ]
         messages = [one.carried() for one in self._ours]
         cost = total_cost(self._run, messages)
+        story.packets = cost.packets
+        story.wire_bytes = cost.wire_bytes
+        story.notes = self._notes()
+        story.is_complete = is_complete
+        story.is_lower_bound = any(self._counts[note] for note in INCOMPLETE)
+        hops = self._tell(story, ends, lookups)
         return Report(
             hops,
-            notes,
-            last_lookup,
+            story.notes,
+            lookups[-1] if lookups else None,
             is_complete,
-            is_lower_bound,
-            changes,
+            story.is_lower_bound,
+            self._changes(log),
             messages,
             cost,
+            story,
         )
+
+    def _tell(
+        self, story: Story, ends: list[LogEntry], lookups: list[Record]
+    ) -> list[Hop]:
+        """Give a story its messages, and return their hops; `ends` are `Finished`."""
+        if self._ours and not story.origin:
+            story.origin = self._ours[0].sent.node
+        own = [end for end in ends if end.node == story.origin]
+        keys = [end.what.target for end in own if end.what.target]
+        story.key = keys[-1] if keys else None
+        last = self._by_receipt.get((story.origin, own[-1].cause)) if own else None
+        steps = _LookupSteps([] if self._carriers else lookups, self._names)
+        reader = MessageReader(self._run)
+        facts = list(self._facts(steps, reader, last, story.is_complete))
+        builder = StoryBuilder(story, facts, reader.narration)
+        builder.build(returned_s=own[-1].at_s if own else inf)
+        return [fact.hop for fact in facts]
+
+    def _facts(
+        self,
+        steps: _LookupSteps,
+        reader: MessageReader,
+        last: LoggedMessage | None,
+        is_complete: bool,
+    ) -> Iterator[Facts]:
+        """Yield what is certain about each message; the call returned on `last`."""
+        numbers = {message: number for number, message in enumerate(self._ours, 1)}
+        costs = costs_of(self._run, (message.carried() for message in self._ours))
+        for message, cost in zip(self._ours, costs, strict=True):
+            sent = message.sent
+            hop = self._hop(message, numbers[message], is_complete)
+            hop = steps.annotate(hop, sent.what)
+            step = steps.step_of(hop, sent.what)
+            has_failed = step and not step.ok and hop.caption == step.caption
+            fate = hop.role or ("failed" if has_failed else "")
+            hop, has_result = reader.read(hop, sent.what[0], fate)
+            yield Facts(
+                hop,
+                cause=numbers.get(message.parent, 0) if message.parent else 0,
+                wire_bytes=cost.wire_bytes,
+                arrived_s=message.heard.at_s if message.heard else inf,
+                step=step,
+                is_return=message.is_return,
+                is_copy=sent.kind in self._carriers,
+                is_news=message in self._firsts,
+                has_result=has_result,
+                is_accepted=message is last,
+                ends_call=message is last,
+            )
 
     def _changes(self, log: list[LogEntry]) -> list[Change]:
         """Return the operation's events and all looks, with the step of each."""
@@ -523,7 +414,7 @@ class _Operation:
             if self._counts[doubt]
         ]
 
-    def _hop(self, message: _Message, number: int, is_complete: bool) -> Hop:
+    def _hop(self, message: LoggedMessage, number: int, is_complete: bool) -> Hop:
         sent = message.sent
         target = message.target
         role = ""
@@ -578,16 +469,21 @@ class _LookupSteps:
                 self._unsent[step.source, step.target].append(step)
         # By link and payload
         self._undelivered: dict[Any, Hop] = {}
-        self._depths: dict[Any, int] = {}
+        self._steps: dict[Any, Hop] = {}
+
+    def step_of(self, hop: Hop, payload: Any) -> Hop | None:
+        """Return the step of a hop that was just annotated, if it has one."""
+        return self._steps.get((hop.source, hop.target, payload))
 
     def annotate(self, hop: Hop, payload: Any) -> Hop:
         """Return the next hop with the depth and the outcome of its step, if any."""
         request = hop.source, hop.target, payload
         if request not in self._undelivered and (step := self._take_step_at(hop)):
             self._undelivered[request] = step
-            self._depths[request] = step.depth
+            self._steps[request] = step
         # A timer that replaces a slow request knows nothing of the referrals.
-        hop = replace(hop, depth=max(hop.depth, self._depths.get(request, 0)))
+        if request in self._steps:
+            hop = replace(hop, depth=max(hop.depth, self._steps[request].depth))
         if not hop.ok or request not in self._undelivered:
             return hop
         step = self._undelivered.pop(request)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from p2pkit.core import Address, Framing, P2PError, parse_address
@@ -36,17 +37,25 @@ class Carried(NamedTuple):
         return self.data.ljust(self.size_bytes, b"\0")
 
 
+def costs_of(run: ClusterRun, messages: Iterable[Carried]) -> list[WireCost]:
+    """Return the packets and the bytes by layer of each of these messages."""
+
+    # A framing's size depends at most on a message's length and on its first bytes.
+    @cache
+    def cost_of(head: bytes, size_bytes: int, is_stream: bool | None) -> WireCost:
+        message = Carried("", "", head, size_bytes, is_stream)
+        return wire_cost(message.padded, _framing(run, message))
+
+    return [cost_of(one.data[:32], one.size_bytes, one.is_stream) for one in messages]
+
+
 def total_cost(run: ClusterRun, messages: Iterable[Carried]) -> WireCost:
     """Return the packets and the bytes by layer of all these messages together."""
     layers = Counter[str]()
     packets = 0
-    # A framing's size depends at most on a message's length and on its first bytes.
-    alike = Counter((one.data[:32], one.size_bytes, one.is_stream) for one in messages)
-    for content, count in alike.items():
-        message = Carried("", "", *content)
-        cost = wire_cost(message.padded, _framing(run, message))
-        packets += count * cost.packets
-        layers.update({name: count * size for name, size in cost.layers.items()})
+    for cost in costs_of(run, messages):
+        packets += cost.packets
+        layers.update(cost.layers)
     payload_bytes = layers.pop(PAYLOAD, 0)
     return WireCost(packets, {**layers, PAYLOAD: payload_bytes})
 

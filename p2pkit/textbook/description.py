@@ -31,6 +31,7 @@ from p2pkit.core.description import (
     Stage,
     State,
     Trail,
+    _Narration,
     expect,
 )
 from p2pkit.core.state import stated_facts
@@ -48,6 +49,7 @@ from p2pkit.textbook.flooding import Flooding
 from p2pkit.textbook.guides import chord, kademlia, rumor
 from p2pkit.textbook.guides import search as search_guides
 from p2pkit.textbook.guides.search import HOLDER, QUERY, REACHED, SEARCHER
+from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import shown_bits
 from p2pkit.textbook.kademlia import ID_BITS, Kademlia, hash_of
 from p2pkit.textbook.random_walk import RandomWalk
@@ -80,6 +82,10 @@ def get(node: Actor, value: str = "hello") -> Script:
 
 def _values(node: Kademlia | Chord) -> dict[Id, bytes]:
     return getattr(node, "values", {})  # a copy may leave out storage
+
+
+def _has_value(message: Any) -> bool:
+    return is_a(message, "Answer") and message.value is not None
 
 
 def _values_table(node: Kademlia | Chord) -> PanelTable:
@@ -198,6 +204,11 @@ KADEMLIA = Description(
     ),
     tables=_kademlia_tables,
     guide=kademlia.GUIDE,
+    _narration=_Narration(
+        has_result=_has_value,
+        requests=("FindNode", "FindValue", "Store"),
+        replies=("Answer",),
+    ),
     colors=("FindValue", "Store", "FindNode", "Answer"),
     contracts=(scripts.DHT_CONTRACT,),
     state=State(
@@ -284,6 +295,12 @@ CHORD = Description(
     ),
     tables=_chord_tables,
     guide=chord.GUIDE,
+    _narration=_Narration(
+        has_result=_has_value,
+        requests=("FindSuccessor", "Fetch", "Store"),
+        replies=("Answer",),
+        path=("FindSuccessor",),
+    ),
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
     state=_CHORD_STATE,
@@ -468,6 +485,7 @@ FLOODING = Description(
     ),
     tables=_search_tables,
     guide=search_guides.FLOODING,
+    _narration=_Narration(has_result=lambda message: is_a(message, "QueryHit")),
     colors=("Query", "QueryHit"),
     contracts=(Contract(write=_share_text, read=_find_text, readers=2),),
     state=State(links={"link": "links"}, _inspect=_search_state),

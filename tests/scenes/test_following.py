@@ -378,7 +378,7 @@ def test_a_request_that_was_lost_gives_its_caption_to_no_later_one(healed_after_
             for x in hops
         )
         assert not (one["ok"] and is_answered and "times out" in one["caption"])
-        assert one["label"] != "Store" or "asks" not in one["caption"]
+        assert one["label"] != "Store" or not one["returned"]
 
 
 @pytest.mark.slow
@@ -391,10 +391,10 @@ def test_a_request_to_a_virtual_node_takes_no_caption_of_the_next_one():
             hops = follow(do, "lookup", "n02", word=f"w{number}")["hops"]
             done = [x for x in cluster.trace.of(Finished) if x.node == "n02"][-1]
             steps = hops_of(done, named=labels(cluster.snapshot()))
-            asked = {(round(one.at_s, 9), one.caption) for one in steps}
-            drawn = {(round(x["at_s"], 9), x["caption"]) for x in hops}
+            asked = {(round(one.at_s, 9), one.returned) for one in steps}
+            drawn = {(round(x["at_s"], 9), tuple(x["returned"])) for x in hops}
 
-            assert {one for one in drawn if " asks " in one[1]} <= asked
+            assert {one for one in drawn if one[1]} <= asked
 
 
 def test_slow_requests_keep_their_hops_and_surplus_replies_are_not_lost():

@@ -1,13 +1,15 @@
 """Chord: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from ipaddress import ip_address
 from itertools import groupby
+from typing import Any
 
 from msgspec import msgpack
 
-from p2pkit.core import Id, short
+from p2pkit.core import Address, Id, short
 from p2pkit.core.description import (
     Actor,
     Chart,
@@ -20,7 +22,9 @@ from p2pkit.core.description import (
     Scene,
     Script,
     Stage,
+    _Narration,
 )
+from p2pkit.protocols.chord import messages
 from p2pkit.protocols.chord.member import Chord, SavedState
 from p2pkit.protocols.lookup_drawing import (
     LOOKUP_COLORS,
@@ -32,6 +36,7 @@ from p2pkit.protocols.lookup_drawing import (
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.ring_drawing import draw_split_ring
 from p2pkit.protocols.scripts import DHT_CONTRACT, put
+from p2pkit.protocols.wording import listed
 
 
 def _key(node: Chord, word: str) -> Id:
@@ -109,6 +114,47 @@ def _holds(node: Actor, _text: str, key: int) -> Script:
     return any(key in one["items"] for one in details["positions"])
 
 
+def _narrate(
+    source: str, target: str, message: Any, name_of: Callable[[Address], str]
+) -> str:
+    match message:
+        case messages.FindSuccessor():
+            return f"{source} asks {target} for the way to the key."
+        case messages.Relay():
+            return f"{source} passes the lookup to {target}."
+        case messages.Store():
+            return f"{source} asks {target} to store the value."
+        case messages.Fetch():
+            return f"{source} asks {target} for the value."
+        case messages.Held():
+            what = "no value" if message.value is None else "the value"
+            return f"{source} returns {what} to {target}."
+        case messages.Nearer() if message.before:
+            named = listed(name_of(_address_of(peer)) for peer in message.before)
+            return f"{source} names {named} to {target} as closer to the key."
+        case (
+            messages.Nearer(after=[owner, *_]) | messages.Routed(successors=[owner, *_])
+        ):
+            named = name_of(_address_of(owner))
+            return f"{source} names {named} to {target} as the key's successor."
+        case messages.Done() | messages.Links():
+            return f"{source} replies to {target}."
+    return ""
+
+
+def _address_of(peer: messages.Peer) -> Address:
+    return str(ip_address(peer.host)), peer.port
+
+
+_NARRATION = _Narration(
+    _narrate,
+    lambda message: isinstance(message, messages.Held) and message.value is not None,
+    requests=("FindSuccessor", "Relay", "Fetch", "Store"),
+    replies=("Nearer", "Routed", "Held", "Done", "Links", "Refused"),
+    path=("FindSuccessor", "Relay"),
+)
+
+
 DESCRIPTIONS = {
     Chord: Description(
         topic="Distributed hash tables",
@@ -136,6 +182,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         guide="textbook-chord",
+        _narration=_NARRATION,
         colors=("FindSuccessor", "Nearer", "Store", "Fetch"),
         recovery=_recover,
         contracts=(replace(DHT_CONTRACT, holds=_holds, copies="replicas"),),

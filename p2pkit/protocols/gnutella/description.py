@@ -1,10 +1,11 @@
 """Gnutella and its supernodes: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from math import inf
-from typing import Literal
+from typing import Any, Literal
 
+from p2pkit.core import Address
 from p2pkit.core.description import (
     Actor,
     Description,
@@ -14,9 +15,11 @@ from p2pkit.core.description import (
     Scene,
     Script,
     Stage,
+    _Narration,
     expect,
 )
-from p2pkit.protocols.gnutella import Dynamic, Flood, Rule, drawing
+from p2pkit.protocols.gnutella import Dynamic, Flood, Rule, drawing, rules
+from p2pkit.protocols.gnutella.messages import Query, QueryHit, Vendor
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
 from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
@@ -134,6 +137,31 @@ _SCENE = Scene(
     options={"degree": 2},
 )
 
+
+def _narrate(
+    source: str, target: str, message: Any, name_of: Callable[[Address], str]
+) -> str:
+    match message:
+        case Query() if message.ext:  # its search rule may ignore the TTL
+            return f"{source} passes the query to {target}."
+        case Query():
+            verb = "forwards" if message.hops else "sends"
+            left = message.ttl - 1
+            return f"{source} {verb} the query to {target}, where its TTL is {left}."
+        case QueryHit():
+            return f"{source} passes the hit back to {target}."
+        case Vendor(selector=rules.CHECK_REQUEST):
+            return f"{source} asks {target} whether the walker should go on."
+        case Vendor(selector=rules.CHECK_REPLY):
+            _, goes_on = rules.REPLY_FORMAT.unpack(message.data)
+            order = "go on" if goes_on else "stop"
+            return f"{source} tells the walker at {target} to {order}."
+    return ""
+
+
+_NARRATION = _Narration(_narrate, lambda message: isinstance(message, QueryHit))
+
+
 _GNUTELLA = Description(
     topic="Unstructured search",
     title="Gnutella",
@@ -149,6 +177,7 @@ _GNUTELLA = Description(
     drawing=drawing.PLAIN,
     tables=_tables,
     guide="textbook-flooding",
+    _narration=_NARRATION,
     colors=("Query", "QueryHit", "Ping", "Pong"),
     wire="p2pkit.observe.capture.wires.gnutella:WIRE",
     layers="p2pkit.observe.capture.layers.gnutella:LAYERS",

@@ -1,9 +1,10 @@
 """Kademlia: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from typing import Any
 
-from p2pkit.core import Id, short
+from p2pkit.core import Address, Id, short
 from p2pkit.core.description import (
     Actor,
     Chart,
@@ -17,8 +18,10 @@ from p2pkit.core.description import (
     Scene,
     Script,
     Stage,
+    _Narration,
 )
 from p2pkit.core.libraries import bdecode
+from p2pkit.protocols.kademlia import messages
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.node import Kademlia
 from p2pkit.protocols.lookup_drawing import (
@@ -30,6 +33,7 @@ from p2pkit.protocols.lookup_drawing import (
 )
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import DHT_CONTRACT, put
+from p2pkit.protocols.wording import listed
 
 
 def _key(value: str) -> Id:
@@ -106,6 +110,47 @@ def _holds(node: Actor, _text: str, key: int) -> Script:
     return key in details["items"]
 
 
+def _narrate(
+    source: str, target: str, message: Any, name_of: Callable[[Address], str]
+) -> str:
+    match message:
+        case messages.FindNode():
+            return f"{source} asks {target} for nodes close to the key."
+        case messages.Get(omit_value=True):
+            return f"{source} asks {target} for closer nodes and a write token."
+        case messages.Get():
+            return f"{source} asks {target} for the value."
+        case messages.GetPeers():
+            return f"{source} asks {target} for the torrent's peers."
+        case messages.Put():
+            return f"{source} asks {target} to store the value."
+        case messages.AnnouncePeer():
+            return f"{source} asks {target} to list it as a peer of the torrent."
+        case messages.Ping():
+            return f"{source} pings {target}."
+        case messages.Reply() if _has_result(message):
+            what = "peers" if message.item is None else "the value"
+            return f"{source} returns {what} to {target}."
+        case messages.Reply() if message.nodes:
+            named = listed(name_of(contact.address) for contact in message.nodes)
+            return f"{source} replies to {target}, and names {named}."
+        case messages.Reply():
+            return f"{source} replies to {target}."
+    return ""
+
+
+def _has_result(message: Any) -> bool:
+    return isinstance(message, messages.Reply) and bool(message.item or message.peers)
+
+
+_NARRATION = _Narration(
+    _narrate,
+    _has_result,
+    requests=("Get", "Put", "GetPeers", "AnnouncePeer"),
+    replies=("Reply", "Error"),
+)
+
+
 _CONTRACT = replace(
     DHT_CONTRACT,
     holds=_holds,
@@ -143,6 +188,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         guide="textbook-kademlia",
+        _narration=_NARRATION,
         colors=("Get", "Put", "FindNode", "Reply"),
         wire="p2pkit.observe.capture.wires.krpc:WIRE",
         layers="p2pkit.observe.capture.layers.krpc:KRPC",

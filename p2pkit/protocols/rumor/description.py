@@ -1,8 +1,10 @@
 """Rumor mongering: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
+from typing import Any
 
+from p2pkit.core import Address
 from p2pkit.core.description import (
     Actor,
     Chart,
@@ -13,9 +15,10 @@ from p2pkit.core.description import (
     PanelTable,
     Scene,
     Script,
+    _Narration,
 )
-from p2pkit.protocols.rumor.messages import rumor_id
-from p2pkit.protocols.rumor.mongering import Rumor
+from p2pkit.protocols.rumor.messages import Tell, rumor_id
+from p2pkit.protocols.rumor.mongering import Ask, Feedback, Rumor
 from p2pkit.protocols.scripts import RUMOR_CONTRACT, publish_rumor, random_workload
 from p2pkit.protocols.spread_drawing import RUMOR_COLORS, draw_rumor
 
@@ -33,6 +36,23 @@ def _tables(node: Rumor) -> Iterator[PanelTable]:
     rows = ((rumor, hot.count) for rumor, hot in node.hot.items())
     yield PanelTable("Hot rumors", ("rumor", "redundant contacts"), rows)
     yield PanelTable("Memory", ("rumors known",), [(len(node.memory),)])
+
+
+def _narrate(
+    source: str, target: str, message: Any, name_of: Callable[[Address], str]
+) -> str:
+    match message:
+        case Tell():
+            return f"{source} tells {target} the rumor."
+        case Ask():
+            return f"{source} asks {target} for its hot rumors."
+        case Feedback():
+            what = "news" if message.was_news else "no news"
+            return f"{source} replies to {target} that it was {what}."
+    return ""
+
+
+_NARRATION = _Narration(_narrate)
 
 
 _CONTRACT = replace(
@@ -82,6 +102,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         guide="textbook-rumor",
+        _narration=_NARRATION,
         colors=("Tell", "Feedback", "Ask"),
         contracts=(_CONTRACT,),
     )

@@ -1,32 +1,11 @@
 """Parts of the guides' sentences."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from itertools import pairwise
 
+from p2pkit.protocols.wording import counted as counted
+from p2pkit.protocols.wording import listed as listed
 from p2pkit.textbook.kademlia import ID_BITS
-
-
-def listed(items: Iterable[object]) -> str:
-    """Return items as in a sentence.
-
-    Examples
-    --------
-    >>> listed(["n01", "n02", "n03"])
-    'n01, n02 and n03'
-    """
-    *first, last = [str(one) for one in items] or ["no node"]
-    return f"{', '.join(first)} and {last}" if first else last
-
-
-def counted(number: int, noun: str) -> str:
-    """Return a number with a noun that has a regular plural.
-
-    Examples
-    --------
-    >>> counted(1, "hop"), counted(2, "hop")
-    ('1 hop', '2 hops')
-    """
-    return f"{number} {noun}{'s' * (number != 1)}"
 
 
 def shown_bits(ids: Collection[int], at_least: int) -> int:

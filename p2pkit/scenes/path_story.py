@@ -1,0 +1,92 @@
+"""The story of a path from a trace or a window, which lacks causes and bytes."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from p2pkit.core import Finished, Record
+from p2pkit.observe.epidemic import receipt_of
+from p2pkit.observe.paths import Hop
+from p2pkit.protocols.wording import counted
+from p2pkit.scenes.story import Story, StoryMessage, mark_firsts, summarize_hops
+from p2pkit.scenes.story_builder import message_of, referrer_of
+from p2pkit.scenes.story_text import sentence_of
+
+FIRST_COPIES_ONLY = "Only each node's first copy is shown; watch the call to see all."
+
+
+def story_of_path(path: Any, hops: Sequence[Hop], nodes: int) -> Story:
+    """Return the story of a path and its `hops_of`, among this many nodes."""
+    if isinstance(path, list | tuple) and len(path) == 1:
+        path = path[0]
+    event = path.event if isinstance(path, Record) else path
+    story = Story(
+        title=hops[0].label if hops else "",
+        origin=hops[0].source if hops else getattr(path, "node", ""),
+        shape="other",
+        messages=[message_of(hop, number) for number, hop in enumerate(hops, 1)],
+        others=nodes - 1,
+    )
+    if isinstance(event, Finished):
+        _tell_operation(story, event, hops)
+    elif hops and _is_broadcast(path):
+        _tell_broadcast(story, hops)
+    else:
+        _tell_steps(story)
+    story.by_hop = summarize_hops(story.forward)
+    return story
+
+
+def _is_broadcast(path: Any) -> bool:
+    if isinstance(path, list | tuple):
+        return any(map(_is_broadcast, path))
+    if isinstance(path, Record):
+        return receipt_of(path.event) is not None
+    return isinstance(path, bytes | str | int)
+
+
+def _tell_operation(story: Story, finished: Finished, hops: Sequence[Hop]) -> None:
+    story.title = finished.verb
+    story.error = finished.error
+    if not finished.target:  # its steps may be anything, such as a search's hits
+        outcome = "recorded" if finished.ok else "failed after"
+        steps = counted(len(finished.steps), "step")
+        story.sentence = f"{story.origin}'s {story.title} {outcome} {steps}."
+        return
+    story.shape = "lookup"
+    story.key = finished.target
+    steps_by_number: dict[int, Hop] = {}
+    for message, hop in zip(story.messages, hops, strict=True):
+        _make_forward(message, hop, referrer_of(hop, steps_by_number))
+        steps_by_number[message.number] = hop
+    asked = (message for message in story.messages if message.role != "lost")
+    mark_firsts(asked, story.origin)
+    story.sentence = sentence_of(story)
+
+
+def _tell_broadcast(story: Story, hops: Sequence[Hop]) -> None:
+    story.title = "message"
+    story.shape = "spreads"
+    first_at: dict[str, int] = {}
+    for message, hop in zip(story.messages, hops, strict=True):
+        _make_forward(message, hop, first_at.get(hop.source, 0))
+        first_at[hop.target] = message.number
+    mark_firsts(story.messages, story.origin)
+    story.notes = [FIRST_COPIES_ONLY]
+    story.sentence = sentence_of(story)
+
+
+def _tell_steps(story: Story) -> None:
+    messages = story.messages
+    nodes = {name for message in messages for name in (message.source, message.target)}
+    text = f"{counted(len(messages), 'step')} among {counted(len(nodes), 'node')}"
+    if lost := sum(message.role == "lost" for message in messages):
+        text += f"; {lost:,} failed"
+    story.sentence = f"{text}."
+
+
+def _make_forward(message: StoryMessage, hop: Hop, parent: int) -> None:
+    message.is_forward = True
+    message.parent = parent
+    message.hop = hop.depth
+    if message.role == "other":
+        message.role = "useful"

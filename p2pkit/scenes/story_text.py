@@ -1,0 +1,118 @@
+"""The words of a story: its sentence, and a call's result."""
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Any
+
+from p2pkit.core import Address, Contact, Id, brief, short
+from p2pkit.protocols.wording import counted, listed
+from p2pkit.scenes.story import Story
+
+MAX_RESULT_CHARS = 40
+MAX_ERROR_CHARS = 90
+MAX_NAMED = 3
+
+
+def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> str:
+    """Return what a call returned in a few words, with names for contacts."""
+    match value:
+        case Contact():
+            return name_of(value.address)
+        case Id():
+            return f"key {short(value, id_bits)}"
+        case bytes() if not _is_text(value):
+            return _cut(f"0x{value.hex()}", 11)
+        case bytes():
+            return f"“{_cut(value.decode(), MAX_RESULT_CHARS)}”"
+        case list() if not value:
+            return "no results"
+        case list() if all(isinstance(item, Contact) for item in value):
+            return _some([name_of(contact.address) for contact in value])
+        case list() if len(brief(value)) > MAX_RESULT_CHARS:
+            return counted(len(value), "result")
+    return _cut(brief(value), MAX_RESULT_CHARS)
+
+
+def sentence_of(story: Story, outcome: str = "") -> str:
+    """Return who asked, what came of it, how far it went and what was wasted.
+
+    `outcome` is an action's own message, which then takes the place of the result.
+    """
+    subject = f"{story.origin}'s {story.title}"
+    if story.shape == "spreads":  # the rest of an action's message is its reach
+        outcome = outcome.partition("; ")[0]
+    if story.error:
+        outcome = f"{subject} failed ({_cut(story.error, MAX_ERROR_CHARS)})"
+    elif story.result and not outcome:
+        outcome = f"{subject} returned {story.result}{_finders(story)}"
+    if outcome:
+        subject = f"{outcome.rstrip('.')}; it"
+    clauses = [f"{subject} {_reach(story)}", _waste(story)]
+    return "; ".join(filter(None, clauses)) + "."
+
+
+def _finders(story: Story) -> str:
+    if not story.finders:
+        return ""
+    hop = max((message.hop for message in story.messages if message.leads), default=0)
+    first, *rest = story.finders
+    return f" from {_some([f'{first} (hop {hop})', *rest])}"
+
+
+def _reach(story: Story) -> str:
+    forward = story.forward
+    if not story.messages:
+        return "sent no message" if story.is_complete else "has sent no message yet"
+    if not forward:
+        return f"sent {counted(len(story.messages), 'message')}"
+    verb = "asked"
+    if story.shape != "lookup":
+        verb = "reached at least" if story.is_lower_bound else "reached"
+        forward = [message for message in forward if message.is_first]
+    nodes = {message.target for message in forward} - {story.origin}
+    reach = f"{verb} {len(nodes):,} of {counted(story.others, 'other')}"
+    if story.shape == "passed":
+        forward = [message for message in story.forward if message.role != "lost"]
+    if hops := max((message.hop for message in forward), default=0):
+        reach += f" in {counted(hops, 'hop')}"
+    is_growing = not story.is_complete and not story.result and not story.error
+    return f"{reach} so far" if is_growing else reach
+
+
+def _waste(story: Story) -> str:
+    forward = story.forward
+    roles = Counter(message.role for message in forward)
+    if story.shape == "lookup":
+        noun = "request"
+        fates = {"wasted": "proved unneeded", "lost": "got no reply"}
+    else:
+        noun = "message"
+        fates = {
+            "wasted": "{were} wasted",
+            "other": "went to a node already reached",
+            "lost": "{were} lost",
+        }
+        if len(kinds := {message.kind for message in forward}) == 1:
+            noun = f"{kinds.pop()} message"
+    parts = []
+    whole = f" of {counted(len(forward), noun)}"
+    for role, count in sorted(roles.items(), reverse=True):
+        if role in fates:
+            fate = fates[role].format(were="was" if count == 1 else "were")
+            parts.append(f"{count:,}{whole} {fate}")
+            whole = ""
+    return listed(parts) if parts else ""
+
+
+def _some(names: list[str]) -> str:
+    if len(names) > MAX_NAMED:
+        names = [*names[:MAX_NAMED], f"{len(names) - MAX_NAMED} more"]
+    return listed(names)
+
+
+def _is_text(data: bytes) -> bool:
+    return data.decode(errors="surrogateescape").isprintable()
+
+
+def _cut(text: str, max_chars: int) -> str:
+    return text if len(text) <= max_chars else f"{text[: max_chars - 1]}…"
