@@ -37,6 +37,7 @@ from p2pkit.protocols import Kademlia
 
 VALUES = 64
 GETS = 1000
+SERIAL_GETS = 400
 IN_FLIGHT = 16
 PAUSE_S = 0.2
 """Time after a slice, in which a view sends its last frames."""
@@ -47,9 +48,9 @@ ROWS = {
     "call_many": ("cluster", IN_FLIGHT),
     "watched": ("watched", IN_FLIGHT),
     "captured": ("captured", IN_FLIGHT),
+    "other call_many": ("other", IN_FLIGHT),
     "loop": ("cluster", 1),
     "other loop": ("other", 1),
-    "other call_many": ("other", IN_FLIGHT),
 }
 """The system of each row, and its gets in flight."""
 
@@ -129,7 +130,8 @@ def serve(system: str, nodes: int) -> None:
         url = view.url
     line({"url": url})
     for in_flight in map(int, sys.stdin):
-        work = [(rng.randrange(nodes), rng.choice(keys)) for _ in range(GETS)]
+        count = GETS if in_flight > 1 else SERIAL_GETS
+        work = [(rng.randrange(nodes), rng.choice(keys)) for _ in range(count)]
         with dht.cluster.capture() if system == "captured" else nullcontext():
             measured = measure(dht, work, stored, in_flight)
         line(measured)
@@ -217,7 +219,7 @@ def main() -> None:
     """Read the arguments and measure."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[64, 256])
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--rows", nargs="+", default=list(ROWS), choices=ROWS)
     parser.add_argument("--beside", type=Path, metavar="CHECKOUT")
     parser.add_argument("--child", help=argparse.SUPPRESS)
