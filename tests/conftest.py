@@ -1,9 +1,11 @@
 """Shared test setup: fixtures, hypothesis profiles, and garbage collection."""
 
 import gc
+import os
 import signal
 from functools import cache
 
+import pytest
 import typer.main
 import typer.testing
 from hypothesis import settings
@@ -12,6 +14,7 @@ pytest_plugins = [
     "tests.support.browser",
     "tests.support.command_line",
     "tests.support.drivers",
+    "tests.support.fork_servers",
     "tests.support.kernel_transport",
     "tests.support.ordinary_user",
     "tests.support.processors",
@@ -32,10 +35,21 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 gc.set_threshold(20_000)  # at the usual 700, a tenth of the time goes into collecting
 
+# In every process that imports numpy, its idle threads would spin for 0.1 s.
+os.environ.setdefault("OPENBLAS_THREAD_TIMEOUT", "4")
+
 # CliRunner would build the parsers of all subcommands for every call, in 40 ms.
 typer.testing._get_command = cache(typer.main.get_command)
 
 
 def pytest_collection_finish() -> None:
     """Exclude everything loaded so far from garbage collection, for speed."""
+    gc.freeze()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def freeze_survivors():
+    """Exclude the modules and caches that a test file leaves from later collections."""
+    yield
+    gc.collect()
     gc.freeze()

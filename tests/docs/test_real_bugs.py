@@ -66,7 +66,10 @@ def python(folder: Path, program: str) -> str:
 SEARCH = """
 from test_dht import {trial} as trial
 for seed in range(30):
-    print(*(one.detail for one in trial.play(seed).wrong if {claim!r} in one.claim))
+    details = [one.detail for one in trial.play(seed).wrong if {claim!r} in one.claim]
+    print(*details)
+    if any({cause!r} in detail for detail in details):
+        break
 """
 
 
@@ -77,7 +80,9 @@ for seed in range(30):
 def test_the_harness_finds_the_bugs_of_kademlia(
     tmp_path: Path, trial: str, claim: str, cause: str
 ) -> None:
-    assert cause in python(tmp_path, SEARCH.format(trial=trial, claim=claim))
+    assert cause in python(
+        tmp_path, SEARCH.format(trial=trial, claim=claim, cause=cause)
+    )
 
 
 FIND_AND_FIX = """

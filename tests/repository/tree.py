@@ -2,6 +2,7 @@
 
 import ast
 import functools
+import gc
 import subprocess
 from pathlib import Path
 
@@ -44,7 +45,9 @@ def python_files(*folders: Path) -> list[Path]:
 
 @functools.cache
 def parse(path: Path) -> ast.Module:
-    return ast.parse(path.read_text(encoding="utf-8"), filename=str(path))
+    module = ast.parse(path.read_text(encoding="utf-8"), filename=str(path))
+    gc.freeze()  # or every collection would scan millions of cached nodes
+    return module
 
 
 def line_count(path: Path) -> int:

@@ -1,4 +1,4 @@
-"""Shared fixture for lab tests: pin each worker to one CPU."""
+"""For tests whose processes take turns: pin each worker to one CPU."""
 
 import os
 from collections.abc import Iterator

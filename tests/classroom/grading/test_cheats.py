@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -26,7 +27,10 @@ from tests.classroom.grading.cheats.builders import COURSE, Cheat, table_of
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import slow
 
-pytestmark = [pytest.mark.usefixtures("one_processor"), needs_sandbox]
+pytestmark = [
+    pytest.mark.usefixtures("one_processor", "shared_fork_servers"),
+    needs_sandbox,
+]
 
 CHEATS = [
     *in_notebooks.CHEATS,
@@ -50,8 +54,13 @@ POLICY = Policy(
 )
 
 
+@cache
+def grader_of(slug: str, checks: tuple[str, ...]) -> Grader:
+    return Grader(COURSE, slug, POLICY, checks)
+
+
 def graded(cheat: Cheat) -> Result:
-    grader = Grader(COURSE, cheat.slug, POLICY, cheat.checks)
+    grader = grader_of(cheat.slug, cheat.checks)
     return grader.grade(Submission(Path("ada.ipynb"), "ada", cheat.slug), cheat.data)
 
 

@@ -25,7 +25,11 @@ from tests.classroom.labs.solutions import shrink
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import large
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("one_processor"), needs_sandbox]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.usefixtures("one_processor", "shared_fork_servers"),
+    needs_sandbox,
+]
 
 HELPER = """\
 try:

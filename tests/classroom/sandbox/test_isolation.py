@@ -140,6 +140,7 @@ def work():
         ("return 'x' * (3 << 20)", "gave an answer of"),
     ],
 )  # fmt: skip
+@pytest.mark.usefixtures("shared_fork_servers")
 def test_process_failure_is_reported_and_later_calls_still_work(
     body: str, why: str
 ) -> None:

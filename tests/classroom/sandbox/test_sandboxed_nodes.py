@@ -109,6 +109,7 @@ def test_nodes_share_no_global_and_no_attribute_of_their_class() -> None:
         ("import os; os._exit(0)", "ended itself with status 0"),
     ],
 )
+@pytest.mark.usefixtures("shared_fork_servers")
 def test_bug_is_reported_as_in_a_notebook(body: str, why: str) -> None:
     with sandbox_of(protocol(body)) as sandbox:
         kind = SandboxSubject(sandbox).protocol("Node", SPEC)
@@ -152,6 +153,7 @@ FORGERIES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("why", FORGERIES)
+@pytest.mark.usefixtures("shared_fork_servers")
 def test_forged_reply_terminates_the_node(why: str) -> None:
     body = (
         "import gc\nfrom p2pkit.classroom.sandbox import child, wire\n"

@@ -108,6 +108,7 @@ def script(folder, text, mode=0o755):
         pytest.param("txn-rw-register", "Transactor", "serializable", marks=thorough),
     ],
 )
+@pytest.mark.usefixtures("one_processor")
 def test_correct_node_passes_and_broken_node_fails(run, workload, name, claim):
     right = run(workload, *NODES, name, driver=SequentialClients)
     broken = run(workload, *NODES, name, "local", driver=SequentialClients)
@@ -136,6 +137,7 @@ PLANTED_BUGS = {  # the requests of Maelstrom's own generators reveal each of th
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", PLANTED_BUGS)
+@pytest.mark.usefixtures("one_processor")
 def test_every_workload_finds_its_planted_bugs(run, monkeypatch, workload):
     monkeypatch.setenv("WORKLOAD", workload)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections import defaultdict
+from functools import partial
 
 import pytest
 
@@ -11,6 +12,7 @@ from p2pkit import Cluster
 from p2pkit.cluster.processes.private import why_no_private_network
 from p2pkit.observe.capture.census import TCP, UDP, StreamBytes, endpoints_of
 from p2pkit.observe.capture.headers import RST
+from p2pkit.observe.capture.recording import Recording
 from p2pkit.protocols import Kademlia, Swim
 from p2pkit.protocols.gnutella import Gnutella
 from tests.support.capturing import packet_socket, packets_in
@@ -62,7 +64,7 @@ def were_reset(path):
 
 
 @pytest.fixture(params=["host", "private"])
-def both(request, tmp_path):
+def both(request, tmp_path, monkeypatch):
     """Capture a cluster by tap, nested between an inner and an outer ring capture.
 
     Nodes keep sending while the captures start and stop one after the other. So the tap
@@ -72,6 +74,9 @@ def both(request, tmp_path):
         packet_socket().close()
     elif refused := why_no_private_network():
         pytest.skip(f"needs a private network: {refused}")
+    # The kernel is slow to clear the usual 64 MiB, and there is little traffic.
+    small = partial(Recording, block_bytes=128 * 1024)
+    monkeypatch.setattr("p2pkit.cluster.packets.capture.Recording", small)
 
     def both(protocol, do, **options):
         inner, tap, outer = (tmp_path / f"{x}.pcapng" for x in ("in", "tap", "out"))
