@@ -116,14 +116,14 @@ class Chord(Protocol):
         self.successors = [ctx.me]  # in a small ring, the list goes around again
         self.fingers = [ctx.me] * ID_BITS  # finger i is the successor of our id + 2**i
         self.next_finger = 0
-        self.is_joining = False
+        self.joining_with: list[Address] = []  # we and our contacts, during a join
         self.values: dict[Id, bytes] = {}
         self.spawn(self._maintain_forever())
         self.spawn(self._replicate_forever())
 
     def receive(self, sender: Address, request: Request) -> Answer | None:
         """Answer a request."""
-        if self.is_joining and sender != self.ctx.me.address:
+        if self.joining_with and sender not in self.joining_with:
             return None  # after a restart, answering as a ring of one splits the ring
         successors = tuple(node.address for node in self.successors)
         match request:
@@ -182,16 +182,16 @@ class Chord(Protocol):
     async def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Join through the first contact that answers; without any, remain alone."""
         me = self.ctx.me
-        self.is_joining = self.successors[0] == me
+        self.joining_with = [me.address, *contacts] if self.successors[0] == me else []
         for known in map(contact_at, contacts):
             with suppress(RequestTimeout, PeerUnreachable):
                 found = await self._find_successors(Id(me.id), known)
                 # After a restart, the ring may still list us as our own successor.
                 self.successors = [node for node in found if node != me] or [known]
-                self.is_joining = False
+                self.joining_with = []
                 await self._stabilize()
                 return
-        self.is_joining = False
+        self.joining_with = []
         if contacts:
             raise RequestTimeout("no contact answered: join through another node")
 

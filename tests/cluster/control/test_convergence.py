@@ -53,6 +53,12 @@ def test_textbook_chord_survives_simultaneous_restarts(seed):
         assert check.ring(ring.wait_ready())
 
 
+@pytest.mark.filterwarnings("ignore:the overlay is not the topology")
+def test_textbook_chord_nodes_join_through_each_other_without_a_timeout():
+    with Cluster(textbook.Chord, 8, topology="complete", **VIRTUAL) as ring:
+        assert ring.now() < 1
+
+
 def test_two_rings_are_named_and_restarting_one_merges_them():
     with Cluster(textbook.Chord, 7, **VIRTUAL) as ring:
         with ring.wait_ready().partition([range(4), range(4, 7)]):
