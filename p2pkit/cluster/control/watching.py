@@ -12,6 +12,7 @@ import msgspec
 
 from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts
 from p2pkit.cluster.control.members import NodeRecord
+from p2pkit.cluster.control.operations import FollowedOperations
 from p2pkit.cluster.telemetry.frames import Feed, FrameBuilder
 from p2pkit.cluster.telemetry.reporter import (
     TICK_S,
@@ -44,6 +45,7 @@ class Watchers:
     def __init__(self, hosts: Hosts, builder: FrameBuilder) -> None:
         self._hosts = hosts
         self.frame_builder = builder
+        self.operations = FollowedOperations(hosts)
         self.is_closed = False
         self._lock = threading.RLock()
         self._watchers: dict[object, float] = {}  # marks per second, by watcher
@@ -101,6 +103,7 @@ class Watchers:
     def close(self) -> None:
         """Close all feeds, because the cluster is closed."""
         self.is_closed = True
+        self.operations.close()
         reason = "this cluster is closed: make a new one, and watch that"
         self.frame_builder.close(reason)
 

@@ -1,0 +1,317 @@
+"""Chooses the operations that a watched run follows, and collects their cause logs.
+
+Logging must begin before a call, when nobody knows whether it will send anything. So a
+call is only a candidate at first, and replaces the earlier operations once it has sent.
+
+Logging also slows the nodes down. So only the first calls of a loop are followed,
+and the log ends early if the later ones fill it with their messages.
+"""
+
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import Future
+from copy import copy
+from dataclasses import dataclass, field
+from functools import partial
+from math import inf
+from typing import Any
+
+from p2pkit.cluster.control.calls import after_callbacks
+from p2pkit.cluster.control.hosts import Hosts
+from p2pkit.cluster.telemetry.causes import LogEntry
+from p2pkit.core.driver import VIA_TIMER
+from p2pkit.core.libraries import ipython_shell
+from p2pkit.observe.epidemic import receipt_of
+
+QUIET_S = 1.5
+"""Seconds without a message, after its result, after which an operation is over."""
+
+MAX_TAIL_S = 15.0
+"""Maximum seconds that an operation is followed after its result."""
+
+REPLY_TIMEOUT_S = 2.0
+"""Maximum seconds that a blocked host can delay a call or a picture."""
+
+CALLS_PER_LOOP = 4
+"""How many calls of one method are followed, until a pause or the next cell."""
+
+PAUSE_S = 0.2
+"""Wall-clock seconds without a call that end a loop."""
+
+MAX_CANDIDATES = 16
+"""Maximum calls that are followed although they have sent nothing yet."""
+
+MAX_NODES_WITH_LOOKS = 250
+"""Above this size, reading every node's look would delay a call noticeably."""
+
+# How many more entries a host logs amid a loop: before an operation's end, and after
+CROWDED_ENTRIES = 20_000
+TAIL_ENTRIES = 500
+
+SKIPPED = -2
+"""The cause of a loop's later calls. Operations have the even numbers below it."""
+
+
+@dataclass(eq=False)
+class FollowedOperation:
+    """An action or a call, and what the hosts have logged since it began."""
+
+    title: str
+    origin: str  # empty for an action of the whole cluster
+    cause: int
+    began_s: float
+    is_action: bool
+    alive: set[str]  # the nodes that were not dead when it began
+    ended_s: float | None = None
+    result: Any = None  # an action's is its message
+    error: str = ""
+    has_sent: bool = False
+    is_broadcast: bool = False
+    is_open: bool = True  # it still gets entries
+    entries: list[LogEntry] = field(default_factory=list)  # not taken yet
+    logged_until_s: float = -inf  # all hosts have reported up to this time
+
+    def is_over(self, now_s: float) -> bool:
+        """Return whether nothing after this time can belong to it."""
+        tail_s = MAX_TAIL_S if self.has_sent or self.is_action else 0.0
+        return self.ended_s is not None and now_s > self.ended_s + tail_s + QUIET_S
+
+
+class LoopDetector:
+    """Counts the calls of each method since the caller last paused."""
+
+    def __init__(self) -> None:
+        self._calls = Counter[str]()
+        self._busy_s = -inf
+        self._shell = ipython_shell()
+        self._cell = 0
+
+    def is_repeat(self, verb: str) -> bool:
+        """Count a call; return whether its loop has had its `CALLS_PER_LOOP`."""
+        cell = getattr(self._shell, "execution_count", 0)
+        if cell != self._cell or time.monotonic() > self._busy_s + PAUSE_S:
+            self._cell = cell
+            self.reset()
+        self.note_busy()
+        self._calls[verb] += 1
+        return self._calls[verb] > CALLS_PER_LOOP
+
+    def note_busy(self, _: object = None) -> None:
+        """Note that the time until now was no pause."""
+        self._busy_s = time.monotonic()
+
+    def reset(self) -> None:
+        """Take the next call for the first of its loop."""
+        self._calls.clear()
+
+
+class FollowedOperations:
+    """The operation that a run's views show, and the calls that may replace it.
+
+    `viewers` holds the views that have no feed, but want calls to be followed.
+    """
+
+    def __init__(self, hosts: Hosts) -> None:
+        self.viewers: set[object] = set()
+        self.loops = LoopDetector()
+        self._hosts = hosts
+        self._shown: FollowedOperation | None = None
+        self._candidates: list[FollowedOperation] = []
+        self._log = SKIPPED  # the hosts' log is named by the latest cause
+        self._skipped = 0  # calls since that log began
+        self._is_crowded = False  # they have sent messages
+        self._lock = threading.Lock()  # never held during a command
+
+    def latest(self) -> FollowedOperation | None:
+        """Return the latest action, or call that has sent a message."""
+        if self._candidates:
+            self.collect()
+        return self._shown
+
+    def begin(self, title: str, origin: str, *, is_action: bool) -> FollowedOperation:
+        """Have all hosts log for a new operation, whose calls must carry its cause."""
+        alive = {node.name for node in self._hosts.records if node.state != "dead"}
+        now_s = self._hosts.carrier.now()
+        with self._lock:
+            self._log -= 2
+            self._skipped = 0
+            self._is_crowded = False
+            operation = FollowedOperation(
+                title, origin, self._log, now_s, is_action, alive
+            )
+            self._candidates.append(operation)
+            del self._candidates[:-MAX_CANDIDATES]
+            if is_action:
+                self._show(operation)
+        has_looks = is_action or len(alive) <= MAX_NODES_WITH_LOOKS
+        self._fetch("follow", operation.cause, has_looks)
+        operation.began_s = self._hosts.carrier.now()
+        return operation
+
+    def end(self, operation: FollowedOperation, result: Any, error: str = "") -> None:
+        """Record the outcome of an operation, whose messages may go on."""
+        is_mutable = type(result) in (list, dict, set)  # the caller gets it too
+        operation.result = copy(result) if is_mutable else result
+        operation.error = error
+        operation.ended_s = self._hosts.carrier.now()
+        self._limit_log()
+
+    def call(
+        self, start: Callable[[int], Future[Any]], node: str, verb: str
+    ) -> Future[Any]:
+        """Return ``start(cause)``. Follow that call, unless it is late in a loop."""
+        if self.loops.is_repeat(verb) or self._is_in_callback():
+            reply = start(SKIPPED)
+            reply.add_done_callback(self.loops.note_busy)
+            self._skipped += 1
+            # Looking at every power of two keeps a long loop cheap.
+            if self._skipped.bit_count() == 1 and not self._is_crowded and self._open():
+                self._request("causes")
+            return reply
+        operation = self.begin(verb, node, is_action=False)
+        try:
+            reply = start(operation.cause)
+        except BaseException as error:
+            self.end(operation, None, str(error))
+            raise
+        reply.add_done_callback(partial(self._on_reply, operation))
+        self.loops.note_busy()
+        return after_callbacks(reply) if self._hosts.carrier.epoch_s else reply
+
+    def collect(self) -> None:
+        """Bring the entries of the open operations up to date."""
+        if self._open():
+            self._fetch("causes")
+
+    def take(self, operation: FollowedOperation) -> tuple[list[LogEntry], float]:
+        """Return an operation's new entries, and the time up to which it has all."""
+        if operation.is_open:
+            self.collect()
+        with self._lock:
+            entries = operation.entries
+            operation.entries = []
+            return entries, operation.logged_until_s
+
+    def release(self, operation: FollowedOperation) -> None:
+        """Log no more for an operation, which a reader has seen to its end."""
+        operation.is_open = False
+        if not self._skipped:
+            self.loops.reset()
+        self._limit_log()
+
+    def forget(self) -> None:
+        """Drop all operations, because a later call is not followed."""
+        if self._shown or self._candidates:
+            with self._lock:
+                self._close_all()
+                self._shown = None
+            self._limit_log()
+
+    def close(self) -> None:
+        """Fetch the last entries, while the hosts still run."""
+        self.collect()
+        with self._lock:
+            self._close_all()
+            self._log = 0
+
+    def _is_in_callback(self) -> bool:
+        """Return whether the caller is one that must not wait for the hosts."""
+        is_controller = threading.current_thread().name == "p2pkit-controller"
+        return is_controller or getattr(self._hosts.carrier, "is_in_event", False)
+
+    def _close_all(self) -> None:
+        for operation in self._open():
+            operation.is_open = False
+        self._candidates = []
+
+    def _open(self) -> list[FollowedOperation]:
+        known = (self._shown, *self._candidates)
+        return [operation for operation in known if operation and operation.is_open]
+
+    def _show(self, operation: FollowedOperation) -> None:
+        later = self._candidates[self._candidates.index(operation) + 1 :]
+        if self._shown is not None:
+            self._shown.is_open = False
+        self._shown = operation
+        self._candidates = later
+
+    def _on_reply(self, operation: FollowedOperation, reply: Future[Any]) -> None:
+        if (error := reply.exception()) is not None:
+            self.end(operation, None, str(error) or type(error).__name__)
+        else:
+            self.end(operation, reply.result())
+        self.loops.note_busy()
+
+    def _request(self, command: str, *args: Any) -> list[Future[Any]]:
+        """Send a command that returns entries; they are stored when they come."""
+        replies = self._hosts.broadcast(command, *args)
+        for reply in replies:
+            reply.add_done_callback(self._on_entries)
+        return replies
+
+    def _fetch(self, command: str, *args: Any) -> None:
+        """Wait for the entries that a command returns, and close what is over."""
+        carrier = self._hosts.carrier
+        now_s = carrier.now()
+        stored = list(map(after_callbacks, self._request(command, *args)))
+        pending = [reply for reply in stored if not reply.done()]
+        if pending and not carrier.wait(pending, REPLY_TIMEOUT_S):
+            return
+        with self._lock:
+            for operation in self._open():
+                operation.logged_until_s = max(operation.logged_until_s, now_s)
+                operation.is_open = not operation.is_over(now_s)
+            self._candidates = [call for call in self._candidates if call.is_open]
+        if not self._open():
+            self._limit_log()
+
+    def _on_entries(self, reply: Future[tuple[int, list[LogEntry]]]) -> None:
+        if reply.exception():  # its host is lost, and the nodes are dead
+            return
+        log, entries = reply.result()
+        senders, broadcasters = _active_causes(entries)
+        with self._lock:
+            for operation in self._open():
+                if log <= operation.cause:  # that log began with it, or later
+                    causes = {operation.cause, operation.cause | VIA_TIMER}
+                    operation.entries += entries
+                    operation.has_sent |= bool(causes & senders)
+                    operation.is_broadcast |= bool(causes & broadcasters)
+            if sent := [call for call in self._candidates if call.has_sent]:
+                self._show(sent[-1])
+            is_crowded = log == self._log and SKIPPED in senders
+            self._is_crowded |= is_crowded
+        if is_crowded:
+            self._limit_log()
+
+    def _limit_log(self) -> None:
+        """Tell the hosts when to stop, which they then do without being polled."""
+        with self._lock:
+            log = self._log
+            operations = self._open()
+        ends_s = [inf if it.ended_s is None else it.ended_s for it in operations]
+        until_s = max(ends_s, default=-inf) + MAX_TAIL_S + QUIET_S
+        entries = None
+        if self._is_crowded:
+            goes_on = until_s == inf or any(it.is_broadcast for it in operations)
+            entries = CROWDED_ENTRIES if goes_on else TAIL_ENTRIES
+        if log:  # else the run is closed
+            self._hosts.broadcast("limit_log", log, until_s, entries)
+
+
+def _active_causes(entries: list[LogEntry]) -> tuple[set[int], set[int]]:
+    """Return the causes of the calls that have sent, and of those that broadcast.
+
+    A broadcast counts as sent when it begins, though it may wait for the next round.
+    """
+    of_calls = [entry for entry in entries if entry.cause < 0]
+    senders = {entry.cause for entry in of_calls if entry.way == "sent"}
+    broadcasters = {
+        entry.cause
+        for entry in of_calls
+        if entry.way == "event" and (heard := receipt_of(entry.what))
+        if heard.sender is None
+    }
+    return senders | broadcasters, broadcasters
