@@ -155,8 +155,29 @@ def _read(path: Path, remedy: str) -> bytes:
     raise BackupError(reason)
 
 
+def _saved_places(run: ClusterRun, disks: Sequence[SavedState]) -> dict[str, Address]:
+    """Return the address that each node had in the saved cluster, as far as is known.
+
+    A seed chooses one port for all nodes, or one IP address if they share it. So a
+    partial backup also gives the addresses of the nodes that it lacks.
+    """
+    saved = {disk.node: disk.address for disk in disks}
+    here = {node.name: node.address for node in run.records}
+    if saved.keys() == here.keys():
+        return saved
+    if not disks or saved.items() <= here.items():
+        return here
+    saved_host, saved_port = disks[0].address
+    if run.addresses.kind == "own":
+        there = {name: (host, saved_port) for name, (host, _) in here.items()}
+    else:
+        there = {name: (saved_host, port) for name, (_, port) in here.items()}
+    are_distinct = len(set(there.values())) == len(there)
+    return there if are_distinct and saved.items() <= there.items() else here
+
+
 def _require_places(
-    run: ClusterRun,
+    places: dict[str, Address],
     folder: Path,
     disks: Sequence[SavedState],
     *,
@@ -165,29 +186,26 @@ def _require_places(
 ) -> None:
     """Raise `ClusterError` unless each disk has a node that can restart from it.
 
-    With `needs_ids`, other addresses mean other ids. They are refused if ``port=``
-    would give the saved ones, and otherwise cause a warning in the log.
+    `places` has each node's address. Another than the saved one is refused with
+    `in_place`, and causes a warning in the log if the protocol `needs_ids`.
     """
     for disk in disks:
-        if disk.node not in run.by_name:
+        if disk.node not in places:
             reason = (
                 f"{folder} has the disk of {disk.node}, which is not a node of this "
                 "cluster: restore it into a cluster like the one that was saved"
             )
             raise ClusterError(reason)
-    moved = [disk for disk in disks if run.by_name[disk.node].address != disk.address]
+    moved = [disk for disk in disks if places[disk.node] != disk.address]
     if not moved or not (in_place or needs_ids):
         return
     name, saved, _ = moved[0]
-    here = run.by_name[name].address
+    here = places[name]
     mismatch = (
         f"{folder} has the disk of {name} at {format_address(saved)}, but here that "
         f"node is at {format_address(here)}"
     )
-    is_port_enough = (
-        run.is_virtual and run.addresses.kind == "own" and here[0] == saved[0]
-    )
-    if in_place or is_port_enough:
+    if in_place:
         reason = (
             f"{mismatch}: start this cluster with port={saved[1]}, or with the seed "
             "and addresses= of the one that was saved"
@@ -195,7 +213,8 @@ def _require_places(
         raise ClusterError(reason)
     logging.getLogger("p2pkit").warning(
         "%s and has another id, so lookups may miss its values until it stores them "
-        'again: to keep the ids, give both clusters addresses="shared" and one port=',
+        "again: to keep the ids, give both clusters the same port= and addresses=, "
+        'which on sockets must be "shared"',
         mismatch,
     )
 

@@ -362,7 +362,7 @@ class Cluster:
         Raises
         ------
         ClusterError
-            On timeout, or on sockets once maintenance changes nothing any more. The
+            On timeout, or on sockets once it is certain that waiting cannot help. The
             message says what is missing, such as a node without a live neighbor.
         """
         run = self.run
@@ -877,7 +877,7 @@ class Cluster:
         is there, and the cluster may have another size and other settings. With other
         protocols each node restarts from the saved disk of the same name, and in
         virtual time the date (not `now`) moves forward to that of the backup.
-        If the seed chose the nodes' addresses and ids, they take the saved ones.
+        If the seed chose the nodes' addresses and ids, all restart with the saved ones.
 
         Restore before writing: two clusters with one seed may use the same writer ids.
         Restoring again undoes no write in `Dynamo` or `Crdt`, but does in `Chord`.
@@ -897,6 +897,7 @@ class Cluster:
         """
         from p2pkit.cluster.backup import (
             _require_places,
+            _saved_places,
             backup_date_s,
             read_backup,
             replay,
@@ -914,38 +915,43 @@ class Cluster:
                 reason = f"a disk in {folder} is damaged ({error}): use another backup"
                 raise ClusterError(reason) from error
             return
-        is_whole = {disk.node for disk in disks} == run.by_name.keys()
-        moves = is_whole and self._has_seeded_addresses()
-        if not moves:
-            needs_ids = has_seeded_addresses(self._task)
-            _require_places(
-                run, Path(folder), disks, in_place=in_place, needs_ids=needs_ids
-            )
+        places = {node.name: node.address for node in run.records}
+        if self._has_seeded_addresses():
+            places = _saved_places(run, disks)
+        needs_ids = has_seeded_addresses(self._task)
+        _require_places(
+            places, Path(folder), disks, in_place=in_place, needs_ids=needs_ids
+        )
         if run.is_virtual:  # runs share a start date, so the disks may be dated later
             simulation = cast("Any", run.carrier).simulation
             epoch_s = backup_date_s(Path(folder)) - run.carrier.now()
             simulation.epoch_s = max(simulation.epoch_s, epoch_s)
-        self._restart_from(disks, moves=moves)
+        self._restart_from({disk.node: disk.data for disk in disks}, places)
 
     def _has_seeded_addresses(self) -> bool:
         """Return whether the seed chose the addresses, so that a backup may do so."""
         is_free = self._options.port is None and self._layout is None
         return self.run.is_virtual and is_free and has_seeded_addresses(self._task)
 
-    def _restart_from(self, disks: Sequence[Any], *, moves: bool) -> None:
-        """Restart nodes from saved disks; with `moves`, at the saved addresses."""
+    def _restart_from(
+        self, disks: dict[str, bytes], places: dict[str, Address]
+    ) -> None:
+        """Restart the nodes that get a disk or another address; both go by name."""
         run = self.run
-        for disk in disks:
-            node = run.by_name[disk.node]
+        moved = [node for node in run.records if node.address != places[node.name]]
+        running = [node.name for node in moved if node.state != "dead"]
+        names = list(dict.fromkeys([*disks, *running]))
+        for name in names:
+            node = run.by_name[name]
             if node.state != "dead":
-                self.kill(disk.node)
-            node.disk = disk.data
-            if moves and node.address != disk.address:
-                rng = seeded(self.seed)  # such an id depends on the address alone
-                config = self._task.config
-                node_id = self.protocol_class.choose_id(rng, disk.address, config)
-                run.move(node, node_id, disk.address)
-        self.restart([one.node for one in disks])
+                self.kill(name)
+            node.disk = disks.get(name, node.disk)
+        for node in moved:
+            address = places[node.name]
+            rng = seeded(self.seed)  # such an id depends on the address alone
+            node_id = self.protocol_class.choose_id(rng, address, self._task.config)
+            run.move(node, node_id, address)
+        self.restart(names)
 
     # Observation.
 

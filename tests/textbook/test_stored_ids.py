@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.core import ClusterError, LabError
+from p2pkit.core import LabError
 from p2pkit.harness.cli.trials import replay_report, run_trials
 from p2pkit.harness.reports import _replay, evidence
 from p2pkit.textbook.chord import Chord, hash_of
@@ -92,8 +92,27 @@ def test_a_restored_ring_has_the_saved_ids_or_says_so(tmp_path, caplog):
         restored.restore(tmp_path)
         assert [node.id for node in restored.wait_ready()] == ids
         assert [restored[2].get(key) for key in keys] == values
-    with ring(17) as larger, pytest.raises(ClusterError, match="with port=6881"):
-        larger.restore(tmp_path)
-    with ring(17, addresses="shared") as elsewhere:
-        elsewhere.restore(tmp_path)
-    assert "has another id" in caplog.text
+    assert not caplog.text
+    for options in {"port": 7000}, {"addresses": "shared"}:
+        caplog.clear()
+        with ring(17, **options) as elsewhere:
+            elsewhere.restore(tmp_path)
+        assert "has another id" in caplog.text
+
+
+@pytest.mark.parametrize("addresses", ["own", "shared"])
+def test_a_partial_backup_gives_all_nodes_their_ids(tmp_path, caplog, addresses):
+    values = [b"%d" % number for number in range(10)]
+    with Cluster(Durable, 12, carrier="virtual", seed=0, addresses=addresses) as saved:
+        keys = [saved.wait_ready()[1].put(value) for value in values]
+        ids = [node.id for node in saved]
+        saved.backup(tmp_path, nodes=range(2, 12))
+
+    with ring(12, addresses=addresses) as restored:
+        restored.kill(0)
+        restored.restore(tmp_path)
+
+        assert [node.id for node in restored.wait_ready()] == ids
+        assert len(restored.snapshot().alive) == 11
+        assert [restored[1].get(key) for key in keys] == values
+    assert not caplog.text
