@@ -701,6 +701,9 @@ class NullProgressBar:
         """Advance the count by `steps`."""
         self.n += steps
 
+    def set_postfix_str(self, text: str) -> None:
+        """Do nothing: nothing is shown."""
+
     def close(self) -> None:
         """Do nothing: nothing is shown."""
 

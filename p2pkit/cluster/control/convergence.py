@@ -1,8 +1,8 @@
 """`wait_ready`: rounds of maintenance, until the overlay converges or stalls.
 
 A stall is counted in completed rounds, so a slow machine does not cause one. On sockets
-it ends the wait. In virtual time it only spaces out the rounds: the rest of the timeout
-is cheap there, and a long timer of the protocol may still help.
+it ends the wait if time alone cannot help, and otherwise the progress bar explains it.
+In virtual time it only spaces out the rounds: the rest of the timeout is cheap there.
 """
 
 from __future__ import annotations
@@ -81,6 +81,7 @@ def settle(
     backoff = _Backoff(run, deadline_s)
     before: dict[str, str] = {}
     ask_all = False
+    shown_stall = ""
     while lacking := overlay.check():
         alive = [x for x in run.records if x.state == "alive" and not x.is_attacker]
         bar.total = len(alive)
@@ -90,6 +91,9 @@ def settle(
         if overlay.is_hopeless(timeout_s):
             waited_s = round(run.carrier.now() - began_s, 1)
             raise ClusterError(overlay.explain(len(alive), waited_s))
+        if (stall := overlay.describe_stall()) != shown_stall:
+            bar.set_postfix_str(stall)
+            shown_stall = stall
         if lacking == before:
             ask_all = not ask_all
             run.carrier.step()
@@ -117,7 +121,6 @@ class _Overlay:
         self._id_bits = getattr(run.task.config, "id_bits", 0)
         if FINGER in stated_links(run.task.protocol_class):
             self._id_bits = id_bits_of(run.task.config)
-        self._has_maintain = run.task.node_class().maintain is not Protocol.maintain
         self._seen = Snapshot(0.0, ())
         self._lacking: dict[str, str] = {}
         self._state: object = None
@@ -166,12 +169,18 @@ class _Overlay:
             return self._run.carrier.now() - self._changed_s
         return 0.0
 
+    def describe_stall(self) -> str:
+        """Return one line on a stall on sockets; empty if there is none."""
+        if self._run.is_virtual or not self.stalled_s():
+            return ""
+        return f"no progress: {self._split() or next(iter(self._lacking.values()))}"
+
     def is_hopeless(self, timeout_s: float) -> bool:
         """Return whether a stall on sockets has lasted long enough to give up."""
         patience_s = STALL_SHARE * max(timeout_s, DEFAULT_TIMEOUT_S["real"])
         if self._run.is_virtual or self.stalled_s() < patience_s:
             return False
-        if not self._has_maintain and _has_timers(self._run):
+        if _may_repair_later(self._run):
             return False
         # The last timer may have fired since the snapshot.
         return bool(self.check()) and self.stalled_s() > 0
@@ -223,6 +232,20 @@ class _Overlay:
             "this: restart the nodes named, or repair their links in maintain(). If a "
             "slower timer does that, raise timeout_s"
         )
+
+
+def _may_repair_later(run: ClusterRun) -> bool:
+    """Return whether time alone may end a stall on sockets.
+
+    A `maintain` may wait for the clock, as a failure detector does. Only of the
+    unedited listings do we know that a round does all that they will ever do.
+    """
+    kind = run.task.protocol_class
+    method = run.task.node_class().maintain
+    if method is Protocol.maintain:
+        return _has_timers(run)
+    is_listing = kind.__module__.startswith("p2pkit.textbook.")
+    return not (is_listing and method is kind.maintain)
 
 
 def _has_timers(run: ClusterRun) -> bool:

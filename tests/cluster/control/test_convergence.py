@@ -7,6 +7,7 @@ import pytest
 from benchmarks.recovery import OPERATIONS, disturb
 from p2pkit import Cluster, check, textbook
 from p2pkit.cluster.control import convergence
+from p2pkit.cluster.options import NullProgressBar
 from p2pkit.core import ClusterError
 from p2pkit.core.description import Description, State
 from p2pkit.protocols import PROTOCOLS, Kademlia
@@ -101,6 +102,40 @@ def test_on_sockets_a_stall_ends_the_wait_unless_a_step_is_pending():
         cluster.at(1.0, "restart", 1)
 
         assert check.connected(cluster.wait_ready())
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("impatient")
+def test_maintenance_that_waits_for_the_clock_is_explained_and_awaited(monkeypatch):
+    class Patient(textbook.Flooding):
+        def bootstrap(self, contacts):
+            self.spares = contacts
+            self.rounds = 0
+
+        async def maintain(self):
+            self.rounds += 1
+            if self.rounds <= 10:
+                self.due_s = self.ctx.now() + 0.5
+            elif self.ctx.now() > self.due_s:
+                self.links.update(self.spares)
+
+    shown = []
+    monkeypatch.setattr(NullProgressBar, "set_postfix_str", shown.append)
+    with Cluster(Patient, 4, 1, progress="none") as cluster:
+        assert check.connected(cluster.wait_ready())
+    assert "no live neighbor" in shown[0]
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("impatient")
+@pytest.mark.filterwarnings("ignore:the overlay is not the topology")
+def test_on_sockets_a_listing_is_given_up_despite_its_timers():
+    with Cluster(textbook.Chord, processes=1, topology=[(0, 1), (1, 2)]) as ring:
+        ring.kill([0, 1, 2])
+        ring.restart([0, 2])
+        with pytest.raises(ClusterError, match="no live neighbor") as raised:
+            ring.wait_ready()
+        assert "after 60 s" not in str(raised.value)
 
 
 @pytest.mark.parametrize("steps", [(1, 2), (2, 1), (2, 3)])
