@@ -54,6 +54,16 @@ class NodeCrashed(ClusterError):
     event: Crashed
 
 
+class Stall(NamedTuple):
+    """A node whose code has blocked its host for seconds, and the line that it runs."""
+
+    node: str
+    line: str
+
+    def __str__(self) -> str:
+        return f"{self.node} is stuck {self.line}"
+
+
 class HostRunner(Protocol):
     """Runs the hosts of one cluster and passes commands to them."""
 
@@ -79,6 +89,9 @@ class HostRunner(Protocol):
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         """Wait until all futures are done; return False on timeout."""
+
+    def stuck_nodes(self) -> list[str]:
+        """Return the names of the nodes that keep their hosts from answering."""
 
     def why_blocked(self) -> str:
         """Return which nodes keep their hosts from answering; empty if none does."""

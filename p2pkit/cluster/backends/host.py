@@ -8,6 +8,7 @@ import pickle
 import signal
 import sys
 import threading
+import time
 import warnings
 from collections import deque
 from collections.abc import Callable
@@ -19,6 +20,7 @@ import msgspec
 import zmq
 import zmq.utils.monitor
 
+from p2pkit.cluster.backends.carrier import Stall
 from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.backends.population import Population, import_error
 from p2pkit.cluster.backends.socket_population import MAX_SUSPEND_S, SocketPopulation
@@ -47,6 +49,9 @@ BATCH_S = 0.05
 REPLY_TURNS = 12
 """Turns of the event loop for which a result waits for those of other running calls.
 Unlike a timer, this delays nothing in an idle host, whose turns take microseconds."""
+
+MAX_REPLY_DELAY_S = 0.005
+"""After this long, a result waits for no further turn: handlers may be slow."""
 
 # A host reports its counters this often, in case it crashes; a large one less often, so
 # that reporting takes under 1 % of its time.
@@ -152,8 +157,8 @@ class Host:
         """A second connection, since two threads must not share a ZeroMQ socket."""
         return connect_dealer(self._context, self._handover, self._identity + b".stall")
 
-    def _report_stall(self, text: str) -> None:
-        self._stall_dealer.send(pickle.dumps([wire.pack_reply("stall", 0, text)]))
+    def _report_stall(self, stall: Stall | None) -> None:
+        self._stall_dealer.send(pickle.dumps([wire.pack_reply("stall", 0, stall)]))
 
     async def _report_counters(self, population: Population) -> None:
         """Send the controller the nodes' counters periodically, forever."""
@@ -230,6 +235,8 @@ class Host:
 
     def _execute(self, call: int, command: str, args: tuple[Any, ...]) -> None:
         assert self._population is not None, "a command came before the setup"
+        if self._replies:  # this command may block the process, or end it
+            self._flush()
         try:
             operation = self._population.do(command, *args)
         except Exception as error:  # noqa: BLE001  # goes to who gave the command
@@ -248,13 +255,13 @@ class Host:
         if command != "call" or not self._running:
             self._flush()
         elif len(self._replies) == 1:
-            self._flush_after(REPLY_TURNS)
+            self._flush_after(REPLY_TURNS, time.perf_counter() + MAX_REPLY_DELAY_S)
 
-    def _flush_after(self, turns: int) -> None:
-        if not turns:
+    def _flush_after(self, turns: int, deadline_s: float) -> None:
+        if not turns or time.perf_counter() >= deadline_s:
             self._flush()
         elif self._replies:
-            self._loop.call_soon(self._flush_after, turns - 1)
+            self._loop.call_soon(self._flush_after, turns - 1, deadline_s)
 
     def _on_record(self, record: Record) -> None:
         if self._records_timer is None:

@@ -12,7 +12,7 @@ from concurrent.futures import FIRST_EXCEPTION, Future
 from pathlib import Path
 from typing import Any
 
-from p2pkit.cluster.backends.carrier import HostConfig, OnUpdate
+from p2pkit.cluster.backends.carrier import HostConfig, OnUpdate, Stall
 from p2pkit.cluster.backends.controller import Controller
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.cluster.processes.private import socket_denied_error
@@ -77,7 +77,7 @@ class RealCarrier:
         self._is_open = False
         self._printed: list[str] = []
         self._warned: dict[str, bool] = {}  # whether each warning was shown
-        self._stalls: dict[int, str] = {}  # the node and line that block each host
+        self._stalls: dict[int, Stall] = {}  # by host
         self._logged_stalls = ""
         self._programs = ProgramManager(launcher)
         self._controller = Controller(
@@ -114,6 +114,9 @@ class RealCarrier:
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         return wait_for_all(futures, timeout_s, self._log_stalls)
 
+    def stuck_nodes(self) -> list[str]:
+        return [stall.node for stall in self._stalls.copy().values()]
+
     def why_blocked(self) -> str:
         if not self._stalls:
             return ""
@@ -121,7 +124,7 @@ class RealCarrier:
             "No other node of that process runs until this code returns. If it is an "
             "endless loop, fix it and start a new cluster"
         )
-        return "\n".join([*self._stalls.copy().values(), advice])
+        return "\n".join([*map(str, self._stalls.copy().values()), advice])
 
     def _log_stalls(self) -> None:
         """Log new stalls from the caller's thread, so that they appear in its cell."""
@@ -301,9 +304,9 @@ class RealCarrier:
         elif host in self._up:  # ignore late updates from a dead host
             self._on_update(telemetry.decode(value))
 
-    def _on_stall(self, host: int, text: str) -> None:
-        if text and host in self._up:
-            self._stalls[host] = text
+    def _on_stall(self, host: int, stall: Stall | None) -> None:
+        if stall and host in self._up:
+            self._stalls[host] = stall
         else:
             self._stalls.pop(host, None)
 

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import NamedTuple
 
+from p2pkit.cluster.backends.carrier import Stall
 from p2pkit.cluster.backends.population import Population
 from p2pkit.core.error_reports import running_line
 
@@ -31,9 +32,9 @@ class _Handler(NamedTuple):
 def watch_for_stalls(
     loop: asyncio.AbstractEventLoop,
     population: Population,
-    report: Callable[[str], None],
+    report: Callable[[Stall | None], None],
 ) -> None:
-    """Report each stall of the main thread's loop, and "" at its end; never returns."""
+    """Report each stall of the main thread's loop, and None at its end, forever."""
     while True:
         time.sleep(CHECK_S)
         has_turned = threading.Event()
@@ -45,11 +46,11 @@ def watch_for_stalls(
             handler = _running_handler(innermost, population)
             # A host that is merely overloaded is in another call each time.
             if handler and handler == previous and handler != reported:
-                report(f"{handler.node} is stuck {running_line(innermost)}")
+                report(Stall(handler.node, running_line(innermost)))
                 reported = handler
             previous = handler
         if reported:
-            report("")
+            report(None)
 
 
 def _running_handler(innermost: FrameType, population: Population) -> _Handler | None:

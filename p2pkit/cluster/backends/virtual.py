@@ -190,6 +190,9 @@ class VirtualCarrier:
                 driver.tap = next_tap
                 self._publish(rest=False)
 
+    def stuck_nodes(self) -> list[str]:
+        return []
+
     def why_blocked(self) -> str:
         return ""  # a node that never returns blocks the caller too
 

@@ -13,6 +13,9 @@ OnError = Callable[[Exception], None]
 COMMAND_TIMEOUT_S = 30.0
 """Timeout of a command that does not wait for a peer."""
 
+STUCK_GRACE_S = 3.0
+"""How much longer a node that is reported as stuck may take, once it is to be ended."""
+
 
 def timeout_error(carrier: HostRunner, what: str, advice: str) -> RequestTimeout:
     """Return the error for a late `what`; a blocked host replaces the usual advice."""
@@ -43,6 +46,13 @@ class Hosts:
         paused = self.paused()
         hosts = range(self.carrier.hosts)
         return [one for one in hosts if one not in paused and self.carrier.is_up(one)]
+
+    def stays_stuck(self, nodes: list[NodeRecord]) -> bool:
+        """Return whether one of the nodes blocks its host, and does not return soon."""
+        stuck = self.carrier.stuck_nodes()
+        hosts = [node.host for node in nodes if node.name in stuck]
+        replies = [self.carrier.begin(host, "flush") for host in hosts]
+        return bool(replies) and not self.carrier.wait(replies, STUCK_GRACE_S)
 
     def request(
         self, host: int, command: str, *args: Any, timeout_s: float = COMMAND_TIMEOUT_S

@@ -288,6 +288,10 @@ class ClusterRun:
 
     def snapshot(self, details: bool, is_final: bool = False) -> Snapshot:
         """Return the current state of all nodes; a final snapshot crashes none."""
+        if is_final and self.hosts.stays_stuck(self.records):
+            reason = f"the overlay is not stored: {self.carrier.why_blocked()}"
+            logging.getLogger("p2pkit").warning(reason)
+            raise ClusterError(reason)
         at_s = self.carrier.now()
         found = {}
         contacts = {one.name: (one.id, one.address) for one in self.records}
@@ -348,6 +352,9 @@ class ClusterRun:
     def kill(self, node: NodeRecord) -> None:
         """Crash a node, keeping what its `save` returns as its persistent state."""
         node.require("alive", "paused")
+        if self.hosts.stays_stuck([node]):
+            self._kill_stuck(node)
+            return
         is_alone = self._has_own_process(node)
         if not is_alone:
             node.disk = self.hosts.request(node.host, "kill", node.name)
@@ -361,9 +368,24 @@ class ClusterRun:
         node.paused_snapshot = None
         self.update_targets()
 
+    def _kill_stuck(self, node: NodeRecord) -> None:
+        """Kill the process of a node that cannot answer, unless others live in it."""
+        if not self._has_own_process(node):
+            what = f"{node.name} cannot be ended without the other nodes of its process"
+            raise timeout_error(self.carrier, what, "try again")
+        self.frame_builder.begin_note(node.name, f"{node.name} killed")
+        node.is_exit_expected = True
+        self.carrier.signal(node.host, "kill")
+        self.update_targets()
+        reason = f"{node.name} was stuck, so it was killed without saving its state"
+        logging.getLogger("p2pkit").warning(reason)
+
     def stop(self, node: NodeRecord) -> None:
-        """Stop a node gracefully."""
+        """Stop a node gracefully; one that is stuck can only be killed."""
         node.require("alive")
+        if self.hosts.stays_stuck([node]):
+            self._kill_stuck(node)
+            return
         node.disk = self.hosts.request(node.host, "stop", node.name)
         node.state = "dead"
         self.update_targets()

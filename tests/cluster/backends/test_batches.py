@@ -3,6 +3,7 @@
 import _thread
 import os
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import Future
 from typing import Any
@@ -32,6 +33,17 @@ class Echo(Protocol):
         await self.sleep(0.001)
         return threading.Lock()
 
+    async def idle(self) -> None:
+        await self.sleep(3600)
+
+    def block(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def slow_down(self, turns: int) -> None:
+        """Take long in each of the loop's next turns, and then never return."""
+        self.block(0.02 if turns else 3600)
+        self.ctx.after(0, lambda: self.slow_down(turns - 1))
+
     def exit(self) -> None:
         os._exit(3)
 
@@ -58,6 +70,20 @@ def test_a_result_never_arrives_before_its_trace(cluster: Cluster) -> None:
     until(lambda: len(traced) == 200, 30)
 
     assert all(traced)
+
+
+def test_a_result_does_not_wait_for_a_later_call(cluster: Cluster) -> None:
+    cluster.begin(0, "idle")
+    earlier = cluster.begin(0, "block", 0.2)
+    cluster.begin(2, "block", 3600)
+
+    assert earlier.result(30) is None
+
+
+def test_a_result_does_not_wait_for_many_slow_handlers(cluster: Cluster) -> None:
+    cluster.begin(0, "idle")
+
+    assert cluster[2].slow_down(5, timeout_s=30) is None
 
 
 def test_an_unsendable_result_fails_alone(cluster: Cluster) -> None:

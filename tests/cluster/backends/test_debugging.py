@@ -56,6 +56,40 @@ def test_a_stuck_node_is_named_and_not_killed(
         cluster.run.wait_until(lambda: not cluster.run.carrier.why_blocked(), 30)
 
 
+@pytest.mark.slow
+def test_a_stuck_node_with_its_own_process_can_be_restarted(
+    tmp_path: Path, caplog, monkeypatch
+) -> None:
+    monkeypatch.setattr("p2pkit.cluster.control.hosts.STUCK_GRACE_S", 0.1)
+    with Cluster(Buggy, nodes=3, processes=3) as cluster:
+        for index in (1, 2):
+            cluster[index].block_until(str(tmp_path / "never"))
+        cluster.run.wait_until(lambda: len(cluster.run.carrier.stuck_nodes()) == 2, 30)
+
+        cluster.kill(1)
+        cluster.restart(2)
+
+        assert cluster[1].state == "dead"
+        assert cluster[2].answer() == 42
+        assert caplog.text.count("killed without saving its state") == 2
+
+
+@pytest.mark.slow
+def test_a_stuck_node_in_a_shared_process_refuses_a_kill_and_lets_the_run_be_saved(
+    tmp_path: Path, caplog, monkeypatch
+) -> None:
+    monkeypatch.setattr("p2pkit.cluster.control.hosts.STUCK_GRACE_S", 0.1)
+    with Cluster(Buggy, nodes=2, processes=1, run_folder=tmp_path) as cluster:
+        cluster[1].block_until(str(tmp_path / "never"))
+        cluster.run.wait_until(lambda: "n01 is stuck" in caplog.text, 30)
+
+        with pytest.raises(RequestTimeout, match="n01 cannot be ended without"):
+            cluster.kill(1)
+
+    assert "the overlay is not stored: n01 is stuck" in caplog.text
+    assert (tmp_path / "trace.msgpack").exists()
+
+
 def test_a_breakpoint_in_a_host_says_to_use_virtual_time(monkeypatch) -> None:
     monkeypatch.delenv("PYTHONBREAKPOINT", raising=False)
     with (
