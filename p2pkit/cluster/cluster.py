@@ -14,6 +14,7 @@ import warnings
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, cast, overload
@@ -485,7 +486,7 @@ class Cluster:
             protocol's class has a bug.
         """
         run = self.run
-        future = run.call(index, verb, args, kwargs or {})
+        future = run.call_for_user(index, verb, args, kwargs or {})
         what = f"{run.record_of(index).name}.{verb}"
         result = run.hosts.result(future, what, self._timeout_s(timeout_s))
         run.report()
@@ -499,7 +500,9 @@ class Cluster:
 
         In virtual time the future completes while `advance` or `step` lets time pass.
         """
-        return self.run.call(self.run.record_of(node).index, verb, args, kwargs)
+        return self.run.call_for_user(
+            self.run.record_of(node).index, verb, args, kwargs
+        )
 
     @record_calls
     def call_many(
@@ -524,7 +527,8 @@ class Cluster:
         """
         limit_s = self._timeout_s(timeout_s)
         run = self.run
-        done = CallBatch(run.call, calls).run(run.carrier, in_flight, limit_s)
+        start = partial(run.call_for_user, is_batch=True)
+        done = CallBatch(start, calls).run(run.carrier, in_flight, limit_s)
         if return_errors:
             return [one.exception() or one.result() for one in done]
         return [one.result() for one in done]
@@ -537,6 +541,8 @@ class Cluster:
         """Let time pass: wait on real sockets; virtual time passes at once."""
         if seconds := duration("seconds", seconds):
             self.run.carrier.advance(seconds)
+            if self.run.is_virtual:  # computing is no pause between two calls
+                self.run.watching.operations.loops.note_busy()
         else:
             self._advance_zero()
         self.run.report()

@@ -154,8 +154,7 @@ def _latest(blocks: dict[str, BlockFrame]) -> dict[str, BlockFrame]:
 class Mark(msgspec.Struct, frozen=True, gc=False):
     """A transient arrow from one node to another, such as a message in flight."""
 
-    # A message in flight, a request of an operation, or an event that reports a receipt
-    # from a peer
+    # Only older recordings have the other two: a lookup's request, and a receipt
     kind: Literal["message", "step", "told"]
     # Names of the two nodes
     source: str

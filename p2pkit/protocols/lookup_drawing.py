@@ -114,9 +114,8 @@ def draw_lookup(
 ) -> dict[str, Look]:
     """Return looks with the latest lookup's route and the latest `keys` keys.
 
-    The node that made the lookup becomes the viewer, and its values are the distance to
-    the key at each hop, in percent. On a ring, `is_clockwise`, none is left at a node
-    past the key.
+    The node that made the lookup becomes the viewer. On a ring, `is_clockwise`, the
+    route ends at the first node past the key.
     """
     latest = _latest_lookups(overview, ("get", "lookup"), keys)
     latest = latest or _latest_lookups(overview, ("put",), keys)
@@ -137,17 +136,11 @@ def draw_lookup(
         if look.data and not marks.keys().isdisjoint(look.data)
     }
     route = _route(done, distance)
-    ids = [overview.ids[source], *(one.peer for one in route)]
-    percents = [100 * max(distance(one, done.target), 0) for one in ids]
     own = looks.get(source, overview.looks[source])
     looks[source] = own._replace(
         color=ASKER,
         is_viewer=True,
         badge="replicas may be missing" if is_cut else own.badge,
-        trails=_requests(ids[0], route),
-        values={
-            f"hop {number}" if number else "start": percent
-            for number, percent in enumerate(percents)
-        },
+        trails=_requests(overview.ids[source], route),
     )
     return looks

@@ -7,6 +7,7 @@ and the workload was paused, so replaying these reproduces any moment.
 from __future__ import annotations
 
 import inspect
+import threading
 from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
@@ -32,6 +33,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.core.guide import Guide, _Example
 from p2pkit.faults import Partition
 from p2pkit.observe.epidemic import receipt_of
+from p2pkit.observe.frames import MAX_SKEW_S
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.actions import actions_of
@@ -77,8 +79,6 @@ class Director:
         The most recent ones, oldest first.
     listeners : list of function
         Each is called with every `Outcome`, from a timer; it must not block.
-    follower : Follower or None
-        Has the messages of the latest action that began while the cluster was watched.
     is_guide_confirmed : bool
         False for a copy of a listing, until a rehearsal shows that it behaves alike.
     """
@@ -93,7 +93,8 @@ class Director:
         self.is_paused = self.has_workload = False
         self.outcomes: deque[Outcome] = deque(maxlen=MAX_OUTCOMES)
         self.listeners: list[Callable[[Outcome], object]] = []
-        self.follower: Follower | None = None
+        self._follower_lock = threading.Lock()
+        self._follower: Follower | None = None
         self._guide_options: Mapping[str, Any] = {}  # of the guide that has run
         listing = listing_of(kind)
         self.is_guide_confirmed = listing is None or kind is listing.protocol_class
@@ -101,9 +102,25 @@ class Director:
         self._started = {"action": 0, "setup": 0, "workload": 0}
         self._completed = self._failed = self._in_progress = 0
 
+    @property
+    def follower(self) -> Follower | None:
+        """The latest action, or call that sent messages, of a watched cluster."""
+        if (operation := self._run.watching.operations.latest()) is None:
+            return None
+        with self._follower_lock:
+            # Later operations have lower causes.
+            if not self._follower or operation.cause < self._follower.operation.cause:
+                self._follower = Follower(self._run, operation)
+            return self._follower
+
     def latest_report(self) -> Report | None:
-        """Return the report of the latest operation that was followed, for a still."""
-        return self.follower.report() if self.follower else None
+        """Return the `follower`'s report for a still, which also ends a loop."""
+        self._run.watching.operations.loops.reset()
+        if (follower := self.follower) is None:
+            return None
+        if follower.operation.is_open and not self._run.is_virtual:
+            self._run.carrier.advance(MAX_SKEW_S)  # newer receipts are not matched yet
+        return follower.report()
 
     def about(self) -> dict[str, Any]:
         """Return the protocol's title, summary, hints, colors and action forms."""
@@ -348,12 +365,13 @@ class Director:
             reason = f"{name} is not a script: yield its calls, as in yield node.ping()"
             raise LocalProtocolError(reason)
         self._started[purpose] += 1
-        follower = None
-        if purpose == "action" and self._run.watching.is_active:
-            # Receipts have positive numbers, and the lowest bit is `VIA_TIMER`.
-            title = name.replace("_", " ")
-            cause = -2 * self._started[purpose]
-            follower = self.follower = Follower(self._run, title, cause, node)
+        watching = self._run.watching
+        operations = watching.operations
+        followed = None
+        if purpose == "action" and (watching.is_active or operations.viewers):
+            followed = operations.begin(name.replace("_", " "), node, is_action=True)
+        elif purpose == "action":
+            operations.forget()
         future = Future[Outcome]()
         began_s = stage.now()
 
@@ -365,10 +383,8 @@ class Director:
             ok = error is None
             text = str(text or "")
             outcome = Outcome(name, ok, text, began_s, stage.now(), path)
-            if follower is not None:
-                follower.outcome = text
-                follower.error = "" if ok else text
-                follower.ended_s = outcome.ended_s
+            if followed is not None:
+                operations.end(followed, text, "" if ok else text)
             if purpose != "setup":
                 self._completed += ok
                 self._failed += not ok
@@ -377,7 +393,7 @@ class Director:
                     listener(outcome)
             future.set_result(outcome)
 
-        cause = follower.cause if follower else 0
+        cause = followed.cause if followed else 0
         ScriptRunner(self._run, self._options, stage, script, on_end, cause).resume()
         return future
 
@@ -412,7 +428,7 @@ def director(cluster: Cluster) -> Director:
     ...     director(cluster.wait_ready()).act("put", "n03", value="hello")
     "n03 stored 'hello' under key e28910ea."
     """
-    run = cluster.run
+    run = cluster._run or cluster.run  # a closed cluster keeps its last operation
     with run.carrier.lock:
         if cluster not in _DIRECTORS:
             _DIRECTORS[cluster] = Director(run, cluster._options)

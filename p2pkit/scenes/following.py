@@ -16,11 +16,13 @@ from __future__ import annotations
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator
+from copy import copy
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import replace
 
+from p2pkit.cluster.control.operations import MAX_TAIL_S, QUIET_S, FollowedOperation
 from p2pkit.cluster.telemetry.causes import LogEntry
 from p2pkit.cluster.telemetry.reporter import FLIGHT_TIMEOUT_S
 from p2pkit.core import Finished, Record
@@ -34,30 +36,30 @@ from p2pkit.scenes.packets import Carried, costs_of, total_cost
 from p2pkit.scenes.steps import Change, mentions
 from p2pkit.scenes.story import Story
 from p2pkit.scenes.story_builder import Facts, StoryBuilder
-from p2pkit.scenes.story_text import sentence_of
+from p2pkit.scenes.story_text import result_text, sentence_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
 
-QUIET_S = 1.5
-"""Seconds without a message, after its result, after which an operation is over."""
+RETRY_S = 3.0
+"""Further seconds of quiet after a loss, since its sender may wait for a timeout."""
 
-MAX_TAIL_S = 15.0
-"""Maximum seconds that an operation is followed after its result."""
+QUIET_ROUNDS = 2.5
+"""Rounds without a message after which slow gossip is over."""
 
 MIN_ID_BYTES = 8
 """A shorter id of a broadcast could occur in an unrelated payload by chance."""
 
 NOTES = {
     "full": "Incomplete: there was too much traffic to record.",
-    "late": f"Incomplete: it still sent messages {MAX_TAIL_S:g} s after its result.",
+    "late": f"Incomplete: it was still active {MAX_TAIL_S:g} s after its result.",
     "unmarked": "Incomplete: periodic rounds carry it without its id, so {:,} similar "
     "messages are not counted.",
     "carried": "Sent later, as in periodic rounds, possibly with other data: {:,}.",
     "timed": "Sent by its timers, which may also serve other work: {:,}.",
     "ambiguous": "Matched by order, perhaps wrongly, among equal messages: {:,}.",
     "other": "Not counted: {:,} with other causes, which may carry its effects.",
-    "looks": "The nodes' state was too large to record for every step.",
+    "looks": "The nodes' state was not recorded for every step.",
 }
 """What a view says about the ways in which a count of messages may be inexact."""
 
@@ -80,23 +82,26 @@ class Report(NamedTuple):
 
 
 class Follower:
-    """Makes the hosts log causes, for the operation whose calls have this `cause`."""
+    """Reports on an action or a call for which the hosts log causes."""
 
-    def __init__(
-        self, run: ClusterRun, title: str, cause: int, origin: str = ""
-    ) -> None:
+    def __init__(self, run: ClusterRun, operation: FollowedOperation) -> None:
         self._run = run
-        self.origin = origin
-        self.is_action = True
-        self.outcome = self.error = ""
-        self.title = title
-        self.cause = cause
-        self.ended_s: float | None = None  # when the operation had its result
+        self.operation = operation
+        self.title = operation.title
+        self.is_action = operation.is_action
         self._log = JoinedLog(run)
         self._last: Report | None = None
         self._lock = threading.Lock()  # several views may show one cluster
-        run.watching.request_all("follow", cause)
-        self.began_s = run.carrier.now()
+
+    @property
+    def began_s(self) -> float:
+        """When the operation began."""
+        return self.operation.began_s
+
+    @property
+    def ended_s(self) -> float | None:
+        """When the operation had its result."""
+        return self.operation.ended_s
 
     def message(self, number: int) -> Carried | None:
         """Return the message of the hop with this number in the latest report."""
@@ -105,28 +110,16 @@ class Follower:
 
     def report(self) -> Report:
         """Return what is known so far; once that is complete, the hosts stop."""
-        run = self._run
-        now_s = self._run.carrier.now()
-        ended_s = self.ended_s
+        operations = self._run.watching.operations
         with self._lock:
             if self._last is None or not self._last.is_complete:
-                taken = run.watching.request_all("causes", self.cause)
-                self._log.extend([one for some in taken for one in some], now_s)
-                operation = _Operation(run, self._log, self.cause, ended_s)
-                others = sum(one.state != "dead" for one in run.records) - 1
-                story = Story(
-                    title=self.title,
-                    origin=self.origin,
-                    shape="other",
-                    messages=[],
-                    others=others,
-                    error=self.error,
-                )
-                self._last = operation.report(now_s, story)
-                story.sentence = sentence_of(story, self.outcome)
+                followed = copy(self.operation)  # its result must not precede its log
+                entries, until_s = operations.take(self.operation)
+                self._log.extend(entries, until_s if followed.is_open else inf)
+                self._last = _Operation(self._run, self._log, followed).report(until_s)
                 if self._last.is_complete:
-                    self._log = JoinedLog(run)  # frees the entries
-                    run.hosts.broadcast("unfollow", self.cause)
+                    self._log = JoinedLog(self._run)  # frees the entries
+                    operations.release(self.operation)
             return self._last
 
 
@@ -179,17 +172,25 @@ class _Copies:
 
 
 class _Operation:
-    """The messages of a log that descend from the calls with the cause `root`."""
+    """The messages of a log that descend from an operation's calls."""
 
     def __init__(
-        self, run: ClusterRun, log: JoinedLog, root: int, ended_s: float | None
+        self, run: ClusterRun, log: JoinedLog, followed: FollowedOperation
     ) -> None:
         self._run = run
         self._log = log.events
         self._receipts = log.receipts
-        self._root = root
+        self._followed = followed
+        self._root = followed.cause
+        # From then on, a host's receipts are missing.
+        self._full_s = min(
+            (entry.at_s for entry in log.events if entry.way == "full"), default=inf
+        )
+        ended_s = followed.ended_s
         self._names = {one.id: one.name for one in run.records}
         self._dead = {one.name for one in run.records if one.state == "dead"}
+        if run.watching.is_closed:  # which leaves all nodes dead
+            self._dead -= followed.alive
         self._by_receipt: dict[tuple[str, int], LoggedMessage] = {}
         origins = None
         for _ in range(2):  # a message may start a broadcast, as at the end of a stem
@@ -252,10 +253,14 @@ class _Operation:
         self._by_receipt = {}
         self._counts = Counter[str]()  # for `NOTES`
         self._end_s = ended_s + QUIET_S
-        deadline_s = ended_s + MAX_TAIL_S
+        self._active_until_s = -inf  # its messages so far may cause more until then
+        self._round_s = (
+            getattr(self._run.task.config, "round_s", 0.0) if origins else 0.0
+        )
+        self._deadline_s = ended_s + MAX_TAIL_S
         for message in messages:
             sent = message.sent
-            if sent.at_s > self._end_s:
+            if sent.at_s > min(self._quiet_at_s(), self._full_s):
                 break
             parent = self._cause_of(sent)
             is_caused = parent is not None or self._is_root(sent)
@@ -265,9 +270,9 @@ class _Operation:
             if not is_caused and not is_copy:
                 self._count_left_out(sent)
                 continue
-            if sent.at_s > deadline_s:
+            if sent.at_s > self._deadline_s:
                 self._counts["late"] = 1
-                self._end_s = deadline_s
+                self._end_s = self._deadline_s
                 break
             if is_copy and (not is_caused or sent.cause & VIA_TIMER):
                 # A timer forwards the copy that came first.
@@ -276,21 +281,33 @@ class _Operation:
                 first_copy_at[message.target] = message
             self._include(message, parent, is_caused)
             self._count_doubts(message, is_caused)
+        self._end_s = self._quiet_at_s()
+
+    def _quiet_at_s(self) -> float:
+        """Return when it is over, unless it sends again."""
+        awaits_first_round = self._items and not self._ours
+        return self._end_s + MAX_TAIL_S if awaits_first_round else self._end_s
 
     def _include(
         self, message: LoggedMessage, parent: LoggedMessage | None, is_caused: bool
     ) -> None:
         """Add a message to the operation, and wait for what its receipt causes."""
+        if self._items and not self._ours:  # a broadcast's delay shows its pace
+            delay_s = message.sent.at_s - min(self._since_s.values())
+            self._round_s = max(self._round_s, delay_s)
         self._ours.append(message)
         message.descend_from(parent, is_copy=message.sent.kind in self._carriers)
         # The answer to a periodic round may concern anything that it carried.
         if is_caused or message in self._firsts or message in self._copies.confirmed:
             for receipt in message.receipts:
                 self._by_receipt[message.target, receipt] = message
-        has_ended = message.heard or message.lost or message.target in self._dead
-        wait_s = QUIET_S if has_ended else FLIGHT_TIMEOUT_S
+        wait_s = max(QUIET_S, QUIET_ROUNDS * self._round_s)
+        if message.heard is None:
+            is_lost = message.lost or message.target in self._dead
+            wait_s = wait_s + RETRY_S if is_lost else max(wait_s, FLIGHT_TIMEOUT_S)
         last_seen_s = (message.heard or message.sent).at_s
-        self._end_s = max(self._end_s, last_seen_s + wait_s)
+        self._active_until_s = max(self._active_until_s, last_seen_s + wait_s)
+        self._end_s = max(self._end_s, self._active_until_s)
 
     def _count_left_out(self, sent: LogEntry) -> None:
         is_informed = self._since_s.get(sent.node, inf) <= sent.at_s
@@ -306,14 +323,23 @@ class _Operation:
         if message.is_ambiguous:
             self._counts["ambiguous"] += 1
 
-    def report(self, now_s: float, story: Story) -> Report:
-        """Return the report, and fill in its `story`."""
-        self._counts["full"] = sum(
-            entry.way == "full" and entry.at_s <= self._end_s for entry in self._log
-        )
+    def _is_under_way(self, now_s: float) -> bool:
+        """Return whether it lacks its result, or has lately sent what may go on."""
+        if self._followed.ended_s is None:
+            return True
+        return now_s < self._active_until_s if self._ours else now_s < self._end_s
+
+    def report(self, now_s: float) -> Report:
+        followed = self._followed
+        is_under_way = self._is_under_way(now_s)
+        is_closed = self._run.watching.is_closed and not followed.is_open
+        self._counts["full"] = self._full_s < self._end_s
         if not self._counts["carried"]:  # no chain of causes is broken
             self._counts["other"] += self._counts.pop("unmarked", 0)
-        is_complete = now_s >= self._end_s
+        has_ended = now_s >= self._end_s or followed.is_over(now_s)
+        if has_ended and self._round_s and self._end_s > self._deadline_s + QUIET_S:
+            self._counts["late"] = 1  # the log ends before another round would
+        is_complete = has_ended or is_closed
         log = [entry for entry in self._log if entry.at_s <= self._end_s]
         self._counts["looks"] = sum(one.way == "no more looks" for one in log)
         ends = [
@@ -326,12 +352,21 @@ class _Operation:
         ]
         messages = [one.carried() for one in self._ours]
         cost = total_cost(self._run, messages)
-        story.packets = cost.packets
-        story.wire_bytes = cost.wire_bytes
-        story.notes = self._notes()
-        story.is_complete = is_complete
-        story.is_lower_bound = any(self._counts[note] for note in INCOMPLETE)
-        hops = self._tell(story, ends, lookups)
+        story = Story(
+            title=followed.title,
+            origin=followed.origin,
+            shape="other",
+            messages=[],
+            others=len(followed.alive) - 1,
+            error=followed.error,
+            packets=cost.packets,
+            wire_bytes=cost.wire_bytes,
+            notes=self._notes(),
+            is_complete=is_complete,
+            is_lower_bound=any(self._counts[note] for note in INCOMPLETE),
+        )
+        hops = self._tell(story, ends, lookups, has_ended and not self._counts["full"])
+        self._word(story, is_under_way)
         return Report(
             hops,
             story.notes,
@@ -345,7 +380,7 @@ class _Operation:
         )
 
     def _tell(
-        self, story: Story, ends: list[LogEntry], lookups: list[Record]
+        self, story: Story, ends: list[LogEntry], lookups: list[Record], has_all: bool
     ) -> list[Hop]:
         """Give a story its messages, and return their hops; `ends` are `Finished`."""
         if self._ours and not story.origin:
@@ -356,10 +391,39 @@ class _Operation:
         last = self._by_receipt.get((story.origin, own[-1].cause)) if own else None
         steps = _LookupSteps([] if self._carriers else lookups, self._names)
         reader = MessageReader(self._run)
-        facts = list(self._facts(steps, reader, last, story.is_complete))
+        facts = list(self._facts(steps, reader, last, has_all))
         builder = StoryBuilder(story, facts, reader.narration)
         builder.build(returned_s=own[-1].at_s if own else inf)
         return [fact.hop for fact in facts]
+
+    def _word(self, story: Story, is_under_way: bool) -> None:
+        """Give a story its result and its sentence."""
+        followed = self._followed
+        result = followed.result
+        is_lookup = story.shape == "lookup"
+        has_returned = followed.ended_s is not None
+        is_id = isinstance(result, bytes) and result in self._items  # of its broadcast
+        is_telling = is_lookup or (result is not None and not is_id)
+        if has_returned and is_telling and not followed.is_action and not story.error:
+            name_of = self._run.frame_builder.names.of_address
+            id_bits = getattr(self._run.task.config, "id_bits", 160)
+            story.result = result_text(result, name_of, id_bits)
+        # It may ask dead nodes, and reach new ones.
+        targets = {
+            message.target for message in story.forward if is_lookup or message.is_first
+        }
+        story.others += len(targets - followed.alive)
+        outcome = result if followed.is_action and has_returned else ""
+        may_grow = is_under_way and not (is_lookup and has_returned)
+        until = (
+            "before the cluster closed" if self._run.watching.is_closed else "so far"
+        )
+        story.sentence = sentence_of(story, outcome, until if may_grow else "")
+
+    def _has_returned(self, payload: bytes) -> bool:
+        """Return whether the call returned bytes that are in this payload."""
+        result = self._followed.result
+        return isinstance(result, bytes) and result in payload
 
     def _facts(
         self,
@@ -389,7 +453,8 @@ class _Operation:
                 is_copy=sent.kind in self._carriers,
                 is_news=message in self._firsts,
                 has_result=has_result,
-                is_accepted=message is last,
+                is_accepted=(message is last and self._followed.is_action)
+                or self._has_returned(sent.what[0]),
                 ends_call=message is last,
             )
 
@@ -397,11 +462,12 @@ class _Operation:
         """Return the operation's events and all looks, with the step of each."""
         numbers = {message: number for number, message in enumerate(self._ours, 1)}
         changes = []
+        has_looks = not self._counts["looks"]  # else the last ones would be stale
         for entry in log:
             is_ours = entry.way == "event" and (
                 self._is_caused(entry) or mentions(entry.what, self._items)
             )
-            if is_ours or entry.way == "look":
+            if is_ours or (entry.way == "look" and has_looks):
                 message = self._by_receipt.get((entry.node, entry.cause))
                 step = numbers[message] if message else None
                 changes.append(Change(entry.at_s, entry.node, entry.what, step))

@@ -175,6 +175,15 @@ class StoryBuilder:
                 message.role = "other"
         if len(kinds) != 1:
             self._story.shape = "other"
+        elif all(message.is_forward for message in self._story.messages):
+            self._labels["other"] = "to a node already reached"
+
+    def _request_kinds(self) -> set[str]:
+        """Return the classes of a lookup's requests, from the best source there is."""
+        declared = self._narration.requests if self._narration else ()
+        sent = {message.kind for message in self._story.messages}
+        recorded = {message.kind for message, fact in self._pairs() if fact.step}
+        return sent.intersection(declared) or recorded or self._outward_kinds()
 
     def _tell_lookup(self) -> None:
         self._story.shape = "lookup"
@@ -183,9 +192,7 @@ class StoryBuilder:
             "wasted": "unneeded request or reply",
             "lost": "lost or timed out",
         }
-        declared = self._narration.requests if self._narration else ()
-        kinds = {message.kind for message, fact in self._pairs() if fact.step}
-        kinds = kinds.union(declared) or self._outward_kinds()
+        kinds = self._request_kinds()
         steps: dict[int, Hop] = {}
         for message, fact in self._pairs():
             cause = self._messages.get(fact.cause)
@@ -195,7 +202,9 @@ class StoryBuilder:
             self._attach(message, self._forward_cause(message))
             if message.is_forward:
                 self._tell_request(message, fact.step, steps)
-            elif cause and cause.is_forward and message.target == cause.source:
+                continue
+            message.role = "other" if fact.hop.ok else "lost"
+            if cause and cause.is_forward and message.target == cause.source:
                 self._tell_reply(message, cause)
         self._mark_firsts()
 

@@ -33,22 +33,31 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
     return _cut(brief(value), MAX_RESULT_CHARS)
 
 
-def sentence_of(story: Story, outcome: str = "") -> str:
+def sentence_of(story: Story, outcome: str = "", until: str = "") -> str:
     """Return who asked, what came of it, how far it went and what was wasted.
 
     `outcome` is an action's own message, which then takes the place of the result.
+    `until` qualifies counts that may still grow, as ``so far`` does.
     """
     subject = f"{story.origin}'s {story.title}"
     if story.shape == "spreads":  # the rest of an action's message is its reach
         outcome = outcome.partition("; ")[0]
     if story.error:
-        outcome = f"{subject} failed ({_cut(story.error, MAX_ERROR_CHARS)})"
+        outcome = f"{subject} failed ({_main_clause(story.error)})"
     elif story.result and not outcome:
         outcome = f"{subject} returned {story.result}{_finders(story)}"
     if outcome:
         subject = f"{outcome.rstrip('.')}; it"
-    clauses = [f"{subject} {_reach(story)}", _waste(story)]
+    clauses = [f"{subject} {_reach(story)} {until}".rstrip(), _waste(story)]
     return "; ".join(filter(None, clauses)) + "."
+
+
+def _main_clause(error: str) -> str:
+    """Return an error message; a long one without the advice after its last colon."""
+    error = " ".join(error.split())
+    if len(error) > MAX_ERROR_CHARS:
+        error = error.rsplit(": ", 1)[0]
+    return _cut(error, MAX_ERROR_CHARS)
 
 
 def _finders(story: Story) -> str:
@@ -62,7 +71,7 @@ def _finders(story: Story) -> str:
 def _reach(story: Story) -> str:
     forward = story.forward
     if not story.messages:
-        return "sent no message" if story.is_complete else "has sent no message yet"
+        return "sent no message"
     if not forward:
         return f"sent {counted(len(story.messages), 'message')}"
     verb = "asked"
@@ -75,8 +84,7 @@ def _reach(story: Story) -> str:
         forward = [message for message in story.forward if message.role != "lost"]
     if hops := max((message.hop for message in forward), default=0):
         reach += f" in {counted(hops, 'hop')}"
-    is_growing = not story.is_complete and not story.result and not story.error
-    return f"{reach} so far" if is_growing else reach
+    return reach
 
 
 def _waste(story: Story) -> str:
@@ -89,11 +97,11 @@ def _waste(story: Story) -> str:
         noun = "message"
         fates = {
             "wasted": "{were} wasted",
-            "other": "went to a node already reached",
             "lost": "{were} lost",
         }
         if len(kinds := {message.kind for message in forward}) == 1:
             noun = f"{kinds.pop()} message"
+            fates["other"] = "went to a node already reached"
     parts = []
     whole = f" of {counted(len(forward), noun)}"
     for role, count in sorted(roles.items(), reverse=True):

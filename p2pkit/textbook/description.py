@@ -4,7 +4,6 @@ Each class names its description in one line, so a pasted copy keeps it. The fun
 here read the attributes that the listings define. See `core.description`.
 """
 
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from hashlib import sha1
@@ -197,7 +196,6 @@ KADEMLIA = Description(
     layout="id-tree",
     drawing=Drawing(
         _kademlia_look,
-        Chart("XOR distance to the key (%)", "bars"),
         colors=lookup_drawing.LOOKUP_COLORS,
         edges={"bucket": "selected"},
         combine=_draw_tree,
@@ -288,7 +286,6 @@ CHORD = Description(
     layout="id-ring",
     drawing=Drawing(
         _chord_look,
-        Chart("Distance left to the key (%)", "bars"),
         colors=lookup_drawing.LOOKUP_COLORS | {"keys that it owns": "orange"},
         edges={"finger": "selected", "successor": "selected", "predecessor": "gray"},
         combine=_draw_ring,
@@ -354,7 +351,6 @@ RUMOR = Description(
 # Flooding and random walks.
 
 UNREACHED = "not reached"
-MAX_BARS = 8
 # in the view's forms; the listings have no limits
 MAX_TTL = 255
 MAX_WALKERS = 1024
@@ -432,10 +428,8 @@ def _draw_search(overview: Overview) -> dict[str, Look]:
             looks[name] = Look(UNREACHED)
     steps = [(name, heard) for name, heard in arrivals if heard.sender is not None]
     trails = [Trail((heard.sender, name), "", QUERY) for name, heard in steps]
-    by_hop = Counter(heard.hops for _, heard in steps)
-    values = {f"hop {hop}": by_hop[hop] for hop in sorted(by_hop)[:MAX_BARS]}
     first = next(iter(looks))  # any node can carry them, and the searcher may be dead
-    return looks | {first: looks[first]._replace(trails=trails, values=values)}
+    return looks | {first: looks[first]._replace(trails=trails)}
 
 
 def _share_text(node: Actor, text: str) -> Script:
@@ -473,7 +467,6 @@ FLOODING = Description(
     scene=_SEARCH_SCENE,
     drawing=Drawing(
         lambda _: Look(),
-        Chart("Nodes that the latest query reached", "bars"),
         colors={
             SEARCHER: "orange",
             HOLDER: "green",
@@ -506,9 +499,6 @@ RANDOM_WALK = replace(
         workload=lambda stage: _search_for_a_song(stage, 3, scripts.FIRST_HIT),
     ),
     guide=search_guides.RANDOM_WALK,
-    drawing=replace(
-        FLOODING.drawing, chart=Chart("Walkers in each of the first hops", "bars")
-    ),
     colors=("Query", "QueryHit", "Check"),
     contracts=(Contract(write=_share_text, read=_find_text_by_walks, readers=2),),
 )

@@ -26,6 +26,11 @@ from p2pkit.view.sessions.panels import node_sections
 from tests.view.command_runner import CommandRunner, await_cost, follow
 
 
+def call_unfollowed(cluster, verb, *args):
+    """Call node 0 as a workload does, which leaves the view on its action."""
+    return cluster.run.call(0, verb, args, {})
+
+
 def count(played, **fields):
     return sum(fields.items() <= hop.items() for hop in played["hops"])
 
@@ -122,7 +127,7 @@ def test_a_rumor_costs_its_redundant_contacts_too_but_no_other_rumor(name, loss)
         with cluster.messages(100_000) as window:
             do("act", action="publish", node="n03", values={"text": "ours"})
             cluster.advance(0.5)
-            other = cluster[7].publish(b"another")
+            other = call_unfollowed(cluster, "publish", b"another").result()
             played = await_cost(do)
 
     tells = [x for x in window.flights if x.kind == "Tell" and b"ours" in x.data]
@@ -246,7 +251,7 @@ def start_relays(cluster):
     do = CommandRunner(cluster)
     cluster[0].tell(b"earlier")  # its timer also serves the action's request
     do("act", action="tell", node="n00", values={"tag": "x" * 100})
-    cluster[0].tell(b"later")
+    call_unfollowed(cluster, "tell", b"later")
     return do
 
 
@@ -349,7 +354,7 @@ def test_dropping_the_older_of_two_equal_messages_loses_that_one(is_ours_first):
             if is_ours:
                 do("act", action="ping", node="n00", values={"tag": "x"})
             else:
-                cluster[0].ping(b"x")
+                call_unfollowed(cluster, "ping", b"x")
         cluster.drop(0, 1)
         played = await_cost(do)
 

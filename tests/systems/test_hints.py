@@ -451,7 +451,9 @@ def _(user):
 def _(user):
     user.pause_workload()
     assert "found n" in user.act("lookup", "n03")
-    left = list(user.looks["n03"].values.values())
+    story = director(user.cluster).latest_report().story
+    route = ["n03", *(request.target for request in story.forward)]
+    left = [(story.key - user.cluster[name].id) % 2**160 for name in route]
     assert len(left) > 1
     assert all(after < before for before, after in pairwise(left))
     first, second, *_ = user.table("n03", "Ring")[1]["nodes"]

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 NODES = 8
 
 HAS_TRAILS = "(view) => view.drawing.living.some(([, look]) => look.trails?.length)"
-CHART = "(view) => JSON.stringify(view.drawing.chart)"
+LOOKS = "(view) => JSON.stringify(view.drawing.living)"
 
 
 def put_and_get(cluster):
@@ -33,13 +33,13 @@ def search(cluster):
     assert [hit.address for hit in cluster[0].search("song")] == [cluster[5].address]
 
 
-# By file: what to do, message types that this sends, and words of its chart's title.
+# By file: what to do, message types that this sends, and a category of its drawing.
 USES = {
-    "kademlia": (put_and_get, {"FindNode", "Store", "Answer"}, "XOR distance"),
-    "chord": (put_and_get, {"FindSuccessor", "Store", "Fetch"}, "Distance left"),
-    "rumor": (publish, {"Tell"}, "Spread of the latest rumor"),
-    "flooding": (search, {"Query", "QueryHit"}, "latest query reached"),
-    "random_walk": (search, {"Query", "QueryHit"}, "Walkers in each"),
+    "kademlia": (put_and_get, {"FindNode", "Store", "Answer"}, "looks up"),
+    "chord": (put_and_get, {"FindSuccessor", "Store", "Fetch"}, "looks up"),
+    "rumor": (publish, {"Tell"}, "told"),
+    "flooding": (search, {"Query", "QueryHit"}, "reached"),
+    "random_walk": (search, {"Query", "QueryHit"}, "reached"),
 }
 
 
@@ -107,7 +107,7 @@ CHANGES = {
 @pytest.mark.browser
 @pytest.mark.parametrize("file", [x if x == "kademlia" else large(x) for x in USES])
 def test_a_pasted_and_changed_listing_runs_with_its_picture(file, visitor):
-    (use, _, chart), (old, new, is_changed) = USES[file], CHANGES[file]
+    (use, _, category), (old, new, is_changed) = USES[file], CHANGES[file]
     with (
         start(pasted(file, old, new)) as cluster,
         watch(cluster.wait_ready(), where="browser", show=False) as view,
@@ -116,6 +116,6 @@ def test_a_pasted_and_changed_listing_runs_with_its_picture(file, visitor):
         use(cluster)
 
         visitor.until(HAS_TRAILS)
-        assert chart in visitor.evaluate(CHART)
+        assert category in visitor.evaluate(LOOKS)
         assert is_changed(cluster)
         assert visitor.errors == []

@@ -39,13 +39,14 @@ from p2pkit.core import (
     Node,
     Operation,
     P2PError,
+    Protocol,
     Record,
     Sighting,
     Targets,
     TransportError,
 )
 from p2pkit.core.context import done
-from p2pkit.core.state import details_of
+from p2pkit.core.state import details_of, state_of
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
 from p2pkit.observe.snapshot import total
@@ -93,7 +94,7 @@ class Population:
         self._waiting: dict[str, dict[Operation[Any], None]] = {}
         self._held_calls: dict[str, deque[Callable[[], object]]] = {}  # while paused
         self._default_link = plan.link
-        self._logs: dict[int, CauseLog] = {}  # at most one, by the cause it follows
+        self._log: CauseLog | None = None
         self._receipt_numbers = count(2, 2)
 
     def do(self, command: str, *args: Any) -> Operation[Any]:
@@ -112,8 +113,8 @@ class Population:
 
     def on_record(self, record: Record) -> None:
         """Handle a driver's record: a crash fails the node's pending operations."""
-        for log in self._logs.values():
-            log.on_record(record)
+        if self._log is not None:
+            self._log.on_record(record)
         if isinstance(record.event, Crashed):
             self._fail_pending(record.node, crash_error(record.node, record.event))
 
@@ -164,6 +165,8 @@ class Population:
         value = self._call_guarded(name, call, args, kwargs, mismatches)
         if hasattr(value, "__next__"):  # a generator's code runs only now
             value = self._call_guarded(name, tuple, (value,), None, mismatches)
+        if verb == "inspect" and _returns_copy(call):
+            return value
         if not isinstance(value, Operation):
             return copy(value)
         if value.done and value.error is None:
@@ -442,29 +445,37 @@ class Population:
         if self.telemetry is None:
             tap = self.sampler_class(self.nodes, self.driver.now, sample)
             self.telemetry = Telemetry(self.nodes, tap, self._earlier)
-            self.driver.tap = tap
+            self._set_tap(tap)
         self.telemetry.sampler.sample = sample
 
     def do_unwatch(self) -> None:
         """Stop reporting changes."""
-        self.telemetry = self.driver.tap = None
-        self._logs = {}
+        self.telemetry = None
+        self._set_tap(None)
 
-    def do_follow(self, cause: int) -> None:
-        """Log the cause of every message, in place of any earlier log."""
-        sampler = self._active_telemetry.sampler
-        now = self.driver.now
-        self._logs = {cause: CauseLog(self.nodes, now, self._receipt_numbers, sampler)}
-        self.driver.tap = self._logs[cause]
+    def _set_tap(self, tap: Sampler | None) -> None:
+        self.driver.tap = tap
+        if self._log is not None:
+            self._log.install()
 
-    def do_causes(self, cause: int) -> list[LogEntry]:
-        """Return the new entries of a log; none if it has been replaced."""
-        return self._logs[cause].take() if cause in self._logs else []
+    def do_follow(self, cause: int, has_looks: bool) -> tuple[int, list[LogEntry]]:
+        """Log the cause of every message; return the rest of any earlier log."""
+        rest = self.do_causes(is_idle=True)
+        if self._log is not None:
+            self._log.stop()
+            cause = min(cause, self._log.cause)  # two threads may begin operations
+        numbers = self._receipt_numbers
+        self._log = CauseLog(self.nodes, self.driver, numbers, cause, has_looks)
+        return rest
 
-    def do_unfollow(self, cause: int) -> None:
-        """Stop a log, unless it has been replaced."""
-        if cause in self._logs:
-            self.driver.tap = self._logs.pop(cause).behind
+    def do_causes(self, is_idle: bool) -> tuple[int, list[LogEntry]]:
+        """Return the cause for which the log began, and its new entries."""
+        return (self._log.cause, self._log.take(is_idle)) if self._log else (0, [])
+
+    def do_limit_log(self, cause: int, until_s: float, entries: int | None) -> None:
+        """Set the end of a log, unless it has been replaced."""
+        if self._log is not None and self._log.cause == cause:
+            self._log.limit(until_s, entries)
 
     def do_listen(self, limit: int) -> int:
         """Record the next `limit` messages; return how many were sent so far."""
@@ -539,6 +550,14 @@ class Population:
 @cache
 def _method_of(command: str) -> str:
     return intern(f"do_{command}")  # speeds up getattr
+
+
+def _returns_copy(inspect: Any) -> bool:
+    """Return whether a node's ``inspect`` is the default, which copies the state."""
+    if getattr(inspect, "__func__", None) is not Protocol.inspect:
+        return False
+    state = state_of(type(inspect.__self__))
+    return state is None or state._inspect is None
 
 
 def _shield(node: Node, argument: Any) -> Any:

@@ -46,9 +46,11 @@ MAX_CANDIDATES = 16
 MAX_NODES_WITH_LOOKS = 250
 """Above this size, reading every node's look would delay a call noticeably."""
 
-# How many more entries a host logs amid a loop: before an operation's end, and after
 CROWDED_ENTRIES = 20_000
+"""Maximum further entries that a host logs amid a loop, while an operation goes on."""
+
 TAIL_ENTRIES = 500
+"""The same after its result, and after a call that has returned without sending."""
 
 SKIPPED = -2
 """The cause of a loop's later calls. Operations have the even numbers below it."""
@@ -68,7 +70,9 @@ class FollowedOperation:
     result: Any = None  # an action's is its message
     error: str = ""
     has_sent: bool = False
+    is_silent: bool = False  # it returned, and is known to have sent nothing
     is_broadcast: bool = False
+    is_cut: bool = False  # a host's log was full
     is_open: bool = True  # it still gets entries
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
     logged_until_s: float = -inf  # all hosts have reported up to this time
@@ -88,15 +92,15 @@ class LoopDetector:
         self._shell = ipython_shell()
         self._cell = 0
 
-    def is_repeat(self, verb: str) -> bool:
-        """Count a call; return whether its loop has had its `CALLS_PER_LOOP`."""
+    def count(self, verb: str) -> int:
+        """Count a call; return its number in its loop, from 1."""
         cell = getattr(self._shell, "execution_count", 0)
         if cell != self._cell or time.monotonic() > self._busy_s + PAUSE_S:
             self._cell = cell
             self.reset()
         self.note_busy()
         self._calls[verb] += 1
-        return self._calls[verb] > CALLS_PER_LOOP
+        return self._calls[verb]
 
     def note_busy(self, _: object = None) -> None:
         """Note that the time until now was no pause."""
@@ -130,7 +134,9 @@ class FollowedOperations:
             self.collect()
         return self._shown
 
-    def begin(self, title: str, origin: str, *, is_action: bool) -> FollowedOperation:
+    def begin(
+        self, title: str, origin: str, *, is_action: bool, has_looks: bool = True
+    ) -> FollowedOperation:
         """Have all hosts log for a new operation, whose calls must carry its cause."""
         alive = {node.name for node in self._hosts.records if node.state != "dead"}
         now_s = self._hosts.carrier.now()
@@ -145,7 +151,6 @@ class FollowedOperations:
             del self._candidates[:-MAX_CANDIDATES]
             if is_action:
                 self._show(operation)
-        has_looks = is_action or len(alive) <= MAX_NODES_WITH_LOOKS
         self._fetch("follow", operation.cause, has_looks)
         operation.began_s = self._hosts.carrier.now()
         return operation
@@ -156,21 +161,36 @@ class FollowedOperations:
         operation.result = copy(result) if is_mutable else result
         operation.error = error
         operation.ended_s = self._hosts.carrier.now()
-        self._limit_log()
+        if operation.has_sent or operation.is_action or not operation.is_open:
+            self._limit_log()
+            return
+
+        def on_stored(_: object) -> None:
+            if all(reply.done() for reply in stored):
+                with self._lock:
+                    operation.is_silent = not operation.has_sent
+                self._limit_log()
+
+        stored = self._request("causes", False)
+        for reply in stored:
+            reply.add_done_callback(on_stored)
 
     def call(
-        self, start: Callable[[int], Future[Any]], node: str, verb: str
+        self, start: Callable[[int], Future[Any]], node: str, verb: str, is_batch: bool
     ) -> Future[Any]:
         """Return ``start(cause)``. Follow that call, unless it is late in a loop."""
-        if self.loops.is_repeat(verb) or self._is_in_callback():
+        number = self.loops.count(verb)
+        if number > CALLS_PER_LOOP or self._is_in_callback():
             reply = start(SKIPPED)
             reply.add_done_callback(self.loops.note_busy)
             self._skipped += 1
             # Looking at every power of two keeps a long loop cheap.
             if self._skipped.bit_count() == 1 and not self._is_crowded and self._open():
-                self._request("causes")
+                self._request("causes", False)
             return reply
-        operation = self.begin(verb, node, is_action=False)
+        is_small = len(self._hosts.records) <= MAX_NODES_WITH_LOOKS
+        has_looks = is_small and number == 1 and not is_batch
+        operation = self.begin(verb, node, is_action=False, has_looks=has_looks)
         try:
             reply = start(operation.cause)
         except BaseException as error:
@@ -183,7 +203,7 @@ class FollowedOperations:
     def collect(self) -> None:
         """Bring the entries of the open operations up to date."""
         if self._open():
-            self._fetch("causes")
+            self._fetch("causes", True)
 
     def take(self, operation: FollowedOperation) -> tuple[list[LogEntry], float]:
         """Return an operation's new entries, and the time up to which it has all."""
@@ -245,17 +265,17 @@ class FollowedOperations:
         self.loops.note_busy()
 
     def _request(self, command: str, *args: Any) -> list[Future[Any]]:
-        """Send a command that returns entries; they are stored when they come."""
+        """Send a command that returns entries; return futures of their storing."""
         replies = self._hosts.broadcast(command, *args)
         for reply in replies:
             reply.add_done_callback(self._on_entries)
-        return replies
+        return list(map(after_callbacks, replies))
 
     def _fetch(self, command: str, *args: Any) -> None:
         """Wait for the entries that a command returns, and close what is over."""
         carrier = self._hosts.carrier
         now_s = carrier.now()
-        stored = list(map(after_callbacks, self._request(command, *args)))
+        stored = self._request(command, *args)
         pending = [reply for reply in stored if not reply.done()]
         if pending and not carrier.wait(pending, REPLY_TIMEOUT_S):
             return
@@ -272,29 +292,34 @@ class FollowedOperations:
             return
         log, entries = reply.result()
         senders, broadcasters = _active_causes(entries)
+        is_full = any(entry.way == "full" for entry in entries)
         with self._lock:
             for operation in self._open():
                 if log <= operation.cause:  # that log began with it, or later
                     causes = {operation.cause, operation.cause | VIA_TIMER}
                     operation.entries += entries
                     operation.has_sent |= bool(causes & senders)
+                    operation.is_silent &= not operation.has_sent
+                    operation.is_cut |= is_full
                     operation.is_broadcast |= bool(causes & broadcasters)
             if sent := [call for call in self._candidates if call.has_sent]:
                 self._show(sent[-1])
             is_crowded = log == self._log and SKIPPED in senders
             self._is_crowded |= is_crowded
-        if is_crowded:
+        if is_crowded or sent:
             self._limit_log()
 
     def _limit_log(self) -> None:
         """Tell the hosts when to stop, which they then do without being polled."""
         with self._lock:
             log = self._log
-            operations = self._open()
+            operations = [it for it in self._open() if not it.is_cut]
         ends_s = [inf if it.ended_s is None else it.ended_s for it in operations]
         until_s = max(ends_s, default=-inf) + MAX_TAIL_S + QUIET_S
         entries = None
-        if self._is_crowded:
+        if all(it.is_silent for it in operations):
+            entries = TAIL_ENTRIES
+        elif self._is_crowded:
             goes_on = until_s == inf or any(it.is_broadcast for it in operations)
             entries = CROWDED_ENTRIES if goes_on else TAIL_ENTRIES
         if log:  # else the run is closed

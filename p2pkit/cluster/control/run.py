@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from numbers import Integral
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -155,8 +155,10 @@ class ClusterRun:
 
     def close(self) -> None:
         """Stop every process and release every address."""
-        self.watching.close()
-        self.carrier.close()
+        try:
+            self.watching.close()
+        finally:
+            self.carrier.close()
         self.addresses.close()
         for one in self.records:
             one.state = "dead"
@@ -565,6 +567,25 @@ class ClusterRun:
         if self.frame_builder.meters.is_on and not node.is_attacker:
             self.frame_builder.measure(verb, reply)
         return reply if self.is_virtual else calls.after_callbacks(reply)
+
+    def call_for_user(
+        self,
+        index: int,
+        verb: str,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        *,
+        is_batch: bool = False,
+    ) -> Future[Any]:
+        """Start a `call` that the run's views may show."""
+        operations = self.watching.operations
+        if verb in READ_ONLY_METHODS:
+            return self.call(index, verb, args, kwargs)
+        if not self.frame_builder.feeds and not operations.viewers:
+            operations.forget()
+            return self.call(index, verb, args, kwargs)
+        start = partial(self.call, index, verb, args, kwargs)
+        return operations.call(start, self.record_of(index).name, verb, is_batch)
 
     def bind(
         self, node: NodeRecord, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import operator
 import threading
 from collections.abc import Callable
+from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
@@ -129,7 +130,8 @@ def _update_from_snapshot(record: NodeRecord, seen: NodeSnapshot) -> Any:
     totals = (*sum_tallies(seen.counters.sent), *sum_tallies(seen.counters.received))
     details = seen.details or {}
     maker = UpdateBuilder()
-    role = str(details.get("role", ""))
+    held = details.get("role", "")
+    role = held.name if isinstance(held, Enum) else str(held)
     has = DownloadProgress.of(details)
     if has is not None:
         maker.holdings[record.name] = has

@@ -2,16 +2,23 @@
 
 Each node has a `cause`: the number of the call or the receipt that it is handling.
 Timers, requests and connection attempts inherit it. Nothing is added to a message, so a
-host cannot know which receipts belong to an operation; `following` joins the logs.
+host cannot know which receipts belong to an operation; `joined_log` joins them.
 """
+
+from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
-from typing import Any, Literal, NamedTuple
+from math import inf
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from p2pkit.cluster.telemetry.default_drawing import look_function
 from p2pkit.cluster.telemetry.reporter import read_look
 from p2pkit.core import Address, Node, Record, Tap
+
+if TYPE_CHECKING:
+    from p2pkit.net import Network
+    from p2pkit.sim import Simulation
 
 MAX_ENTRIES = 100_000
 """Maximum entries that a host logs for one operation; about 30 MB."""
@@ -19,7 +26,10 @@ MAX_ENTRIES = 100_000
 MAX_LOOK_BYTES = 20_000_000
 """Maximum size of the looks that a host reads for one operation, changed or not."""
 
-MAX_PAYLOAD_BYTES = 512
+ENTRY_BYTES = 512
+"""A payload counts as one more entry for each multiple of this size."""
+
+MAX_PAYLOAD_BYTES = 1500
 """The prefix of a payload that is kept; with its size, it identifies a message."""
 
 
@@ -37,10 +47,11 @@ class LogEntry(NamedTuple):
 
 
 class CauseLog:
-    """A tap that logs every message with its cause, and passes it on to `behind`.
+    """A tap that logs every message with its cause, in front of the `driver`'s tap.
 
     It also logs events, and the look of a node after each of its reactions.
     `numbers` yields the numbers of receipts, which must be even and never repeat.
+    `cause` is that of the operation for which the log began.
     """
 
     sends = hears = True
@@ -48,63 +59,109 @@ class CauseLog:
     def __init__(
         self,
         nodes: Mapping[str, Node],
-        now: Callable[[], float],
+        driver: Network | Simulation,
         numbers: Iterator[int],
-        behind: Tap,
+        cause: int,
+        has_looks: bool,
     ) -> None:
+        self.cause = cause
         self._nodes = nodes
-        self._now = now
+        self._driver = driver
+        self._now = driver.now
         self._numbers = numbers
-        self.behind = behind
+        self._behind: Tap | None = None
+        self._until_s = inf
         self._entries: list[LogEntry] = []
-        self._left = MAX_ENTRIES
+        self._count = 0
+        self._max_count = MAX_ENTRIES
+        self._is_stopped = False
         self._look_bytes_left = MAX_LOOK_BYTES
         self._look_of: Callable[[Any], Any] = cache(
             lambda kind: look_function(kind, len(nodes))
         )
         self._looks: dict[str, bytes] = {}
         # When and why each node has begun to react since its look was read
-        self._reacting = dict.fromkeys(nodes, (now(), 0))
+        self._reacting = dict.fromkeys(nodes, (self._now(), 0))
+        if not has_looks:
+            self._end_looks()
         self._log_looks()
+        self.install()
 
-    def take(self) -> list[LogEntry]:
-        """Return the entries since the last call."""
-        self._log_looks()
+    def install(self) -> None:
+        """Go in front of the driver's present tap, unless the log has stopped."""
+        if not self._is_stopped and self._driver.tap is not self:
+            self._behind = self._driver.tap
+            self._driver.tap = self
+
+    def limit(self, until_s: float, entries: int | None) -> None:
+        """Stop at a time; with `entries`, after that many more, and without looks."""
+        self._until_s = until_s
+        self._max_count = MAX_ENTRIES
+        if entries is not None:
+            self._max_count = min(self._count + entries, MAX_ENTRIES)
+            self._end_looks()
+        if self._now() > until_s:
+            self.stop()
+
+    def stop(self) -> None:
+        """Log nothing more, and give the driver its own tap back."""
+        self._is_stopped = True
+        if self._driver.tap is self:
+            self._driver.tap = self._behind
+
+    def take(self, is_idle: bool) -> list[LogEntry]:
+        """Return the entries since the last call; `is_idle` if no node is reacting."""
+        if is_idle:
+            self._log_looks()
         taken, self._entries = self._entries, []
         return taken
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         kind = type(message).__name__
         self._log(node.name, "sent", kind, _identify(data), to, node.is_on_stream)
-        if self.behind.sends:
-            self.behind.sent(node, to, message, data)
+        if self._behind is not None and self._behind.sends:
+            self._behind.sent(node, to, message, data)
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         self._log_looks()
         # By name, since `node` may be an extra socket of the node that reacts.
         self._nodes[node.name].cause = next(self._numbers)
         self._log(node.name, "heard", "", _identify(data), sender)
-        if self.behind.hears:
-            self.behind.heard(node, sender, message, data)
+        if self._behind is not None and self._behind.hears:
+            self._behind.heard(node, sender, message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         if reason not in node.counters.rejected:  # else it came from `peer`
             self._log(node.name, "lost", reason, _identify(data), peer)
-        self.behind.lost(node, peer, data, reason)
+        if self._behind is not None:
+            self._behind.lost(node, peer, data, reason)
 
     def on_record(self, record: Record) -> None:
         self._log(record.node, "event", type(record.event).__name__, record.event)
 
-    def _log(self, name: str, way: Any, *details: Any) -> None:
-        if self._left and name in self._nodes:
-            way = "full" if self._left == 1 else way
-            cause = self._nodes[name].cause
-            self._left -= 1
-            now_s = self._now()
-            if name not in self._reacting:
-                self._log_looks()
-                self._reacting[name] = now_s, cause
-            self._entries.append(LogEntry(now_s, name, way, cause, *details))
+    def _log(self, name: str, way: Any, kind: str, what: Any, *details: Any) -> None:
+        if self._is_stopped or name not in self._nodes:
+            return
+        now_s = self._now()
+        if now_s > self._until_s:
+            self.stop()
+            return
+        cause = self._nodes[name].cause
+        if self._look_bytes_left > 0 and name not in self._reacting:
+            self._log_looks()
+            self._reacting[name] = now_s, cause
+        self._entries.append(LogEntry(now_s, name, way, cause, kind, what, *details))
+        self._count += 1 if way == "event" else 1 + len(what[0]) // ENTRY_BYTES
+        if self._count >= self._max_count:
+            self._entries.append(LogEntry(now_s, name, "full", 0, "", None))
+            self.stop()
+
+    def _end_looks(self) -> None:
+        if self._look_bytes_left > 0:
+            self._look_bytes_left = 0
+            self._entries.append(
+                LogEntry(self._now(), "", "no more looks", 0, "", None)
+            )
 
     def _log_looks(self) -> None:
         """Log the looks that have changed; call it when the reactions are over."""
@@ -115,10 +172,11 @@ class CauseLog:
             if function is None or node.state == "dead" or self._look_bytes_left <= 0:
                 continue
             look = read_look(function, node.protocol)
+            if len(look) >= self._look_bytes_left:
+                self._end_looks()
+                return
             self._look_bytes_left -= len(look)
-            if self._look_bytes_left <= 0:
-                self._entries.append(LogEntry(at_s, name, "no more looks", 0, "", None))
-            elif look != self._looks.get(name):
+            if look != self._looks.get(name):
                 self._looks[name] = look
                 self._entries.append(LogEntry(at_s, name, "look", cause, "", look))
 

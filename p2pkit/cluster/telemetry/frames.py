@@ -21,21 +21,16 @@ from p2pkit.cluster.telemetry import reporter as telemetry
 from p2pkit.cluster.telemetry.looks import LookTracker
 from p2pkit.cluster.telemetry.overlay import Member, Names, OverlayTracker
 from p2pkit.cluster.telemetry.pacing import FramePacer
-from p2pkit.core import Address, ClusterError, Contact, Finished, Record
+from p2pkit.core import Address, ClusterError, Record
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import Closing
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
-from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import Frame, Mark, Note, Scene, merged
 from p2pkit.observe.meters import MEASURED_METHODS, AttackMeters, Meter
-from p2pkit.observe.paths import UNANSWERED, forwarder
 
 MAX_MARKS = 4_000
 """Maximum message animations buffered for the next frame; the rest are counted."""
-
-MAX_DELAYED_MARKS = 100
-"""Animations in a delayed frame beyond which no further lookup's steps are added."""
 
 
 class FrameBuilder:
@@ -179,18 +174,9 @@ class FrameBuilder:
                 window(news.sightings)
 
     def on_record(self, record: Record) -> None:
-        """Keep an event for the drawing; animate a lookup's steps or a broadcast."""
+        """Keep an event for the drawing."""
         with self._lock:
             self._looks.on_record(record)
-            if not self.feeds:
-                return
-            if isinstance(record.event, Finished):
-                self._mark_steps(record.node, record.event)
-            elif (heard := receipt_of(record.event)) and heard.sender is not None:
-                source = self._name_of(heard.sender)
-                label = type(record.event).__name__
-                if source and source != record.node:
-                    self._mark(Mark("told", source, record.node, label, record.at_s))
 
     def copy_looks(
         self, alive: Collection[str]
@@ -306,7 +292,7 @@ class FrameBuilder:
     def _mark(self, mark: Mark) -> None:
         if len(self._marks) < MAX_MARKS:
             self._marks.append(mark)
-        elif mark.kind == "message":
+        else:
             self._unsampled += 1
 
     def _mark_message(self, mark: telemetry.SampledMessage) -> None:
@@ -314,32 +300,6 @@ class FrameBuilder:
         flight = (mark.at_s, mark.took_s, mark.size_bytes, mark.ok)
         content = mark.data, mark.fields, mark.is_stream
         self._mark(Mark("message", mark.source, target, mark.kind, *flight, *content))
-
-    def _mark_steps(self, name: str, event: Finished) -> None:
-        if self._pacer.is_waiting and len(self._marks) >= MAX_DELAYED_MARKS:
-            return
-        for step in event.steps:
-            before = forwarder(step, event.steps)
-            source = name if before is None else self.names.of_id(before)
-            target = self.names.of_id(step.peer)
-            # A request that was no longer needed must not look like a timeout.
-            if source and target and step.outcome != UNANSWERED:
-                took_s = step.ended_s - step.asked_s
-                ok = step.outcome == "answered"
-                flight = step.asked_s, took_s, 0, ok
-                self._mark(Mark("step", source, target, event.verb, *flight))
-
-    def _name_of(self, sender: Any) -> str | None:
-        """Return the name of an event's sender, given as a contact, address or id."""
-        if isinstance(sender, Contact):
-            return self.names.of_contact(sender)
-        if isinstance(sender, tuple):
-            return self.names.of_address((str(sender[0]), int(sender[1])))
-        if isinstance(sender, bytes):
-            return self.names.of_id(int.from_bytes(sender, "big"))
-        if isinstance(sender, int):
-            return self.names.of_id(sender)
-        return sender if isinstance(sender, str) else None
 
 
 # Feeds: a queue of frames per reader, each consumed at the reader's own pace.
@@ -472,7 +432,6 @@ class Feed(Closing):
             self._mark_budget -= count
             return frame
         kept = tuple(frame.marks[place * count // allowed] for place in range(allowed))
-        dropped = sum(one.kind == "message" for one in frame.marks)
-        dropped -= sum(one.kind == "message" for one in kept)
+        dropped = count - allowed
         self._mark_budget -= allowed
         return msgspec.structs.replace(frame, marks=kept, let_go=frame.let_go + dropped)

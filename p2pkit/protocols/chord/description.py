@@ -12,7 +12,6 @@ from msgspec import msgpack
 from p2pkit.core import Address, Id, short
 from p2pkit.core.description import (
     Actor,
-    Chart,
     Description,
     Drawing,
     Look,
@@ -122,6 +121,8 @@ def _narrate(
             return f"{source} asks {target} for the way to the key."
         case messages.Relay():
             return f"{source} passes the lookup to {target}."
+        case messages.GetLinks():
+            return f"{source} asks {target} for its predecessor and successors."
         case messages.Store():
             return f"{source} asks {target} to store the value."
         case messages.Fetch():
@@ -149,7 +150,7 @@ def _address_of(peer: messages.Peer) -> Address:
 _NARRATION = _Narration(
     _narrate,
     lambda message: isinstance(message, messages.Held) and message.value is not None,
-    requests=("FindSuccessor", "Relay", "Fetch", "Store"),
+    requests=("FindSuccessor", "Relay", "GetLinks", "Fetch", "Store"),
     replies=("Nearer", "Routed", "Held", "Done", "Links", "Refused"),
     path=("FindSuccessor", "Relay"),
 )
@@ -171,7 +172,6 @@ DESCRIPTIONS = {
         layout="id-ring",
         drawing=Drawing(
             _look,
-            Chart("Distance left to the key (%)", "bars"),
             colors=LOOKUP_COLORS | {"keys that it owns": "orange"},
             edges={
                 "finger": "selected",

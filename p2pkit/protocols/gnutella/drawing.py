@@ -178,6 +178,6 @@ FLOOD = Drawing(
     combine=_draw_search,
 )
 WALKS = replace(FLOOD, colors=_REACH | {"walker 1": "red", "walker 2": "cyan"})
-# Only a `FloodScene` reports duplicates.
-PLAIN = replace(FLOOD, chart=Chart("Latest search, without duplicates", "bars"))
+# Only a `FloodScene` reports duplicates, without which the chart would mislead.
+PLAIN = replace(FLOOD, chart=None)
 TIERS = replace(PLAIN, colors=_TIERS | {ASKED: "blue", QUERY: "red"})

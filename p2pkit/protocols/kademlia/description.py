@@ -7,7 +7,6 @@ from typing import Any
 from p2pkit.core import Address, Id, short
 from p2pkit.core.description import (
     Actor,
-    Chart,
     Description,
     Drawing,
     Inherent,
@@ -146,7 +145,7 @@ def _has_result(message: Any) -> bool:
 _NARRATION = _Narration(
     _narrate,
     _has_result,
-    requests=("Get", "Put", "GetPeers", "AnnouncePeer"),
+    requests=("FindNode", "Get", "Put", "GetPeers", "AnnouncePeer"),
     replies=("Reply", "Error"),
 )
 
@@ -181,7 +180,6 @@ DESCRIPTIONS = {
         layout="id-tree",
         drawing=Drawing(
             _look,
-            Chart("XOR distance to the key (%)", "bars"),
             colors=LOOKUP_COLORS,
             edges={"bucket": "selected"},
             combine=lambda overview: draw_lookup(overview, _distance, keys=1),

@@ -11,7 +11,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import ClusterError, RequestTimeout, short
 from p2pkit.faults import Constant, Link, Loss
-from p2pkit.protocols import Chord, Kademlia
+from p2pkit.protocols import Kademlia
 from tests.cluster.viewer import Viewer
 from tests.support.pinger import Pinger
 from tests.support.sizes import large, slow
@@ -166,38 +166,6 @@ def test_live_feed_markers_show_delivered_and_lost_messages(carrier: str) -> Non
     ]
     if carrier == "virtual":
         assert [round(m.took_s, 6) for m in marks] == [0.02, 0.02, 0.0]
-
-
-def test_lookup_steps_appear_in_the_feed_as_marks(carrier: str) -> None:
-    with Cluster(Kademlia, 12, 2, seed=7, carrier=carrier) as cluster:
-        viewer = Viewer(cluster)
-        cluster[3].lookup(5)
-        cluster.wait_until(lambda _: viewer.message_count() and viewer.agrees())
-
-    steps = [m for f in viewer.frames for m in f.marks if m.kind == "step"]
-    assert {(m.source, m.label, m.ok) for m in steps} == {("n03", "lookup", True)}
-    assert len(steps) >= 3
-
-
-@pytest.mark.slow
-def test_live_feed_markers_of_a_recursive_lookup_form_a_chain(carrier: str) -> None:
-    # Hashed ids depend on the subnet that is free, and so would the length of the path.
-    config = Chord.Config(lookup="recursive", successors=1, hashed_ids=False)
-    with Cluster(Chord, 12, 2, seed=7, carrier=carrier, config=config) as cluster:
-        viewer = Viewer(cluster.wait_ready(), marks_hz=1e5)  # none is thinned out
-        ids, own = [node.id for node in cluster], cluster[3].id
-        cluster[3].lookup(max(ids, key=lambda one: (one - own) % 2**160))
-
-        def steps() -> list[tuple[str, str]]:
-            viewer.update()
-            marks = (m for f in viewer.frames for m in f.marks if m.kind == "step")
-            return [(m.source, m.target) for m in marks if m.label == "lookup"]
-
-        cluster.wait_until(lambda _: bool(steps()))
-        sources, targets = zip(*steps(), strict=True)
-
-    assert len(sources) > 2
-    assert sources == ("n03", *targets[:-2], "n03")  # it confirms the owner itself
 
 
 def test_active_faults_appear_as_notes_until_they_end(cluster: Cluster) -> None:

@@ -1,0 +1,190 @@
+"""The story of a call agrees with a capture, and says no more than is certain."""
+
+import re
+from collections import Counter
+
+import pytest
+
+from p2pkit import Cluster, protocols, textbook
+from p2pkit.core import Finished, Heard, Message, MsgpackCodec, P2PError, Protocol
+from p2pkit.observe.paths import hops_of, labels
+from p2pkit.scenes.director import director
+from p2pkit.scenes.path_story import story_of_path
+from tests.scenes.stories import final_report, watched
+from tests.support.capturing import packets_in
+
+
+def numbers_in(story, pattern):
+    return tuple(map(int, re.search(pattern, story.sentence).groups()))
+
+
+class BusyFlooding(textbook.Flooding):
+    """Also floods queries of its own, from a timer."""
+
+    def chatter(self):
+        self.spawn(self.search("noise", wait_s=0.1))
+        self.ctx.after(0.1, self.chatter)
+
+
+@pytest.mark.sockets
+@pytest.mark.slow
+def test_the_sentence_and_the_bar_agree_with_a_capture_amid_other_floods():
+    with Cluster(BusyFlooding, 10, 2, seed=7, progress="none") as cluster:
+        cluster.wait_ready().link(latency=0.02)
+        cluster[8].share("song")
+        cluster[0].chatter()
+        with cluster.capture() as packets, cluster.frames():
+            second = cluster.begin(5, "search", "song", wait_s=1.0)
+            [hit] = cluster[3].search("song", wait_s=2.0)
+            story = final_report(cluster).story
+        frames = packets_in(packets.path)
+        own_ip, own_port = cluster[3].address
+
+    ours = [frame for frame in frames if hit.id in frame]
+    hits = [frame for frame in ours if b"QueryHit" in frame]
+    queries = [frame for frame in ours if frame not in hits]
+    targets = {
+        (".".join(map(str, x[30:34])), int.from_bytes(x[36:38])) for x in queries
+    }
+    reached = len(targets - {(own_ip, own_port)})
+    wasted = len(queries) - reached
+    assert any(second.result()[0].id in frame for frame in frames)
+    assert any(b"noise" in frame for frame in frames)
+    assert story.sentence.startswith("n03's search returned 1 result from n08 ")
+    assert numbers_in(story, r"\(hop (\d+)\)") == (len(hits),)
+    assert numbers_in(story, r"reached (\d+) of (\d+) others") == (reached, 9)
+    assert numbers_in(story, r"(\d+) of (\d+) Query .* wasted") == (
+        wasted,
+        len(queries),
+    )
+    assert {part.role: part.wire_bytes for part in story.bar} == {
+        "useful": reached * len(queries[0]),
+        "wasted": wasted * len(queries[0]),
+        "result": sum(map(len, hits)),
+    }
+    assert (story.packets, story.wire_bytes) == (len(ours), sum(map(len, ours)))
+
+
+@pytest.mark.parametrize("package", [textbook, protocols], ids=["listing", "full"])
+@pytest.mark.parametrize("name", ["Kademlia", "Chord"])
+def test_a_get_names_a_node_that_holds_the_value(package, name):
+    with watched(getattr(package, name), 14) as cluster:
+        with cluster.messages() as window:
+            key = cluster[0].put(b"long " * 150)
+            cluster.advance(1)
+        holders = {x.target for x in window.flights if x.kind in ("Put", "Store")}
+        reader = next(node for node in cluster[1:] if node.name not in holders)
+        reader.get(key)
+        report = final_report(cluster)
+
+    story = report.story
+    way = [message for message in story.messages if message.leads]
+    assert (story.shape, story.origin, story.key) == ("lookup", reader.name, key)
+    assert story.result.startswith("“long long")
+    assert way[-1].target == story.finders[0]
+    assert set(story.finders) <= holders | {"n00"}
+    assert [message.hop for message in way] == list(range(1, len(way) + 1))
+    assert not any(" sends " in hop.caption for hop in report.hops)
+
+
+def test_a_failed_lookup_has_its_error_and_its_timeouts():
+    with watched(textbook.Kademlia, 4) as cluster:
+        cluster.link(loss=1.0)
+        with pytest.raises(P2PError):
+            cluster[1].get(5)
+
+        assert final_report(cluster).story.sentence == (
+            "n01's get failed (no peer answered: try later); it asked 3 of 3 others "
+            "in 1 hop; 3 of 3 requests got no reply."
+        )
+
+
+@pytest.mark.parametrize("kind", [textbook.Rumor, protocols.Rumor])
+@pytest.mark.parametrize(("round_s", "outage_s"), [(0.2, 0.5), (1.6, 0)])
+def test_a_rumor_is_followed_across_a_timeout_or_slow_rounds(kind, round_s, outage_s):
+    with watched(kind, 5, round_s=round_s, k=1) as cluster:
+        cluster.link(loss=1.0)
+        with cluster.messages() as window:
+            cluster[3].publish(b"news")
+            cluster.advance(outage_s)
+            cluster.link(loss=0.0)
+            story = final_report(cluster).story
+            cluster.advance(30)
+
+    new = len(cluster.trace.of(Heard)) - 1
+    tells = [flight for flight in window.flights if flight.kind == "Tell"]
+    lost = sum(flight.heard_s is None for flight in tells)
+    roles = Counter(message.role for message in story.forward)
+    assert new > 0
+    assert roles == Counter(useful=new, wasted=len(tells) - new - lost, lost=lost)
+
+
+def test_each_walker_is_a_lane_whose_hops_are_its_steps():
+    with watched(textbook.RandomWalk, 8) as cluster:
+        cluster[3].search("absent", walkers=3, ttl=6)
+        story = final_report(cluster).story
+
+    assert (story.shape, story.result, story.finders) == ("passed", "no results", [])
+    assert [summary.messages for summary in story.by_hop] == [3] * 6
+
+
+class Shout(Message, frozen=True):
+    pass
+
+
+class Shouter(Protocol):
+    """Floods once, and emits no event."""
+
+    codec = MsgpackCodec(Shout)
+    has_shouted = False
+
+    def shout(self):
+        if not self.has_shouted:
+            self.has_shouted = True
+            for peer in self.contacts:
+                self.ctx.send(peer, Shout())
+
+    def receive(self, sender, message):
+        self.shout()
+
+
+def test_nothing_is_wasted_unless_the_class_says_so():
+    with watched(Shouter, 5, topology="ring") as cluster:
+        cluster.link(latency=0.01)
+        cluster[0].shout()
+        story = final_report(cluster).story
+
+    assert [part.role for part in story.bar] == ["useful", "other"]
+    assert story.sentence == (
+        "n00's shout reached 4 of 4 others in 2 hops; 6 of 10 Shout messages went to "
+        "a node already reached."
+    )
+
+
+def story_from_trace(cluster, path):
+    hops = hops_of(path, cluster.trace, labels(cluster.snapshot()))
+    return story_of_path(path, hops, len(cluster))
+
+
+def test_a_traced_lookup_has_the_hops_of_the_followed_one():
+    with watched(protocols.Kademlia, 16, k=2) as cluster:
+        cluster[3].lookup(cluster[3].id ^ 2**159)
+        record = director(cluster).latest_report().lookup
+        assert record in cluster.trace.of(Finished)
+        traced = story_from_trace(cluster, record)
+
+        assert traced.by_hop == final_report(cluster).story.by_hop != []
+
+
+def test_a_traced_flood_and_a_window_claim_neither_waste_nor_cost():
+    with watched(textbook.Flooding, 8) as cluster:
+        with cluster.messages() as window:
+            cluster[3].search("absent")
+        traced = story_from_trace(cluster, cluster.trace.of(Heard)[0])
+        seen = story_from_trace(cluster, window)
+
+    assert re.fullmatch(
+        r"n03's message reached 7 of 7 others in \d hops?\.", traced.sentence
+    )
+    assert seen.sentence == f"{len(window)} steps among 8 nodes."
+    assert traced.bar == seen.bar == []
