@@ -22,7 +22,7 @@ FOREIGN = "foreign"
 """The state of a known peer outside the cluster, such as a third-party client."""
 
 
-def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
+def overlay_graph(snapshot: Snapshot, *, foreign: bool = True, plain: bool = False) -> Overlay:
     """Return the directed graph of the nodes and their neighbors.
 
     Parameters
@@ -32,6 +32,9 @@ def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
     foreign : bool
         Whether to include peers outside the cluster; they are named by address, and
         their state is ``foreign``.
+    plain : bool
+        Whether to use only attributes that GraphML and GEXF can hold: `kinds` is then
+        joined by commas, and the text `hex_id` replaces `id`.
 
     Returns
     -------
@@ -68,6 +71,15 @@ def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
                         graph.add_node(name, id=edge.to.id, address=name, state=FOREIGN)
                 if name is not None and name != node.name:
                     _add_edge(graph, node.name, name, edge.kind)
+    return _with_plain_attributes(graph) if plain else graph
+
+
+def _with_plain_attributes(graph: Overlay) -> Overlay:
+    for _, attributes in graph.nodes.data():
+        # Their integers have 64 bits, and GEXF would take `id` for the node's name.
+        attributes["hex_id"] = f"{attributes.pop('id'):x}"
+    for *_, attributes in graph.edges.data():
+        attributes["kinds"] = ",".join(attributes["kinds"])
     return graph
 
 

@@ -1,4 +1,4 @@
-"""Browser assets: the JavaScript module, HTML pages, and vis-network data models.
+"""Browser assets: the JavaScript module and HTML pages.
 
 The page and the widget use the same module, and there is no build step. The numbered
 files of ``static`` share one scope and are concatenated in name order. The ES modules
@@ -10,24 +10,11 @@ import base64
 import gzip
 import json
 import re
-from collections.abc import Mapping
 from functools import cache
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
-
-from p2pkit.core import short
-from p2pkit.observe.frames import Scene
-from p2pkit.view.model.layout import Position
-from p2pkit.view.model.picture import (
-    ATTACKER_COLOR,
-    EDGE_COLOR,
-    POISONED_LABEL,
-    Line,
-    NodeMarker,
-    Picture,
-)
 
 STATIC = Path(__file__).parent / "static"
 
@@ -121,104 +108,3 @@ def write_page(model: dict[str, Any]) -> str:
     return page(start, rules, nonce, json.dumps(model), *PICTURE_FILES)
 
 
-# Conversion of pictures to vis-network data. Only `vis_model` imports pyvis.
-#
-# pyvis stores nodes, edges and options in the format that vis-network expects. Its page
-# templates are not used, because they all load scripts from other hosts.
-
-SCALE = 400
-"""Distance from the center of the drawing to its edge, in vis-network units."""
-
-OPTIONS: dict[str, Any] = {
-    "physics": {"enabled": False},
-    "layout": {"improvedLayout": False},
-    "edges": {"smooth": False},
-    "interaction": {"hover": True, "tooltipDelay": 100, "hideEdgesOnDrag": True},
-}
-
-
-def vis_model(picture: Picture) -> dict[str, Any]:
-    """Return nodes, edges, options, legend and caption as plain data.
-
-    Every node and edge has a unique id that stays the same from one picture of
-    an overlay to the next, so that a page can merge changes.
-    """
-    # Directed and without arrows: for undirected graphs pyvis compares each new edge
-    # with all others.
-    network = import_module("pyvis.network").Network(directed=True)
-    size = max(3.0, min(10.0, 1000 / max(len(picture.dots), 1)))
-    for dot in picture.dots:
-        network.add_node(dot.name, **_node_options(dot, size))
-    groups = (one for one in picture.edge_groups if one.kind == POISONED_LABEL)
-    poisoned = {pair for one in groups for pair in one.pairs}
-    for a, b in picture.edges:
-        color = ATTACKER_COLOR if (a, b) in poisoned else EDGE_COLOR
-        network.add_edge(a, b, id=f"{a}-{b}", color=color, width=1, arrows="")
-    for line in picture.path:
-        network.add_edge(line.source, line.target, **_step_options(line))
-    nodes, edges, *_ = network.get_network_data()
-    if picture.target is not None:
-        red = {"background": "#cc3311", "border": "#cc3311"}
-        look = {"shape": "star", "size": 10, "color": red, "title": "the key"}
-        key = {"id": "the key", "label": "key", **_scaled(picture.target), **look}
-        nodes = [*nodes, key]
-    return {
-        "nodes": nodes,
-        "edges": edges,
-        "options": OPTIONS,
-        "legend": [entry._asdict() for entry in picture.legend + picture.hop_legend],
-        "caption": picture.caption,
-    }
-
-
-def _scaled(place: Position) -> dict[str, float]:
-    return {"x": round(place[0] * SCALE, 1), "y": round(place[1] * SCALE, 1)}
-
-
-def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
-    return {
-        "label": dot.label or " ",  # pyvis shows the name if the label is empty
-        "title": dot.title,
-        **_scaled(dot.place),
-        "size": size,
-        "shape": dot.shape if dot.shape in ("square", "star") else "dot",
-        "borderWidth": dot.ring_width,
-        "color": {"background": dot.fill, "border": dot.ring},
-        "shapeProperties": {"borderDashes": [3, 3] if dot.shape == "ghost" else False},
-    }
-
-
-def _step_options(line: Line) -> dict[str, Any]:
-    return {
-        "id": f"step-{line.number}",
-        "label": str(line.number),
-        "title": line.title,
-        "color": line.color,
-        "width": line.width,
-        "dashes": line.dashed,
-        "arrows": "to",
-    }
-
-
-def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any]:
-    """Return a live view's initial nodes, edges and options, as vis-network takes them.
-
-    The view itself sets colors and sizes and applies later changes.
-    """
-    nodes = [
-        {
-            "id": node.name,
-            "label": " ",
-            "shape": "dot",
-            "title": f"{node.name} {short(node.id)}",
-            **_scaled(places.get(node.name, (0.0, 0.0))),
-        }
-        for node in scene.nodes.values()
-    ]
-    pairs = dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges)
-    edges = [
-        {"id": f"{a}\n{b}", "from": a, "to": b, "width": 1, "arrows": ""}
-        for a, b in pairs
-        if a in scene.nodes and b in scene.nodes
-    ]
-    return {"nodes": nodes, "edges": edges, "options": OPTIONS}

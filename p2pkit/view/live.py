@@ -50,6 +50,8 @@ def watch(
 ) -> LiveView:
     """Open a live view of a cluster's overlay: its nodes, edges and messages.
 
+    The latest call that sends messages is drawn with its route, result and cost.
+
     Parameters
     ----------
     cluster : Cluster
@@ -133,6 +135,7 @@ def watch(
     else:
         view = LiveView(cluster, layout, chosen, form, port, speed)
     with close_on_error(view):
+        view._follow_calls()
         if path is not None:
             view.play(path)
         if folder := os.environ.get(recording.FOLDER):

@@ -158,6 +158,11 @@ class CodeView(LiveView):
         reason = "a view of code plays no path: use watch(cluster, path=...)"
         raise LocalProtocolError(reason)
 
+    def to_pyvis(self) -> Any:
+        """Raise `LocalProtocolError`: a code view has no overlay to convert."""
+        reason = "a view of code has no pyvis network: use still(cluster).to_pyvis()"
+        raise LocalProtocolError(reason)
+
     def save(self, path: str | Path, *, autoplay: bool = False) -> Path:
         """Save all steps as one HTML page, which has the source and needs no server."""
         path = Path(path)

@@ -32,8 +32,10 @@ class StillSaver:
         self._count = 0
 
     def send(self, text: str) -> None:
-        """Count a message, and save a still periodically and when the view ends."""
+        """Count a message, and save a still now and then, for a call and at the end."""
         self._count += text.startswith('{"type":"frames"')
+        if text.startswith('{"type":"play"') and '"is_preferred":true' in text:
+            self._count = MESSAGES_PER_SAVE  # its picture is already drawn
         if self._count >= MESSAGES_PER_SAVE or text.startswith('{"type":"ended"'):
             self.save()
 

@@ -16,7 +16,10 @@ from p2pkit.view.frontends.detection import open_browser
 from p2pkit.view.frontends.server import Page
 from p2pkit.view.model.layout import Position, layout_name
 from p2pkit.view.model.picture import OperationScene
-from p2pkit.view.render.stills import Still, still
+from p2pkit.view.render.stills import Still, figure_of, still
+from p2pkit.view.render.operation.figure import is_styled
+from p2pkit.view.frontends.latest_call import LatestCall
+from p2pkit.cluster import Cluster
 from p2pkit.view.render.svg import require_suffix
 from p2pkit.view.sessions import recording
 from p2pkit.view.sessions.guides import GuidedRun
@@ -50,9 +53,10 @@ class LiveView(Closing):
         self._settings = settings
         self._session: Session | None = None
         self._page: Page | None = None
-        self._cell = CellOutput(self.__repr__, self._still)
+        self._cell = CellOutput(self.__repr__, self._image)
         self._cell.guide = guide
         self._path: Any = None  # the path to draw on a still
+        self._latest: LatestCall | None = None
         if form == "still":
             return
         places = guide.places if guide and guide.given_places else None
@@ -69,6 +73,21 @@ class LiveView(Closing):
                 self._session.subscribe(StillSaver(self._cell.name, self._cell.html))
                 # The widget dies with the kernel, so replace it with a still at exit.
                 atexit.register(self.freeze)
+
+    def _follow_calls(self) -> None:
+        """Keep the image that a notebook stores up to date with the cluster's calls."""
+        if self._latest is not None:
+            self._latest.close()
+            self._latest = None
+        if isinstance(self._cluster, Cluster) and not self._cell.guide and not self._page:
+            is_live = self._session is not None
+            self._latest = LatestCall(self._cluster, self._redraw, is_live=is_live)
+
+    def _redraw(self) -> None:
+        if self._session is not None:
+            self._session.catch_up()
+        if self._cell.is_shown and self._path is None:
+            self._cell.update()
 
     def _record(self, folder: Path) -> None:
         """Save a playable recording to `folder`, and embed it instead of the image."""
@@ -102,6 +121,8 @@ class LiveView(Closing):
             self._cell.guide = None
         self._cluster = cluster
         self._path = None
+        if self._latest is not None:
+            self._follow_calls()
 
     def offer(
         self,
@@ -178,10 +199,17 @@ class LiveView(Closing):
         return self
 
     def still(self) -> Still:
-        """Return a still picture of the current state, or the last one seen."""
+        """Return a still picture of the latest operation, or else of the overlay."""
         if self._session is not None:
             self._session.catch_up()
         return self._still()
+
+    def to_pyvis(self) -> Any:
+        """Return the overlay and the latest route as a `pyvis.network.Network`.
+
+        See `Still.to_pyvis`. Changes to it do not affect the view.
+        """
+        return self.still().to_pyvis()
 
     def freeze(self) -> Self:
         """Replace the view in the notebook with a still picture, and close it."""
@@ -196,6 +224,8 @@ class LiveView(Closing):
     def close(self) -> None:
         """Stop watching; what is on the screen stays, and can still be scrubbed."""
         atexit.unregister(self.close)
+        if self._latest is not None:
+            self._latest.close()
         if self._session is not None:
             self._session.close()
         if self._recorder is not None:
@@ -234,6 +264,8 @@ class LiveView(Closing):
                 session.catch_up()
             elif self._path is not None:
                 session.play(self._path, None)
+            elif self._latest and self._latest.report():
+                session.recall_operation()
             guide = self._guide_message()
             page = recording.as_page(session, autoplay=autoplay, guide=guide)
             path.write_text(page, "utf-8")
@@ -268,18 +300,34 @@ class LiveView(Closing):
     def _ipython_display_(self) -> None:
         self._cell.show_value()
 
+    def _image(self) -> Any:
+        """Return what a cell stores, without drawing an overlay that it would hide."""
+        return (self._session and self._session.figure) or self._still()
+
+    def _still_of_call(self, style: dict[str, Any]) -> Still:
+        report = self._latest.report() if self._latest else None
+        if report is None or self._path is not None:
+            return still(self._cluster, self._path, self._layout, **style)
+        drawn = still(self._cluster, report.hops or None, self._layout, **style)
+        if self._layout is None and not is_styled(style):
+            drawn._figure = figure_of(report.story, self._cluster, drawn)
+        return drawn
+
     def _still(self) -> Still:
         shown = self._settings.as_dict()
         style = {name: shown[name] for name in ("color_by", "size_by", "kinds")}
         if self._session is None:
-            return still(self._cluster, self._path, self._layout, **style)
+            return self._still_of_call(style)
         reel = self._session.frame_store
         scene = reel.film.scene(shown["at_s"])
         if (steps := self._session.pictures) and scene.legend.is_of_operation:
             scene = OperationScene(scene, steps, reel.key)
         trace = getattr(self._cluster, "trace", ())
         layout = reel.layout_for_still(scene)
-        return still(scene, self._session.path, layout, trace=trace, **style)
+        drawn = still(scene, self._session.path, layout, trace=trace, **style)
+        shows_overlay = is_styled(style) or shown["at_s"] is not None
+        drawn._figure = None if shows_overlay else self._session.figure
+        return drawn
 
 
 class CellOutput:
@@ -313,6 +361,10 @@ class CellOutput:
         shell = notebook_shell()
         if shell is None or self._shown_in != shell.execution_count:
             self._display(self.mime_bundle())
+
+    def update(self) -> None:
+        """Display the view anew where it is, so that the notebook stores its image."""
+        self._display(self.mime_bundle(), update=True)
 
     def freeze(self) -> None:
         """Replace the displayed live view with a static image of it."""

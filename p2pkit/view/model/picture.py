@@ -307,9 +307,11 @@ def _caption(
 
 # What the protocol's `Drawing` declares; `view.decorations` draws the rest of it.
 
-# From this size and share of all possible edges, a kind of edge is not drawn.
+# A kind of edge is drawn for one node only from this size and share of all possible
+# edges, or from this many edges for each node.
 MIN_COMPLETE_NODES = 6
 COMPLETE_SHARE = 0.8
+DENSE_DEGREE = 20
 
 
 def look_color(scene: Scene, color: str | float) -> str | None:
@@ -340,9 +342,8 @@ def _local_kinds(scene: Scene) -> list[str]:
     """Return the kinds of edges that are drawn for one node only."""
     count = len(scene.living_looks())
     styles = scene.legend.edges
-    complete = (
-        COMPLETE_SHARE * count * (count - 1) if count >= MIN_COMPLETE_NODES else inf
-    )
+    degree = min(COMPLETE_SHARE * (count - 1), DENSE_DEGREE)
+    complete = degree * count if count >= MIN_COMPLETE_NODES else inf
     return [
         kind
         for kind, edges in Counter(kind for *_, kind in scene.edges).items()
@@ -687,7 +688,7 @@ def _sum_counters(graph: Overlay, name: str, *quantities: str) -> float:
     return float(sum(counted.get(one, 0.0) for one in quantities))
 
 
-# The lines of a path: one per hop, colored by depth or time.
+# The lines of a path: one per hop, colored by role or time.
 
 MAX_LINES = 2000
 """Maximum hops drawn; the caption reports any that are left out."""
@@ -695,11 +696,25 @@ MAX_LINES = 2000
 MAX_FULL_WIDTH_LINES = 80
 """Maximum hops drawn at full line width."""
 
-MAX_LEGEND_DEPTHS = 6
-"""Maximum hop depths listed in the legend."""
+ROLE_COLORS = {
+    "useful": HUES["red"],
+    "wasted": HUES["yellow"],
+    "result": HUES["green"],
+    "lost": HUES["gray"],
+    "other": "#b093e3",
+}
+"""The color of a message, by what it was good for."""
 
-ROLE_TEXTS = {"duplicate": "duplicate", "back": "going back", "unneeded": "not needed"}
-"""The roles of hops that are drawn gray."""
+ROLE_LABELS = {
+    "useful": "request or first copy",
+    "wasted": "not needed",
+    "result": "carries the result",
+    "lost": "no answer",
+    "other": "going back",
+}
+
+HOP_ROLES = {"duplicate": "wasted", "unneeded": "wasted", "back": "other"}
+"""The key in `ROLE_COLORS` for each `Hop.role` that is not simply useful or lost."""
 
 
 def path_hops(
@@ -739,9 +754,7 @@ def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
     thin = width_factor(len(known))
     lines = []
     for hop, color in zip(known[:MAX_LINES], _hop_colors(known), strict=False):
-        if hop.role in ROLE_TEXTS or not hop.ok:
-            color = OTHER_COLOR if hop.role in ROLE_TEXTS else FAILED_COLOR
-        width = thin * (max(1.4, 3.4 - 0.5 * hop.depth) if hop.depth else 1.8)
+        width = thin * (2.6 if hop.depth and _role_of(hop) == "useful" else 1.4)
         ends = (hop.source, hop.target)
         title = _hop_title(hop)
         lines.append(Line(*ends, color, width, not hop.ok, hop.number, title))
@@ -762,16 +775,20 @@ def _hop_title(hop: Hop) -> str:
     return f"{begin} at {hop.at_s:.3f} s{outcome}{took}"
 
 
+def _role_of(hop: Hop) -> str:
+    return HOP_ROLES.get(hop.role, "useful" if hop.ok else "lost")
+
+
 def _hop_colors(hops: Sequence[Hop]) -> list[str]:
-    """Return the color of each hop: by depth, or by time where that is not known."""
-    deepest = max((hop.depth for hop in hops), default=0)
-    if deepest and deepest <= len(HOP_COLORS):
-        return [HOP_COLORS[max(hop.depth, 1) - 1] for hop in hops]
-    if deepest:
-        return [ramp_color((hop.depth - 1) / deepest, SPREAD_RAMP) for hop in hops]
+    """Return the color of each hop: by role, or by time if causes are not known."""
+    if any(hop.depth for hop in hops):
+        return [ROLE_COLORS[_role_of(hop)] for hop in hops]
     begin, end = _time_range(hops)
     wide = (end - begin) or 1.0
-    return [ramp_color((hop.at_s - begin) / wide, SPREAD_RAMP) for hop in hops]
+    return [
+        ramp_color((hop.at_s - begin) / wide, SPREAD_RAMP) if hop.ok else FAILED_COLOR
+        for hop in hops
+    ]
 
 
 def _time_range(hops: Sequence[Hop]) -> tuple[float, float]:
@@ -783,29 +800,17 @@ def path_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> tuple[Swatch, ...
     """Return the legend entries for a path's colors."""
     if not lines:
         return ()
-    if deepest := max(hop.depth for hop in hops):
-        entries = _depth_legend(hops, lines)
-    else:
-        times = "from {:.3f} s to {:.3f} s".format(*_time_range(hops))
-        entries = [Swatch("wave", ",".join(SPREAD_RAMP), times)]
-    if roles := [x for k, x in ROLE_TEXTS.items() if any(y.role == k for y in hops)]:
-        entries.append(Swatch("line", OTHER_COLOR, " or ".join(roles)))
+    if any(hop.depth for hop in hops):
+        marks = {_role_of(hop): "line" if hop.ok else "dash" for hop in hops}
+        return tuple(
+            Swatch(mark, ROLE_COLORS[role], ROLE_LABELS[role])
+            for role, mark in marks.items()
+        )
+    times = "from {:.3f} s to {:.3f} s".format(*_time_range(hops))
+    entries = [Swatch("wave", ",".join(SPREAD_RAMP), times)]
     if any(line.dashed for line in lines):
-        entries.append(Swatch("dash", FAILED_COLOR, "no answer" if deepest else "lost"))
+        entries.append(Swatch("dash", FAILED_COLOR, "lost"))
     return tuple(entries)
-
-
-def _depth_legend(hops: Sequence[Hop], lines: Sequence[Line]) -> list[Swatch]:
-    by_number = {line.number: line.color for line in lines}
-    colors: dict[str, list[int]] = {}
-    for hop in sorted(hops, key=lambda hop: hop.depth):
-        if hop.ok and hop.role not in ROLE_TEXTS and hop.number in by_number:
-            colors.setdefault(by_number[hop.number], []).append(hop.depth)
-    label = [(color, depths[0], depths[-1]) for color, depths in colors.items()]
-    return [
-        Swatch("line", color, f"hop {low}" if low == high else f"hops {low} to {high}")
-        for color, low, high in label[:MAX_LEGEND_DEPTHS]
-    ]
 
 
 # The shared palette. Colors also differ in lightness, or come with shapes and dashes.

@@ -2,7 +2,7 @@
 
 In a notebook a still is an SVG image element of a few kilobytes, so it is visible
 offline, in a saved or untrusted notebook, and without a kernel. `Still.save` writes the
-same picture as an image file, or as a page that can be dragged and zoomed.
+same picture as an image file, or the overlay as a page that can be dragged and zoomed.
 """
 
 from __future__ import annotations
@@ -22,7 +22,11 @@ from p2pkit.observe.meters import Meter
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.registry import find_description
 from p2pkit.scenes import steps
-from p2pkit.view.browser import vis_model, write_page
+from p2pkit.view.browser import write_page
+from p2pkit.view.render.network import network_of, vis_model
+from p2pkit.view.render.operation.figure import Figure, draw_figure, has_own_picture, is_styled
+from p2pkit.scenes.path_story import story_of_path
+from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import Position, overlay_of
 from p2pkit.view.model.picture import (
     ColorBy,
@@ -52,13 +56,11 @@ def still(
         A cluster, or what its ``snapshot()`` or ``graph()`` returned, or a scene of a
         film. It is not changed.
     path : optional
-        A path to overlay, in any form that `observe.paths.hops_of` accepts. A
-        cluster's protocol draws it in its own way, if it has one. Otherwise, for a
-        lookup, from ``cluster.trace.of(Finished)``, lines run from the sender of each
-        request to the queried peer, numbered in order and colored by hop; unanswered
-        requests are dashed gray. For a rumor, given by its id or one of its events,
-        they run from sender to receiver. For a window of messages they are colored by
-        time.
+        An operation, in any form that `observe.paths.hops_of` accepts. A lookup, from
+        ``cluster.trace.of(Finished)``, is drawn among the ids, and a rumor, given by
+        its id or one of its events, as a tree by hop. With a `layout`, `color_by`,
+        `size_by` or `kinds`, the route is drawn on the overlay instead. So is a window
+        of messages, which are colored by time.
     layout : str or mapping, optional
         See `view.layout.places`. By default the layout of a cluster's description, or
         else one that suits the overlay's structure.
@@ -77,6 +79,8 @@ def still(
     LocalProtocolError
         If the layout, the coloring, the path or its source is unknown.
     """
+    style = {"color_by": color_by, "size_by": size_by, "kinds": kinds}
+    wants_figure = layout is None and not is_styled(style)
     events = getattr(overlay, "trace", ()) if trace is None else trace
     events = events if isinstance(events, Trace) else list(events)
     graph = _graph_with_tips(overlay, events)
@@ -92,7 +96,25 @@ def still(
     drawn = picture(graph, path, layout, color_by, source, size_by, events, kinds)
     meters = (one for one in _attack_meters(overlay) if one.share is not None)
     meter_labels = (f"{one.label.lower()} {one.share:.0%}" for one in meters)
-    return Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
+    shown = Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
+    if path is not None and wants_figure:
+        hops = path_hops(graph, path, events, source)
+        nodes = sum(state != "foreign" for _, state in graph.nodes.data("state"))
+        shown._figure = figure_of(story_of_path(path, hops, nodes), overlay, shown)
+    return shown
+
+
+def figure_of(story: Story, overlay: Any, shown: Still) -> Figure | None:
+    """Return the picture of an operation, unless the one `shown` says more."""
+    is_cluster = isinstance(overlay, Cluster)
+    description = _description_of(overlay) if is_cluster else Description()
+    scene = shown.picture.scene or Scene()
+    if has_own_picture(story, description, scene):
+        return None
+    graph = overlay_of(overlay).copy()
+    graph.graph["looks"] = scene.looks
+    kinds = (kind for *_, kind in graph.edges.data("kind"))
+    return draw_figure(story, graph, [description.layout, *kinds])
 
 
 def _scene_of_path(
@@ -156,7 +178,7 @@ def _attack_meters(overlay: Any) -> tuple[Meter, ...]:
 
 
 class Still(Drawn):
-    """A picture of an overlay at one moment.
+    """A picture of an overlay at one moment, or of an operation on it.
 
     Parameters
     ----------
@@ -166,18 +188,31 @@ class Still(Drawn):
 
     def __init__(self, picture: Picture) -> None:
         self.picture = picture
+        self._figure: Figure | None = None  # shown in place of the overlay
 
     def svg(self) -> str:
         """Return the picture as SVG, sharp at any size."""
-        return write_svg(self.picture)
+        return self._figure.svg() if self._figure else write_svg(self.picture)
+
+    def to_pyvis(self) -> Any:
+        """Return the overlay and the route as a new `pyvis.network.Network`.
+
+        The route's edges have the ids ``step-1``, ``step-2`` and so on. The network's
+        ``write_html`` and ``show`` write one file that works offline.
+        """
+        return network_of(self.picture)
+
+    @property
+    def _caption(self) -> str:
+        return self._figure.sentence if self._figure else self.picture.caption
 
     def html(self) -> str:
-        """Return a self-contained page to drag and zoom, about 220 KB. Needs pyvis."""
+        """Return the overlay and the route as a page to drag and zoom, about 220 KB."""
         return write_page(vis_model(self.picture))
 
     def _repr_html_(self) -> str:
         # JupyterLab shows a bare SVG only in a trusted notebook, but an image always.
-        return svg_image(self.svg(), self.picture.caption)
+        return svg_image(self.svg(), self._caption)
 
     def _ipython_display_(self) -> None:
         from IPython.display import display
@@ -186,4 +221,4 @@ class Still(Drawn):
         display(bundle, raw=True)  # type: ignore[no-untyped-call]
 
     def __repr__(self) -> str:
-        return f"<Still: {self.picture.caption}>"
+        return f"<Still: {self._caption}>"

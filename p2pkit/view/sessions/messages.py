@@ -20,7 +20,7 @@ from p2pkit.view.model import picture
 COLORS: dict[str, Any] = {
     "states": picture.STATE_COLORS,
     "ramp": picture.COLOR_RAMP,
-    "hops": picture.HOP_COLORS,
+    "roles": picture.ROLE_COLORS,
     "wave": picture.SPREAD_RAMP,
     "blocks": picture.BLOCK_COLORS,
     "failed": picture.FAILED_COLOR,
@@ -80,7 +80,7 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
     notes = report.notes
     began_s = follower.began_s
     if len(hops) > MAX_DRAWN_HOPS:
-        notes = [f"Only the first {MAX_DRAWN_HOPS:,} are drawn.", *notes]
+        notes = [f"Only the first {MAX_DRAWN_HOPS:,} have a step.", *notes]
     cost = {
         "messages": len(hops),
         "is_lower_bound": report.is_lower_bound,
@@ -92,7 +92,12 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
         "last_s": max((x.at_s + x.took_s for x in hops), default=began_s) - began_s,
         "result_s": None if follower.ended_s is None else follower.ended_s - began_s,
     }
-    return {"cost": cost, "notes": notes, "is_complete": report.is_complete}
+    return {
+        "cost": cost,
+        "notes": notes,
+        "is_complete": report.is_complete,
+        "is_action": follower.is_action,
+    }
 
 
 def encode_reply(command: Mapping[str, Any], answer: Mapping[str, Any]) -> str:

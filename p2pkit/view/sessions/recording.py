@@ -125,6 +125,8 @@ class Recorder:
         last = self.session.hello(live=False, frames=frames)
         hello = self._initial | {name: last[name] for name in ("film", "colors")}
         hello["places"] = last["places"] | self._initial["places"]
+        if not hello["play"]["hops"] and last["play"].get("figure"):
+            hello["play"] = last["play"]
         if len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
         hello |= _message_contents(self.session, frames)

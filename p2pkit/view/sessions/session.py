@@ -7,6 +7,7 @@ and the commands, to the threads of `view.workers`; a browser has no threads.
 
 import threading
 from collections.abc import Callable, Mapping
+from itertools import chain
 from math import inf
 from typing import Any, NamedTuple, Protocol
 
@@ -15,8 +16,12 @@ from p2pkit.core.errors import close_on_error
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.scenes import steps
-from p2pkit.scenes.following import Follower
-from p2pkit.view.model.layout import Position
+from p2pkit.scenes.following import Follower, Report
+from p2pkit.core.description import Description
+from p2pkit.scenes.path_story import story_of_path
+from p2pkit.scenes.story import Story
+from p2pkit.view.render.operation.figure import Figure, draw_figure, has_own_picture, is_styled
+from p2pkit.view.model.layout import Position, overlay_of
 from p2pkit.view.model.picture import key_of
 from p2pkit.view.sessions import commands, messages, panels
 from p2pkit.view.sessions.controller import Controller, HistoryLine
@@ -89,6 +94,8 @@ class Session:
         self._ports: list[ViewConnection] = []
         self._playing = NO_PATH
         self._scene = 0
+        self._operations = 0  # followed so far; tells a new one from an update
+        self._dismissed: Follower | None = None
         self._lock = threading.RLock()  # guards the frames and the ports
         self._feed_lock = threading.RLock()  # guards feed and controller; taken first
         self._threads: SessionThreads | None = None
@@ -129,6 +136,7 @@ class Session:
 
     def _reset_view_state(self) -> None:
         self.path: Any = None  # the path being played
+        self.figure: Figure | None = None  # its picture, unless the overlay shows it
         self.frame_store.key = None
         self._playing = NO_PATH | {"number": self._playing["number"] + 1}
         self._state: dict[str, Any] = self.controller.state()
@@ -234,6 +242,7 @@ class Session:
 
     def end(self) -> None:
         """Close the feed, and tell the views that no more frames will come."""
+        self._follow_now()
         self._feed.close()
         with self._lock:
             if not self.has_ended:
@@ -248,6 +257,7 @@ class Session:
             self._threads.wait_for_pump()
         else:
             self.pump()
+        self._follow_now()
 
     def join(self, port: ViewConnection) -> None:
         """Send a view connection the full state, and subscribe it to updates."""
@@ -340,7 +350,9 @@ class Session:
         message = messages.play_message(hops, speed, hops[0].label, step=step)
         changes = steps.changes_of(what, hops, getattr(self.cluster, "trace", ()))
         message["pictures"] = self._pictures(hops, changes, steps.MAX_LOOKS)
-        self._show_path(what, message, key_of(what))
+        story = story_of_path(what, hops, len(self.cluster))
+        message["has_speed"] = speed is not None
+        self._show_path(what, message, key_of(what), story)
         return len(hops)
 
     def _hops(self, what: Any) -> list[Hop]:
@@ -356,11 +368,14 @@ class Session:
         return steps.draw_steps(run.frame_builder, hops, changes, max_looks)
 
     def _show_path(
-        self, path: Any, message: dict[str, Any], key: int | None = None
+        self, path: Any, message: dict[str, Any], key: int | None = None, story: Story | None = None
     ) -> None:
         """Set or clear the animated path in all current and future views."""
         with self._lock:
             self.path = path
+            self.figure = None
+            if story is not None:
+                message = message | self._draw_story(story)
             self.frame_store.key = key
             number = self._playing["number"] + 1
             label = "" if key is None else f"key {short(key, self._id_bits)}"
@@ -369,6 +384,22 @@ class Session:
             places = self.frame_store.key_position()
             self.broadcast({"type": "places", "places": places})
             self.broadcast(self._playing)
+
+    def _draw_story(self, story: Story) -> dict[str, Any]:
+        """Return the sentence and the figure, as fields of a ``play`` message."""
+        director = self.controller.director
+        description = director.description if director else Description()
+        scene = self.frame_store.film.scene()
+        graph = overlay_of(scene, is_bare=True)
+        graph.graph["id_bits"] = self._id_bits
+        hints = chain([description.layout], (kind for *_, kind in scene.edges))
+        if (figure := draw_figure(story, graph, hints)) is None:
+            return {"sentence": story.sentence}
+        is_plain = self._layout is None and not is_styled(self.settings.as_dict())
+        is_preferred = is_plain and not has_own_picture(story, description, scene)
+        self.figure = figure if is_preferred else None
+        parts = {**figure.parts(), "is_preferred": is_preferred}
+        return {"sentence": story.sentence, "figure": parts}
 
     @property
     def pictures(self) -> list[Frame]:
@@ -426,35 +457,52 @@ class Session:
         follower = desk.director.follower if desk.director else None
         for outcome in desk.take_outcomes():
             desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
-            # It began before the view or a rewind, so only the trace has its path.
-            if follower is None and outcome.path and self._hops(outcome.path):
-                self.play(outcome.path, None)
         if follower is not None:
             self._follow(follower)
 
     def _follow(self, follower: Follower) -> None:
-        """Poll an action until it is complete, which also ends the hosts' logging."""
+        """Poll an operation until it is complete, which ends the hosts' logging."""
         desk = self.controller
-        (before, polled_s, shown) = self._followed
+        before, polled_s, _ = self._followed
         now_s = desk.run.carrier.now()
         is_stepping = desk.clock and not desk.clock.is_running
         if follower is before and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
             return
-        report = follower.report()
+        self._show_report(follower, follower.report(), now_s)
+
+    def _follow_now(self) -> None:
+        """Show the latest operation as it is now, for a still or a last picture."""
+        director = self.controller.director
+        with self._feed_lock:
+            if self.has_ended or director is None:
+                return
+            if (follower := director.follower) and (report := director.latest_report()):
+                self._show_report(follower, report, 0.0)
+
+    def _show_report(self, follower: Follower, report: Report, now_s: float) -> None:
+        before, _, shown = self._followed
         summary = messages.operation_message(follower, report)
-        state = follower, summary["cost"], report.is_complete
+        state = follower, summary["cost"], report.is_complete, report.story.sentence
         self._followed = follower, inf if report.is_complete else now_s, state
-        if state != shown and follower is not self._dismissed:
-            hops = report.hops[: messages.MAX_DRAWN_HOPS]
-            message = messages.play_message(hops, None, follower.title, step=False)
-            most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
-            message["pictures"] = self._pictures(hops, report.changes, most)
-            self._show_path(hops or None, message | summary, key_of(report.lookup))
+        self._operations += follower is not before
+        if state == shown or follower is self._dismissed:
+            return
+        hops = report.hops[: messages.MAX_DRAWN_HOPS]
+        message = messages.play_message(hops, None, follower.title, step=False)
+        most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
+        message["pictures"] = self._pictures(hops, report.changes, most)
+        message |= summary | {"operation": self._operations}
+        self._show_path(hops or None, message, key_of(report.lookup), report.story)
+
+    def recall_operation(self) -> None:
+        """Show the latest operation, although it began before this session."""
+        self._dismissed = None
+        self._follow_now()
 
     def _dismiss(self) -> None:
         """Show no more of the latest action."""
         director = self.controller.director
-        self._dismissed = director and director.follower
+        self._dismissed = director.follower if director else None
 
     def _metadata(self, *, live: bool) -> dict[str, Any]:
         desk = self.controller

@@ -164,15 +164,6 @@ class Looks {
     return this.byColor.get(color);
   }
 
-  // Few hops have colors of their own; a wave of many runs from dark to light.
-  hopColor(number) {
-    const { hops, wave } = this.colors;
-    if (this.deepest > hops.length) {
-      return wave[Math.min(wave.length - 1, Math.floor(((number - 1) / this.deepest) * wave.length))];
-    }
-    return hops[Math.min(Math.max(number, 1), hops.length) - 1];
-  }
-
   // Rows of [mark, color, text].
   legend(scene, settings) {
     const rows = this.drawing.legend();

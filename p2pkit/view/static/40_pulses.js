@@ -4,12 +4,11 @@
 
 const MAX_PULSES = 1500; // drawn or waiting; further ones are left out
 const SHORTEST_MS = 400, LONGEST_MS = 2500; // how long a message is seen
-const LINE_MS = { step: 1200, told: 900 }; // how long a request's or a rumor's line stays
 const MAX_STRETCH = 10; // by which the speed lengthens or shortens a live pulse
 const MAX_NAMED = 16; // flights up to which each has its type written beside it
 const REACH_PX = 10; // how near a click must be
 
-const lasts_ms = (mark, speed = 1) => LINE_MS[mark.kind] ?? clamp((1000 * mark.took_s) / speed, SHORTEST_MS, LONGEST_MS);
+const lasts_ms = (mark, speed = 1) => clamp((1000 * mark.took_s) / speed, SHORTEST_MS, LONGEST_MS);
 const arrivalKey = ({ source, target }, at_s) => edgeKey(source, target, at_s.toFixed(6));
 
 const CAUSE_S = 0.02; // a node that sends so soon after receiving is taken to react
@@ -25,8 +24,7 @@ class Causes {
 
   delay(marks) {
     for (const mark of marks.toSorted((a, b) => a.at_s - b.at_s)) {
-      const isTold = mark.kind === "told"; // its time is that of the arrival
-      const arrivals = this.arrivals.get(isTold ? mark.target : mark.source) ?? [];
+      const arrivals = this.arrivals.get(mark.source) ?? [];
       const causes = arrivals.filter(([at_s]) => mark.at_s > at_s - 1e-6 && mark.at_s < at_s + CAUSE_S);
       const cause = causes.find(([at_s]) => Math.abs(at_s - mark.at_s) < 1e-6) ?? causes[0];
       const delay_s = cause ? cause[1] - mark.at_s : 0;
@@ -114,7 +112,6 @@ class Pulses extends Layer {
     this.blank = blank;
     this.large = [];
     this.dots = [];
-    if (!view.player.isFollowing) this.paintLines(context, passing.filter(([mark]) => mark.kind !== "message"));
     this.paintMessages(context, passing.filter(([mark]) => mark.kind === "message" && mark !== chosen));
     view.player.paint(context, this, now); // dims what is painted so far
     for (const one of flights) this.paintLarge(context, one.message, one.share, one.lane, flights.length <= MAX_NAMED);
@@ -192,22 +189,6 @@ class Pulses extends Layer {
       const spot = isChosen ? this.room.findNear(spots, size) : this.room.find(spots, size);
       if (spot) this.write(context, label, ...spot);
     }
-  }
-
-  // Requests of lookups and first receptions of rumors: lines that fade.
-  paintLines(context, passing) {
-    for (const [mark, share] of passing) {
-      const ends = this.ends(mark.source, mark.target);
-      if (!ends) continue;
-      Object.assign(context, { globalAlpha: 0.8 * (1 - share), lineWidth: 2, strokeStyle: mark.ok ? this.looks.inks.accent : this.looks.colors.failed });
-      context.setLineDash(mark.ok ? [] : [5, 4]);
-      this.join(context, mark.source, mark.target);
-      context.beginPath();
-      context.arc(ends[2], ends[3], this.radius(mark.target) + 9 * share, 0, 7);
-      context.stroke();
-    }
-    context.globalAlpha = 1;
-    context.setLineDash([]);
   }
 
   // The message nearest to a point, if one is within reach.

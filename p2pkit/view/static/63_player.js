@@ -29,7 +29,8 @@ class Player {
     const small = (text, title, act) => button(text, title, act, { "aria-label": title, className: "p2p-small" });
     this.element = make("div", { className: "p2p-row p2p-path", role: "group", "aria-label": "Path", hidden: true },
       small("‹", "Previous step of the path", () => this.step(-1)), small("›", "Next step of the path", () => this.step(1)),
-      this.counter, this.caption, this.costLine, this.packetButton = small("Packet", "Show the packet of this step", () => this.openHop(this.count || 1)),
+      this.counter, this.caption, this.costLine, view.figure.overlayButton, view.figure.panelButton,
+      this.packetButton = small("Packet", "Show the packet of this step", () => this.openHop(this.count || 1)),
       this.opener = small("Diagram", "Show the space-time diagram", () => this.openDiagram(this.diagram.element.hidden)),
       small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()));
     view.holder.addEventListener("pointermove", (event) => this.point(this.hopAt(event.offsetX, event.offsetY)));
@@ -81,11 +82,12 @@ class Player {
     if (!this.isAtRest) this.show(this.hops.length, false, false);
   }
 
-  // A path without hops clears the last one. With a cost it is an action's messages, which
-  // grow until it is complete, and are then replayed.
-  play({ hops, speed, title, step, key, key_at, cost, pictures, notes = [], is_complete = true }) {
-    const isNew = !this.hops.length || !this.isGrowing;
-    Object.assign(this, { hops, speed, title, key, keyAt: key_at ?? undefined, cost, path: [], pointed: null, isGrowing: !is_complete });
+  // A path without hops clears the last one. With a cost it is an operation's messages, which
+  // grow until it is complete.
+  play({ hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, operation, is_action, notes = [], is_complete = true }) {
+    const { view } = this, isNew = !operation || operation !== this.operation;
+    const stepped = step ? 0 : !isNew && this.isStepping ? Math.min(this.count, hops.length) : null;
+    Object.assign(this, { hops, speed, title, key, keyAt: key_at ?? undefined, cost, sentence, operation, path: [], pointed: null, isGrowing: !is_complete });
     this.showsFlights = !is_complete; // or once the reader steps through virtual time
     this.pictures = new Pictures(pictures);
     this.involved = new Set(hops.flatMap((hop) => [hop.source, hop.target]));
@@ -95,10 +97,12 @@ class Player {
     if (isNew) closePacket(this.view);
     setText(this.costLine, cost ? costText(cost, is_complete) : "");
     this.costLine.title = cost && is_complete ? costDetails(cost, notes) : "";
-    this.view.looks.deepest = hops.reduce((most, hop) => Math.max(most, hop.depth), 1);
-    if (step || !is_complete) this.show(step ? 0 : hops.length, false, Boolean(step));
-    else this.begin();
-    this.openDiagram(hops.length > 0 && (isNew || !cost ? Boolean(cost) && !this.pictures.isOfOperation && !this.pictures.hasPath : !this.diagram.element.hidden));
+    this.show(stepped ?? hops.length, false, stepped !== null);
+    if (figure && has_speed) figure.replay_ms = (1000 * (Math.max(...hops.map((hop) => hop.at_s + hop.took_s)) - hops[0].at_s)) / speed;
+    // In virtual time, the reader delivers and drops an action's messages on the overlay.
+    view.figure.load(figure ?? null, isNew, Boolean(is_action && !is_complete && view.timeline.hasClock));
+    if (!view.figure.isShown && is_complete && !this.isStepping) this.begin();
+    this.openDiagram(hops.length > 0 && !isNew && !this.diagram.element.hidden);
     this.view.labels.paint();
     this.view.wake();
   }
@@ -154,6 +158,10 @@ class Player {
   }
 
   begin() {
+    if (this.view.figure.isShown) {
+      this.show(this.hops.length, false, false);
+      return this.view.figure.replay();
+    }
     const now = performance.now();
     const first_s = this.hops.reduce((first, hop) => Math.min(first, hop.at_s), Infinity);
     this.caption.removeAttribute("role"); // a screen reader could not keep up
@@ -178,7 +186,7 @@ class Player {
     const now = performance.now();
     this.caption.setAttribute("role", "status");
     this.path = this.hops.slice(0, count).map((hop, place) => this.drawn(hop, moves && place === count - 1 ? now : now - 1e6, 400));
-    for (const hop of this.path) hop.moving = hop.began === now;
+    for (const hop of this.path) hop.moving = hop.began === now && !this.view.figure.isShown;
     this.isStepping = isStepping;
     this.say(count);
     this.view.wake();
@@ -188,7 +196,9 @@ class Player {
     const step = this.pointed ?? count, hop = this.hops[step - 1];
     this.count = count;
     setText(this.counter, this.hops.length ? `${this.title}: step ${step} of ${this.hops.length}` : this.title ?? "");
-    writeSentence(this.caption, hop ? hop.caption || `${hop.source} to ${hop.target}` : "", this.view);
+    const tellsResult = this.sentence && !this.pointed && this.isAtRest;
+    writeSentence(this.caption, tellsResult ? this.sentence : hop ? hop.caption || `${hop.source} to ${hop.target}` : "", this.view);
+    this.view.figure.mark();
   }
 
   paint(context, layer, now) {
@@ -196,6 +206,7 @@ class Player {
     if (!this.isStepping && this.path.length && begun.length !== this.count) this.say(begun.length);
     const current = this.pointed ? this.drawn(this.hops[this.pointed - 1], -Infinity, 1) : this.isStepping ? this.path.at(-1) : null;
     this.diagram.mark(begun.length, current?.number, current ? [current.source, current.target] : [this.view.stage.hovered]);
+    if (this.view.figure.isShown) return;
     const wasBusy = this.isBusy;
     for (const hop of begun) hop.moving = now - hop.began < hop.lasts_ms;
     if (wasBusy) this.view.wake(); // for the picture of the step that has just arrived
@@ -244,8 +255,8 @@ class Player {
 
   color(hop) {
     const { looks } = this.view, { isFailed, isMuted } = styleOf(hop);
-    if (isFailed || isMuted) return isFailed ? looks.colors.failed : looks.inks.muted;
-    return hop.role === "back" || this.pictures.hasPath ? looks.inks.ink : looks.hopColor(hop.depth);
+    if (isFailed || isMuted) return isFailed ? looks.colors.failed : looks.colors.roles.wasted;
+    return looks.colors.roles[hop.role === "back" ? "other" : "useful"];
   }
 
   paintHop(context, layer, hop, ends, share, isCurrent) {
@@ -308,13 +319,11 @@ class Player {
     if (this.pictures.hasPath) {
       return this.hops.filter((hop) => styleOf(hop).isFailed).slice(0, 1).map((hop) => ["dash", this.color(hop), styleOf(hop).legend[1]]);
     }
-    const depths = [...new Set(this.path.filter((hop) => hop.ok && ["", "edge"].includes(hop.role ?? "")).map((hop) => hop.depth))].sort((a, b) => a - b);
     const styled = new Map(this.path.map((hop) => [styleOf(hop).legend, hop]));
     styled.delete(undefined);
     const others = [...styled].map(([[mark, text], hop]) => [mark, hop.role === "edge" ? "transparent" : this.color(hop), text]);
     if (this.hops.length && this.key) others.push(["cross", looks.colors.key, this.key]);
-    if (depths.length > 5) return [["ramp", looks.colors.wave.join(","), `hops 1 to ${depths.at(-1)}`], ...others];
-    return [...depths.map((depth) => ["line", looks.hopColor(depth), `hop ${depth}`]), ...others];
+    return this.hops.length ? [["line", looks.colors.roles.useful, "route"], ...others] : others;
   }
 
   // In every view of the cluster, and in those that open later.

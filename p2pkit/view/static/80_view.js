@@ -82,10 +82,10 @@ class View {
       this.pace.onFrame(frame);
       if (this.isLive) {
         this.take(frame);
-        if (this.isVisible && this.stage) for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (message.now_s - mark.at_s));
+        if (this.isVisible && this.stage && !this.figure.isShown) for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (message.now_s - mark.at_s));
       }
     }
-    if (!this.isVisible) this.stats.waiting = [];
+    if (!this.isVisible || this.figure?.isShown) this.stats.waiting = [];
     this.wake();
   }
 
@@ -219,6 +219,7 @@ class View {
   // Shows the answer. A change happens in the present, so the picture goes there.
   async command(name, args = {}) {
     if (!this.isLive && !["run", "rewind", "python", "tidy"].includes(name)) this.toPresent();
+    if (!["act", "run", "python"].includes(name)) this.figure.suspend(); // its effect is on the overlay
     const answer = await this.ask(name, args);
     const hasEnded = name === "act" && answer.ok && this.about.history.at(-1)?.keep === null;
     if (answer.error || (answer.said && !hasEnded)) this.say(answer.error ?? answer.said, !answer.ok);
@@ -257,6 +258,7 @@ class View {
     else if (!this.timeline.playing) this.frozen = this.film.sceneAt(this.settings.at_s);
     this.changed.all = true;
     this.selection = this.selected();
+    this.figure.followSettings();
     this.panel.open();
     this.chrome();
     this.wake();
@@ -308,6 +310,7 @@ class View {
     this.ticking = false;
     if (!this.stage) return;
     this.timeline.advance(now);
+    if (this.figure.isShown) return this.tickCovered(now);
     this.followStep();
     this.restyle(now);
     this.drawing.update();
@@ -323,6 +326,14 @@ class View {
     if (now - this.chromeAt > chrome_ms) this.chrome(now);
     else this.later ??= setTimeout(() => this.chrome(), chrome_ms);
     if (isTelling || this.pulses.isBusy || this.player.isBusy || this.stage.moving.size || this.timeline.playing) this.wake();
+  }
+
+  // The overlay is not drawn while the picture of an operation covers it.
+  tickCovered(now) {
+    if (!this.player.diagram.element.hidden) this.player.paint(null, null, now);
+    this.later ??= setTimeout(() => this.chrome(), this.pace.isIdle ? IDLE_CHROME_MS : CHROME_MS);
+    this.changed.all = false; // the figure sets it when it leaves
+    if (this.timeline.playing) this.wake();
   }
 
   // Quantities change all the time, and each change of color draws everything.

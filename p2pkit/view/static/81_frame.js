@@ -2,6 +2,7 @@
 // for another cluster.
 
 import { Drawing } from "./modules/drawing.js";
+import { Figure } from "./modules/figure.js";
 import { Header } from "./modules/header.js";
 import { distinctRows } from "./modules/legend.js";
 import { leaveWheelToPage } from "./modules/wheel.js";
@@ -19,7 +20,7 @@ Object.assign(View.prototype, {
     this.place = make("div", { className: "p2p-place" }, this.holder);
     const parts = {
       header: Header, toolbar: Toolbar, actions: Actions, history: History, conditions: Conditions, display: Display,
-      timeline: Timeline, panel: Panel, pieces: Pieces, bars: Bars, blocks: Blocks, meters: Meters,
+      timeline: Timeline, panel: Panel, pieces: Pieces, bars: Bars, blocks: Blocks, meters: Meters, figure: Figure,
     };
     this.parts = Object.entries(parts).map(([name, Part]) => (this[name] = new Part(this)));
     this.player = new Player(this);
@@ -52,9 +53,11 @@ Object.assign(View.prototype, {
     this.place.append(this.faults, this.notice);
     this.side = make("div", { className: "p2p-side" }, this.hints, this.toolbar.element, this.panel.head, this.actions.element, this.panel.tables.element,
       this.panel.flights.element, this.history.element, this.conditions.element, this.display.element);
-    const stage = make("div", { className: "p2p-stage" }, this.place, this.pieces.element, this.bars.element, this.blocks.element, this.player.diagram.element);
+    // It does not fold away under the hands of a reader who uses its controls.
+    this.side.addEventListener("click", ({ target }) => target.closest(".p2p-close") || this.figure.keepPanel(true));
+    const stage = make("div", { className: "p2p-stage" }, this.place, this.figure.element, this.pieces.element, this.bars.element, this.blocks.element, this.player.diagram.element);
     const story = make("div", { className: "p2p-story" }, this.summary, this.picker.element, this.player.element, this.ticker, this.status);
-    const foot = make("div", { className: "p2p-foot", tabIndex: 0, role: "group", "aria-label": "Legend" }, this.legend, this.caption);
+    const foot = make("div", { className: "p2p-foot", tabIndex: 0, role: "group", "aria-label": "Legend" }, this.legend, this.caption, this.figure.bar);
     this.root.replaceChildren(this.header.element, this.meters.element,
       make("div", { className: "p2p-middle" }, story, stage, this.timeline.element, this.side, foot));
   },
@@ -99,6 +102,7 @@ Object.assign(View.prototype, {
     network.on("zoom", () => { this.isMoved = true; });
     network.on("dragEnd", ({ nodes }) => { this.isMoved ||= !nodes.length; });
     leaveWheelToPage(this.place);
+    leaveWheelToPage(this.figure.element);
     holder.addEventListener("keydown", (event) => this.onKey(event));
     holder.addEventListener("pointermove", ({ offsetX: x, offsetY: y }) => {
       holder.style.cursor = stage.hovered || this.messageAt({ x, y }) || (this.player.pointed && this.player.hasPackets) ? "pointer" : "";
@@ -153,6 +157,7 @@ Object.assign(View.prototype, {
   // Highlights the nodes of a table's row.
   point(names) {
     this.pointed = names;
+    this.figure.mark();
     this.labels?.paint();
   },
 

@@ -243,6 +243,7 @@ export function paintNodeParts(tools) {
   const { context, layer, inks, px, drawing } = tools;
   if (drawing.living.length > MAX_DECORATED) return;
   const ringPx = drawing.ringPx(layer);
+  const { hasRoomForBadges } = drawing;
   for (const [name, { cells = [], rings = [] }] of drawing.living) {
     const at = layer.at(name), body = layer.stage.network.body.nodes[name];
     if (!at || !body) continue;
@@ -266,7 +267,7 @@ export function paintNodeParts(tools) {
     if (!badge || inside.length > 1) continue;
     Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
     if (inside.length || Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
-      if (!drawing.hasRoomForBadges) continue;
+      if (!hasRoomForBadges) continue;
       const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
       const spots = [-1, 1].map((down) => [x + side * 0.5 * reach, y + down * (0.9 * reach + 0.5 * px + 3)]);
       placePill({ ...tools, px: px - 1 }, badge, [...spots, [x + side * (reach + 2), y]], inks.edge, side);

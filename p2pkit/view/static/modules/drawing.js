@@ -10,10 +10,12 @@ const SCALE = 400; // units of vis-network in one of the layout
 const BOX_MARGIN = 0.12; // for the box of a group and its label, in units of the layout
 const MIN_COMPLETE_NODES = 6;
 const COMPLETE_SHARE = 0.8; // of all possible edges, from which they are only a gray disc
+const DENSE_DEGREE = 20; // edges for each node, likewise
 const MAX_LEGEND_ROWS = 12;
 const MAX_LETTERS = 9; // of a line inside a large node
 const LEGIBLE_PX = [12, 17, 22]; // the radius from which a node holds one line, two and three
 const MAX_SMALL_BADGE = 3; // letters that a node holds in place of its name
+const MAX_BADGES_BESIDE = 32; // more would bury the nodes and their names
 const PALE = { light: "#dfe3ea", dark: "#39424f" }; // a large gray node differs from the others in lightness too
 
 // The parts of a look that no single operation decides.
@@ -98,7 +100,7 @@ export class Drawing {
 
   findComplete() {
     const { scene } = this.view, count = scene.names("alive").length, kinds = scene.kinds();
-    const most = count < MIN_COMPLETE_NODES ? Infinity : COMPLETE_SHARE * count * (count - 1);
+    const most = count < MIN_COMPLETE_NODES ? Infinity : count * Math.min(COMPLETE_SHARE * (count - 1), DENSE_DEGREE);
     const edges = (kind) => (kinds.length === 1 ? 2 * scene.pairs.size : scene.counts.get(kind));
     this.complete = kinds.filter((kind) => edges(kind) >= most);
   }
@@ -158,7 +160,8 @@ export class Drawing {
 
   // Beside the nodes of a ring or a row, a badge for every node would hide the picture.
   get hasRoomForBadges() {
-    return !(this.isLarge && this.axis && this.living.every(([, look]) => look.badge));
+    const count = this.living.filter(([name]) => this.badgeOf(name)).length;
+    return count <= MAX_BADGES_BESIDE && !(this.isLarge && this.axis && this.living.every(([, look]) => look.badge));
   }
 
   // The name of a large node, and its badge if that fits too.

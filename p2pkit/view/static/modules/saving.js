@@ -25,7 +25,7 @@ export async function savePicture(view) {
   context.fillText(view.about.title, 14 * scale, 26 * scale);
   // Canvases first and without waiting, so that they all show one moment.
   const tops = [TITLE_PX * scale, TITLE_PX * scale + boxes[0].height];
-  for (const layer of parts[0].querySelectorAll("canvas")) {
+  for (const layer of view.figure.isShown ? [] : parts[0].querySelectorAll("canvas")) {
     const { left, top, width, height } = layer.getBoundingClientRect();
     if (!width || !layer.width || !layer.height) continue;
     context.drawImage(layer, left - boxes[0].left, tops[0] + top - boxes[0].top, width, height);

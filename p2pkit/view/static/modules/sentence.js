@@ -4,12 +4,14 @@ import { hasChanged, make } from "./dom.js";
 
 const WORD = /([\p{L}\p{N}_-]+)/u;
 
-export function writeSentence(element, text, { scene, looks, settings }) {
+export function writeSentence(element, text, { scene, looks, settings, figure }) {
   const unbroken = text.replace(/ (=|XOR) (?=\d)/g, "\u00a0$1\u00a0"); // no break in a formula
   const parts = unbroken.split(WORD).map((word) => {
     // A node may be named by a number or a common word, which the sentence may use otherwise.
     const node = /\p{L}.*\p{N}/u.test(word) && scene.nodes.get(word);
-    return node ? [word, looks.fill(scene, node, settings), node.state === "dead"] : [word];
+    if (!node) return [word];
+    const fill = (figure.isShown && figure.fillOf(word)) || looks.fill(scene, node, settings);
+    return [word, fill, node.state === "dead"];
   });
   if (!hasChanged(element, parts)) return;
   element.replaceChildren(

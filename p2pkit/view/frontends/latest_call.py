@@ -1,0 +1,58 @@
+"""A cluster's latest call, for the image that a notebook stores of a view."""
+
+from collections.abc import Callable
+
+from p2pkit.cluster import Cluster
+from p2pkit.core.libraries import notebook_shell
+from p2pkit.scenes.director import director
+from p2pkit.scenes.following import Report
+
+
+class LatestCall:
+    """Has calls followed, and calls `redraw` after a cell that changed their story.
+
+    Displaying a widget anew resets it, so a view that `is_live` is redrawn only once,
+    after its cluster has closed.
+    """
+
+    def __init__(
+        self, cluster: Cluster, redraw: Callable[[], None], *, is_live: bool
+    ) -> None:
+        self._cluster = cluster
+        self._redraw = redraw
+        self._is_live = is_live
+        self._director = director(cluster)
+        self._earlier = self._director.follower
+        self._drawn: object = None
+        self._viewers = cluster.run.watching.operations.viewers
+        self._viewers.add(self)
+        self._events = getattr(notebook_shell(), "events", None)
+        if self._events is not None:
+            self._events.register("post_run_cell", self._after_cell)
+
+    def report(self) -> Report | None:
+        """Return the report of the latest operation since the view was opened."""
+        if self._director.follower is self._earlier:
+            return None
+        return self._director.latest_report()
+
+    def close(self) -> None:
+        """Draw the last picture of a view without a widget, and stop following."""
+        if self._events is not None:
+            self._events.unregister("post_run_cell", self._after_cell)
+            self._events = None
+            if not self._is_live:
+                self._redraw_if_changed()
+        self._viewers.discard(self)
+
+    def _after_cell(self, _: object = None) -> None:
+        is_closed = self._cluster.run.watching.is_closed
+        if is_closed or not self._is_live:
+            self._redraw_if_changed()
+        if is_closed:
+            self.close()
+
+    def _redraw_if_changed(self) -> None:
+        if (report := self.report()) is not None and report.story != self._drawn:
+            self._drawn = report.story
+            self._redraw()

@@ -1,0 +1,125 @@
+"""Conversion of pictures to pyvis networks, from which pages and live views open."""
+
+from collections.abc import Mapping
+from importlib.util import find_spec
+from typing import Any
+
+from p2pkit.core import short
+from p2pkit.observe.frames import Scene
+from p2pkit.view.model.layout import Position
+from p2pkit.view.model.picture import (
+    ATTACKER_COLOR,
+    EDGE_COLOR,
+    KEY_COLOR,
+    KEY_MARKER,
+    POISONED_LABEL,
+    STATE_COLORS,
+    Line,
+    NodeMarker,
+    Picture,
+)
+
+SCALE = 400
+"""Distance from the center of the drawing to its edge, in vis-network units."""
+
+OPTIONS: dict[str, Any] = {
+    "physics": {"enabled": False},
+    "layout": {"improvedLayout": False},
+    "edges": {"smooth": False},
+    "interaction": {"hover": True, "tooltipDelay": 100, "hideEdgesOnDrag": True},
+}
+
+
+def network_of(picture: Picture) -> Any:
+    """Return a picture as a `pyvis.network.Network`, with its nodes in place."""
+    from p2pkit.view.render.offline_network import OfflineNetwork
+
+    network = OfflineNetwork(directed=True, cdn_resources="in_line")
+    network.toggle_physics(False)
+    network.options.edges.smooth.enabled = False
+    for node in _nodes(picture):
+        network.add_node(node.pop("id"), **node)
+    network.edges += _edges(picture)  # `add_edge` searches all nodes for each edge
+    return network
+
+
+def vis_model(picture: Picture) -> dict[str, Any]:
+    """Return nodes, edges, options, legend and caption as plain data."""
+    if find_spec("pyvis"):
+        nodes, edges, *_ = network_of(picture).get_network_data()
+    else:  # in the playground
+        nodes = _nodes(picture)
+        edges = _edges(picture)
+    return {
+        "nodes": nodes,
+        "edges": edges,
+        "options": OPTIONS,
+        "legend": [entry._asdict() for entry in picture.legend + picture.hop_legend],
+        "caption": picture.caption,
+    }
+
+
+def _nodes(picture: Picture) -> list[dict[str, Any]]:
+    dots = list(picture.dots)
+    if picture.target is not None:
+        key = NodeMarker(KEY_MARKER, picture.target, KEY_COLOR, "star", KEY_MARKER)
+        dots.append(key._replace(label="key"))
+    size = max(3.0, min(10.0, 1000 / max(len(dots), 1)))
+    return [_node_options(dot, size) for dot in dots]
+
+
+def _edges(picture: Picture) -> list[dict[str, Any]]:
+    groups = (group for group in picture.edge_groups if group.kind == POISONED_LABEL)
+    poisoned = {pair for group in groups for pair in group.pairs}
+    edges = []
+    for a, b in picture.edges:
+        color = ATTACKER_COLOR if (a, b) in poisoned else EDGE_COLOR
+        edges.append({"id": f"{a}\n{b}", "from": a, "to": b, "color": color})
+    return [*edges, *map(_step_options, picture.path)]
+
+
+def _scaled(place: Position) -> dict[str, float]:
+    return {"x": round(place[0] * SCALE, 1), "y": round(place[1] * SCALE, 1)}
+
+
+def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
+    return {
+        "id": dot.name,
+        "label": dot.label or " ",  # pyvis shows the name if the label is empty
+        "title": dot.title,
+        **_scaled(dot.place),
+        "size": size * dot.size,
+        "shape": dot.shape if dot.shape in ("square", "star") else "dot",
+        "borderWidth": dot.ring_width,
+        "color": {"background": dot.fill, "border": dot.ring},
+        "shapeProperties": {"borderDashes": [3, 3] if dot.shape == "ghost" else False},
+    }
+
+
+def _step_options(line: Line) -> dict[str, Any]:
+    return {
+        "id": f"step-{line.number}",
+        "from": line.source,
+        "to": line.target,
+        "label": str(line.number),
+        "title": line.title,
+        "color": line.color,
+        "width": line.width,
+        "dashes": line.dashed,
+        "arrows": "to",
+    }
+
+
+def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any]:
+    """Return a live view's initial nodes, edges and options, as vis-network takes them.
+
+    The view itself sets colors and sizes and applies later changes.
+    """
+    dots = []
+    for name, node in scene.nodes.items():
+        place = places.get(name, (0.0, 0.0))
+        title = f"{name} {short(node.id)}"
+        dots.append(NodeMarker(name, place, STATE_COLORS["alive"], "dot", title))
+    pairs = dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges)
+    edges = tuple((a, b) for a, b in pairs if a in scene.nodes and b in scene.nodes)
+    return vis_model(Picture(tuple(dots), edges, (), None, (), ""))

@@ -1,0 +1,1 @@
+"""The picture of one operation: a `Story` as SVG, for the live view and for stills."""

@@ -1,0 +1,271 @@
+"""An operation laid out by hop: as a tree, as a lane for each walker, or as bars."""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from math import ceil, inf, sqrt
+
+from p2pkit.scenes.story import HopSummary, StoryMessage
+from p2pkit.view.model.picture import ROLE_COLORS
+from p2pkit.view.render.operation.sheet import (
+    HEIGHT,
+    WIDTH,
+    Sheet,
+    Spot,
+    box,
+    heading,
+    symbol,
+    text,
+    text_width,
+)
+
+MARGIN = 14
+TOP = 20
+BOTTOM = HEIGHT - 30  # the nodes that were not reached stand below
+MAX_RADIUS = 18.0
+
+# Beyond these limits, an operation is summarized by hop.
+MAX_MESSAGES = 1_500
+MAX_TREE_HOPS = 50
+MAX_LANE_HOPS = 130
+MAX_LANES = 32
+MIN_PITCH_PX = 4.0
+
+MAX_ROWS = 18
+"""Maximum rows of counts; with more hops, a row adds up several."""
+
+MAX_TALL_ROWS = 8
+"""Maximum rows for which a hop's counts go on a line below its number."""
+
+MAX_IDLE_NODES = 150
+"""Maximum nodes drawn of those that were not reached."""
+
+
+@dataclass(eq=False)
+class _Branch(Spot):
+    """A node of the tree, or the pile of a node's `copies` that reached no new node."""
+
+    row: int = 0
+    half_width: float = 0.5  # in pitches
+    children: list["_Branch"] = field(default_factory=list)
+    copies: list[StoryMessage] = field(default_factory=list)
+
+
+def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
+    """Draw a story among the live nodes with these names."""
+    story = sheet.story
+    forward = story.forward
+    draw = _draw_lanes if story.shape == "passed" else _draw_tree
+    if len(forward) > MAX_MESSAGES or not draw(sheet):
+        _draw_bars(sheet)
+    reached = {message.target for message in forward if message.is_first}
+    reached |= {message.source for message in forward}
+    _draw_idle(sheet, [name for name in names if name not in reached])
+
+
+def _draw_idle(sheet: Sheet, names: Sequence[str]) -> None:
+    if not names:
+        return
+    y = HEIGHT - 14
+    fate = "not seen reached" if sheet.story.is_lower_bound else "not reached"
+    label = f"{len(names):,} {fate}"
+    sheet.ground.append(heading(MARGIN, y, label))
+    if len(names) > MAX_IDLE_NODES:
+        return
+    left = 2 * MARGIN + text_width(label, 12)
+    pitch = min(27, (WIDTH - MARGIN - left) / len(names))
+    for index, name in enumerate(names):
+        x = left + (index + 0.5) * pitch
+        sheet.node(Spot(name, None, x, y, 0.45 * pitch), "idle")
+
+
+def _draw_tree(sheet: Sheet) -> bool:
+    """Draw each node below the one that reached it first; return whether that fits."""
+    top, depth = _grow_tree(sheet)
+    if depth > MAX_TREE_HOPS:
+        return False
+    branches = _pack(top)[1:]
+    step = (BOTTOM - TOP) / (depth + 0.4)
+    labels, left = _row_labels(sheet.story.by_hop, TOP, step)
+    first = min(branch.x - branch.half_width for branch in branches)
+    last = max(branch.x + branch.half_width for branch in branches)
+    pitch = (WIDTH - MARGIN - left) / (last - first)
+    if pitch < MIN_PITCH_PX:
+        return False
+    sheet.ground += labels
+    for branch in branches:
+        branch.x = left + (branch.x - first) * pitch
+        branch.y = TOP + branch.row * step
+        branch.radius = min(MAX_RADIUS, 0.47 * pitch, 0.4 * step)
+    next_x: dict[int, float] = {}
+    for branch in sorted(branches, key=lambda branch: -branch.x):
+        room = next_x.get(branch.row, WIDTH) - branch.x - branch.radius
+        next_x[branch.row] = branch.x - min(branch.half_width * pitch, MAX_RADIUS)
+        if branch.copies:
+            _draw_pile(sheet, branch, 1.8 * branch.half_width * pitch, 0.7 * step)
+        else:
+            sheet.node(branch, room=room if step >= 11 else 0)
+        for child in branch.children:
+            _draw_fork(sheet, branch, child)
+    return True
+
+
+def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
+    """Return a branch above all callers, and the last row."""
+    top = _Branch("", row=-1)
+    nodes: dict[str, _Branch] = {}
+    piles: dict[tuple[str, int], _Branch] = {}
+    depth = 1
+    for message in sheet.story.forward:
+        if message.source not in nodes:
+            nodes[message.source] = _Branch(message.source)
+            top.children.append(nodes[message.source])
+        sender = nodes[message.source]
+        row = max(message.hop, sender.row + 1)
+        depth = max(depth, row)
+        if message.is_first:
+            nodes[message.target] = _Branch(message.target, message, row=row)
+            sender.children.append(nodes[message.target])
+            continue
+        if (sender.name, row) not in piles:
+            piles[sender.name, row] = _Branch("", message, row=row, half_width=0.3)
+            sender.children.append(piles[sender.name, row])
+        piles[sender.name, row].copies.append(message)
+    for branch in filter(sheet.is_prominent, nodes.values()):
+        branch.half_width = max(0.6, len(nodes) / 50)
+    return top, depth
+
+
+def _pack(branch: _Branch) -> list[_Branch]:
+    """Place each subtree as far left as its rows allow; return all, `branch` first."""
+    placed: list[_Branch] = []
+    right_ends = defaultdict[int, float](lambda: -inf)
+    children = sorted(branch.children, key=lambda child: bool(child.copies))
+    for child in children:
+        subtree = _pack(child)
+        overlaps = (right_ends[part.row] + part.half_width - part.x for part in subtree)
+        shift = max(-child.x, *overlaps)
+        for part in subtree:
+            part.x += shift
+            right_ends[part.row] = max(right_ends[part.row], part.x + part.half_width)
+        placed += subtree
+    if children:
+        branch.x = (children[0].x + children[-1].x) / 2
+    return [branch, *placed]
+
+
+def _draw_fork(sheet: Sheet, parent: _Branch, child: _Branch) -> None:
+    assert child.message is not None
+    drop = child.y - parent.y
+    bends = (parent.x, parent.y + 0.7 * drop), (child.x, parent.y + 0.3 * drop)
+    curve = (parent.x, parent.y), *bends, (child.x, child.y)
+    width = 0.8 if child.copies else 1.5
+    sheet.link(child.message, (parent, child), curve, width, has_tip=False)
+
+
+def _draw_pile(sheet: Sheet, pile: _Branch, width: float, height: float) -> None:
+    count = len(pile.copies)
+    width = min(width, 2 * MAX_RADIUS)
+    gap = min(9.0, width, height, sqrt(width * height / count))
+    columns = max(1, min(int(width / gap), ceil(sqrt(count))))
+    rows = ceil(count / columns)
+    gap = min(gap, height / rows)
+    for index, message in enumerate(pile.copies):
+        row, column = divmod(index, columns)
+        x = pile.x + (column - (columns - 1) / 2) * gap
+        y = pile.y + (row - (rows - 1) / 2) * gap
+        sheet.mark(message, symbol(x, y, 0.44 * gap, message.role))
+
+
+def _rows(by_hop: Sequence[HopSummary]) -> list[Sequence[HopSummary]]:
+    size = ceil(len(by_hop) / MAX_ROWS)
+    return [by_hop[start : start + size] for start in range(0, len(by_hop), size)]
+
+
+def _middle(row: Sequence[HopSummary]) -> float:
+    return (row[0].hop + row[-1].hop) / 2
+
+
+def _row_labels(
+    by_hop: Sequence[HopSummary], top: float, step: float
+) -> tuple[list[str], float]:
+    """Return the counts of each hop, and the x at which the free room begins."""
+    labels = []
+    right = 0.0
+    for row in _rows(by_hop):
+        title = f"hop {row[0].hop}"
+        if len(row) > 1:
+            title = f"hops {row[0].hop}-{row[-1].hop}"
+        counts = _counts(row)
+        x: float = MARGIN
+        y = top + _middle(row) * step
+        if len(by_hop) <= MAX_TALL_ROWS:
+            labels.append(heading(x, y - 7, title))
+            y += 7
+        else:
+            labels.append(heading(x, y, title))
+            x += text_width(title, 12) + 8
+        labels.append(text(x, y, counts, 11.5, anchor="start"))
+        right = max(right, x + text_width(counts, 10) + MARGIN)
+    return labels, right
+
+
+def _counts(row: Sequence[HopSummary]) -> str:
+    counts = Counter[str]()
+    for hop in row:
+        repeated = hop.messages - hop.new - hop.wasted - hop.lost
+        counts.update(new=hop.new, wasted=hop.wasted, again=repeated, lost=hop.lost)
+    return ", ".join(f"{count:,} {fate}" for fate, count in (+counts).items())
+
+
+def _draw_bars(sheet: Sheet) -> None:
+    story = sheet.story
+    rows = _rows(story.by_hop)
+    step = (BOTTOM - TOP) / (story.by_hop[-1].hop + 0.5)
+    labels, left = _row_labels(story.by_hop, TOP, step)
+    note = "Too many messages to draw each: a bar shows those of a hop."
+    sheet.ground += [*labels, text(left, 12, note, anchor="start")]
+    longest = max(sum(hop.messages for hop in row) for row in rows)
+    height = min(26, 0.7 * step * len(rows[0]))
+    forward = story.forward
+    for row in rows:
+        sent = [copy for copy in forward if row[0].hop <= copy.hop <= row[-1].hop]
+        x = left
+        y = TOP + _middle(row) * step - height / 2
+        for role, color in ROLE_COLORS.items():
+            if copies := [copy for copy in sent if copy.role == role]:
+                width = (WIDTH - MARGIN - left) * len(copies) / longest
+                sheet.mark(copies[0], box(x, y, width, height, color))
+                x += width + 1
+
+
+def _draw_lanes(sheet: Sheet) -> bool:
+    """Draw a lane for each walker; return whether they fit."""
+    forward = sheet.story.forward
+    starts = [message.number for message in forward if not message.parent]
+    depth = max(message.hop for message in forward)
+    if len(starts) > MAX_LANES or depth > MAX_LANE_HOPS:
+        return False
+    top = TOP + 6
+    left = 64
+    step = min(200, (WIDTH - left - 30) / depth)
+    lane = (BOTTOM - top) / len(starts)
+    radius = min(MAX_RADIUS + 2, 0.37 * step, 0.44 * lane)
+    spots = {0: Spot(sheet.story.origin, None, 34, (top + BOTTOM) / 2, MAX_RADIUS)}
+    for message in forward:
+        before = spots[message.parent]
+        x = left + message.hop * step
+        y = before.y
+        if not message.parent:
+            y = top + (starts.index(message.number) + 0.5) * lane
+        spot = spots[message.number] = Spot(message.target, message, x, y, radius)
+        bends = (before.x, y), (before.x + 1, y)
+        curve = (before.x, before.y), *bends, (x - radius - 1, y)
+        sheet.link(message, (before, spot), curve, has_tip=step > 20)
+        if message.role == "lost":
+            sheet.mark(message, symbol(x - step / 2, y, 6, "lost"))
+    for spot in spots.values():
+        sheet.node(spot)
+    for hop in range(depth, 0, -ceil(60 / step)):
+        sheet.ground.append(text(left + hop * step, 14, f"hop {hop}"))
+    return True

@@ -1,0 +1,163 @@
+"""The whole picture of an operation: its sentence, its route, and a bar of its cost."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from textwrap import shorten, wrap
+from typing import Any, NamedTuple
+
+from p2pkit.core.description import Description
+from p2pkit.observe.frames import Scene
+from p2pkit.protocols.wording import counted
+from p2pkit.scenes.story import CostPart, Story
+from p2pkit.view.model.layout import id_bits, id_shares
+from p2pkit.view.model.picture import ROLE_COLORS, ROLE_LABELS
+from p2pkit.view.render.operation.by_hop import draw_by_hop
+from p2pkit.view.render.operation.by_id import draw_id_tree, draw_ring
+from p2pkit.view.render.operation.sheet import (
+    HEIGHT,
+    INK,
+    ON_LIGHT,
+    PAPER,
+    WIDTH,
+    Sheet,
+    arrow_tips,
+    box,
+    heading,
+    stroke,
+    symbol,
+    text,
+    text_width,
+)
+from p2pkit.view.render.svg import svg_image
+from p2pkit.view.text import escape
+
+BAR_HEIGHT = 46
+SENTENCE_CHARS = 98
+SENTENCE_GROUND = "#e5eefb"
+
+MAX_ASKED = 64
+"""Maximum nodes of a lookup that is drawn in its id space, rather than by hop."""
+
+ID_SPACES = {
+    "id-tree": draw_id_tree,
+    "bucket": draw_id_tree,
+    "id-ring": draw_ring,
+    "successor": draw_ring,
+}
+"""How to draw a lookup, by its protocol's layout or else by a kind of its edges."""
+
+
+class Figure(NamedTuple):
+    """An operation's sentence, and the SVG elements of its route and its cost."""
+
+    sentence: str
+    route: str
+    bar: str
+
+    def parts(self) -> dict[str, str]:
+        """Return the route and the bar as two images, for the live view."""
+        return {
+            "route": _image(self.route, HEIGHT, self.sentence),
+            "bar": _image(self.bar, BAR_HEIGHT, "The cost of the operation"),
+        }
+
+    def svg(self) -> str:
+        """Return all of it as one image."""
+        lines = wrap(self.sentence, SENTENCE_CHARS)
+        top = 24 + 22 * len(lines)
+        height = top + HEIGHT + BAR_HEIGHT + 6
+        parts = [
+            box(0, 0, WIDTH, height, PAPER),
+            box(0, 0, WIDTH, top - 6, SENTENCE_GROUND),
+        ]
+        for row, line in enumerate(lines):
+            parts.append(text(14, 20 + 22 * row, line, 17, INK, "start"))
+        parts.append(f'<g transform="translate(0 {top})">{self.route}</g>')
+        parts.append(f'<g transform="translate(0 {top + HEIGHT + 4})">{self.bar}</g>')
+        return _image("".join(parts), height, self.sentence)
+
+    def _repr_html_(self) -> str:
+        return svg_image(self.svg(), self.sentence)
+
+
+def _image(content: str, height: int, label: str) -> str:
+    return (
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" '
+        f'width="{WIDTH}" height="{height}" font-family="sans-serif" role="img" '
+        f'aria-label="{escape(label)}">{content}</svg>'
+    )
+
+
+def draw_figure(story: Story, graph: Any, hints: Iterable[str | None]) -> Figure | None:
+    """Draw a story among a graph's nodes; None if its messages have no known causes.
+
+    `hints` are the protocol's layout and the kinds of its edges, see `ID_SPACES`.
+    """
+    if not (forward := story.forward):
+        return None
+    sheet = Sheet(story)
+    involved = {name for sent in forward for name in (sent.source, sent.target)}
+    involved.add(story.origin)
+    spaces = (ID_SPACES[hint] for hint in hints if hint in ID_SPACES)
+    fits = story.shape == "lookup" and len(involved) <= MAX_ASKED
+    has_ids = story.key is not None and involved <= set(graph)
+    states = graph.nodes.data("state")
+    alive = [name for name, state in states if state not in ("dead", "foreign")]
+    if fits and has_ids and (draw := next(spaces, None)):
+        shares = id_shares(graph)
+        ids = {name: shares[name] for name in sorted({*alive, *involved})}
+        draw(sheet, ids, (story.key or 0) / 2 ** id_bits(graph))
+    else:
+        draw_by_hop(sheet, [str(name) for name in alive])
+    return Figure(story.sentence, arrow_tips() + sheet.svg(), _cost_bar(story))
+
+
+def is_styled(settings: Mapping[str, Any]) -> bool:
+    """Return whether the user chose colors, sizes or edges, which need the overlay."""
+    choices = settings["size_by"], settings["kinds"]
+    return settings["color_by"] != "state" or choices != (None, None)
+
+
+def has_own_picture(story: Story, description: Description, scene: Scene) -> bool:
+    """Return whether a protocol's drawing on the overlay says more than the figure."""
+    drawing = description.drawing
+    if scene.holdings or scene.blocks or scene.meters or drawing.is_state:
+        return True
+    return story.shape == "other" and bool(drawing.look or drawing.combine)
+
+
+def _cost_bar(story: Story) -> str:
+    """Return the bytes by role; only a legend and the notes if they are not known."""
+    if not story.bar or not story.wire_bytes:
+        roles = Counter(message.role for message in story.forward)
+        parts = [CostPart(role, ROLE_LABELS[role], n, 0) for role, n in roles.items()]
+        return text(14, 14, " ".join(story.notes), anchor="start") + _legend(parts, 14)
+    total = counted(story.wire_bytes, "byte")
+    if story.is_lower_bound:
+        total = f"at least {total}"
+    packets = f"{counted(story.packets, 'packet')} on the wire"
+    elements = [heading(14, 14, total, 15), text(14, 35, packets, anchor="start")]
+    x = left = 24 + max(text_width(total, 15), text_width(packets, 10.5))
+    for part in story.bar:
+        share = part.wire_bytes / story.wire_bytes
+        width = share * (WIDTH - 14 - left)
+        elements.append(box(x, 3, max(width - 1, 1), 21, ROLE_COLORS[part.role]))
+        if width > 32:
+            elements.append(text(x + width / 2, 14, f"{share:.0%}", 13, ON_LIGHT))
+        x += width
+    return "".join(elements) + _legend(story.bar, left)
+
+
+def _legend(parts: list[CostPart], x: float) -> str:
+    """Return a symbol and a label for each part, in the order of the bar."""
+    labels = [shorten(part.label, 40, placeholder="…") for part in parts]
+    letter = min(6.7, (WIDTH - x - 40 * len(parts)) / len("".join(labels)))
+    elements = []
+    for part, label in zip(parts, labels, strict=True):
+        elements += [
+            stroke(f"M{x:.1f},35 h14", ROLE_COLORS[part.role], 3),
+            symbol(x + 19, 35, 5, part.role),
+            text(x + 30, 35, label, letter / 0.56, INK, "start"),
+        ]
+        x += 40 + letter * len(label)
+    return "".join(elements)

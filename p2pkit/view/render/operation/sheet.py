@@ -1,0 +1,212 @@
+"""The nodes, links and marks that an operation's picture is made of, in pixels.
+
+Their ``data-`` attributes let ``static/modules/figure.js`` replay, drag and click them.
+Each role has a shape or a dash pattern as well as a color.
+"""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from p2pkit.observe.frames import HUES
+from p2pkit.scenes.story import Role, Story, StoryMessage
+from p2pkit.view.model.layout import Position
+from p2pkit.view.model.picture import ROLE_COLORS
+from p2pkit.view.text import escape
+
+# What JupyterLab leaves for the picture on a small laptop.
+WIDTH = 960
+HEIGHT = 320
+
+# The style sheet replaces these four in a dark view.
+INK = "#1b2230"
+MUTED = "#535d6e"
+PALE = "#dfe3ea"
+PAPER = "#ffffff"
+
+ON_LIGHT = "#111"
+ON_DARK = "#fff"
+
+LETTER_WIDTH = 0.64
+"""The width of a digit in a wide font, as a share of the font's size."""
+
+MIN_FONT_PX = 9.0
+NAMED_RADIUS = 14.0
+"""The radius of the caller and of the first finder, however small other nodes are."""
+
+DASHES = {"wasted": "5 2", "lost": "4 4", "other": "1.5 3"}
+
+Look = Role | Literal["caller", "idle"]
+FILLS = ROLE_COLORS | {"useful": HUES["blue"], "caller": HUES["orange"], "idle": PALE}
+
+Curve = tuple[Position, Position, Position, Position]
+"""The start, the two control points and the end of a cubic curve."""
+
+
+@dataclass(eq=False)
+class Spot:
+    """One appearance of a node, and the message that reached it there, if any."""
+
+    name: str
+    message: StoryMessage | None = None
+    x: float = 0.0
+    y: float = 0.0
+    radius: float = NAMED_RADIUS
+
+
+class Sheet:
+    """The SVG elements of one story, in layers."""
+
+    def __init__(self, story: Story) -> None:
+        self.story = story
+        self.ground: list[str] = []
+        self._links: list[str] = []
+        self._marks: list[str] = []
+        self._nodes: list[tuple[float, str]] = []
+        self._numbers: dict[Spot, int] = {}
+
+    def svg(self) -> str:
+        nodes = (node for _, node in sorted(self._nodes))  # large ones on top
+        ground = f'<g data-hop="0">{"".join(self.ground)}</g>'
+        return "".join([ground, *self._links, *self._marks, *nodes])
+
+    def look_of(self, spot: Spot) -> Look:
+        message = spot.message
+        if message is None:
+            return "caller"
+        if spot.name in self.story.finders and message.is_first:
+            return "result"
+        return message.role
+
+    def is_prominent(self, spot: Spot) -> bool:
+        """Return whether this is the caller or the first finder."""
+        is_finder = self.look_of(spot) == "result"
+        return not spot.message or (is_finder and spot.name in self.story.finders[:1])
+
+    def node(self, spot: Spot, look: Look | None = None, room: float = 0.0) -> None:
+        """Draw a node, named inside, or else in the free `room` to its right."""
+        radius = spot.radius
+        if look is None and self.is_prominent(spot):
+            radius = max(radius, NAMED_RADIUS)
+            room = WIDTH - spot.x - radius
+        look = look or self.look_of(spot)
+        size = min(0.9 * radius, 1.85 * radius / text_width(spot.name or " ", 1))
+        label = ""
+        if size >= MIN_FONT_PX:
+            inks = {"useful": ON_DARK, "result": ON_DARK, "idle": MUTED}
+            ink = INK if look in ("lost", "other") else inks.get(look, ON_LIGHT)
+            label = text(spot.x, spot.y, spot.name, size, ink)
+        elif text_width(spot.name, 11) + 6 <= room:
+            label = text(spot.x + radius + 3, spot.y, spot.name, 11, INK, "start")
+        name = escape(spot.name)
+        element = (
+            f'<g data-node="{name}" data-spot="{self._number(spot)}" '
+            f'data-at="{spot.x:.1f} {spot.y:.1f}" {_timing(spot.message)}>'
+            f"<title>{name}</title>{disc(spot.x, spot.y, radius, look)}{label}</g>"
+        )
+        self._nodes.append((radius, element))
+
+    def link(
+        self,
+        message: StoryMessage,
+        ends: tuple[Spot, Spot],
+        curve: Curve,
+        width: float = 1.6,
+        *,
+        has_tip: bool = True,
+    ) -> None:
+        """Draw a message; the way to the result lies on a wide green band."""
+        way = "M{} C{} {} {}".format(*(f"{x:.1f},{y:.1f}" for x, y in curve))
+        band = stroke(way, HUES["green"], 10, 'opacity=".35"') if message.leads else ""
+        style = f'marker-end="url(#p2p-tip-{message.role})"' if has_tip else ""
+        if dashes := DASHES.get(message.role):
+            style += f' stroke-dasharray="{dashes}"'
+        source, target = map(self._number, ends)
+        self._links.append(
+            f'<g data-from="{source}" data-to="{target}" {_timing(message)}>'
+            f"{band}{stroke(way, ROLE_COLORS[message.role], width, style)}</g>"
+        )
+
+    def mark(self, message: StoryMessage, shape: str) -> None:
+        """Draw a shape that stands for a message."""
+        role = f'data-role="{message.role}"'
+        self._marks.append(f"<g {role} {_timing(message)}>{shape}</g>")
+
+    def _number(self, spot: Spot) -> int:
+        return self._numbers.setdefault(spot, len(self._numbers))
+
+
+def _timing(message: StoryMessage | None) -> str:
+    if message is None:
+        return 'data-hop="0"'
+    return f'data-hop="{message.hop}" data-step="{message.number}"'
+
+
+def arrow_tips() -> str:
+    """Return the definitions of the arrowheads that links refer to."""
+    return "".join(
+        f'<marker id="p2p-tip-{role}" orient="auto" refX="4" overflow="visible">'
+        f'<path d="M0,-2 4.5,0 0,2" fill="{color}"/></marker>'
+        for role, color in ROLE_COLORS.items()
+    )
+
+
+def disc(x: float, y: float, radius: float, look: Look) -> str:
+    """Return the shape of a node."""
+    color = FILLS[look]
+    if look == "wasted":
+        side = 1.84 * radius
+        return box(x - side / 2, y - side / 2, side, side, color, 0.4 * radius)
+    circle = f'<circle cx="{x:.1f}" cy="{y:.1f}"'
+    outline = f'fill="{PAPER}" stroke="{color}" stroke-width="1.5"'
+    styles = {
+        "caller": f'fill="{color}" stroke="{INK}" stroke-width="1.5"',
+        "lost": f'{outline} stroke-dasharray="3 2"',
+        "other": outline,
+    }
+    style = styles.get(look, f'fill="{color}"')
+    ring = f'{circle} r="{radius + 2.5:.1f}" {outline}/>' if look == "result" else ""
+    return f'{ring}{circle} r="{radius:.1f}" {style}/>'
+
+
+def symbol(x: float, y: float, radius: float, look: Look) -> str:
+    """Return the small shape for a message with a role."""
+    if look != "lost":
+        return disc(x, y, radius, look)
+    side = f"{1.6 * radius:.1f}"
+    corner = f"{x - 0.8 * radius:.1f},{y - 0.8 * radius:.1f}"
+    return stroke(f"M{corner} l{side},{side} m0,-{side} l-{side},{side}", INK, 1.6)
+
+
+def stroke(way: str, color: str, width: float, style: str = "") -> str:
+    line = f'stroke="{color}" stroke-width="{width:.2g}"'
+    return f'<path d="{way}" fill="none" {line} {style}/>'
+
+
+def box(
+    x: float, y: float, width: float, height: float, fill: str, corner: float = 0.0
+) -> str:
+    size = f'width="{width:.1f}" height="{height:.1f}" rx="{corner:.1f}"'
+    return f'<rect x="{x:.1f}" y="{y:.1f}" {size} fill="{fill}"/>'
+
+
+def text(
+    x: float,
+    y: float,
+    words: str,
+    size: float = 12,
+    fill: str = MUTED,
+    anchor: str = "middle",
+) -> str:
+    """Return a line of text whose middle is at the height `y`."""
+    return (
+        f'<text x="{x:.1f}" y="{y + 0.35 * size:.1f}" font-size="{size:.3g}" '
+        f'fill="{fill}" text-anchor="{anchor}">{escape(words)}</text>'
+    )
+
+
+def heading(x: float, y: float, words: str, size: float = 12) -> str:
+    return f'<g font-weight="700">{text(x, y, words, size, INK, "start")}</g>'
+
+
+def text_width(words: str, size: float) -> float:
+    return LETTER_WIDTH * size * len(words)
