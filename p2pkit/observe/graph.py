@@ -22,7 +22,9 @@ FOREIGN = "foreign"
 """The state of a known peer outside the cluster, such as a third-party client."""
 
 
-def overlay_graph(snapshot: Snapshot, *, foreign: bool = True, plain: bool = False) -> Overlay:
+def overlay_graph(
+    snapshot: Snapshot, *, foreign: bool = True, plain: bool = False
+) -> Overlay:
     """Return the directed graph of the nodes and their neighbors.
 
     Parameters

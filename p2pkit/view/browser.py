@@ -106,5 +106,3 @@ def write_page(model: dict[str, Any]) -> str:
     rules = csp_header(nonce, connect="'none'")
     start = "showPicture(document.body, opening)"
     return page(start, rules, nonce, json.dumps(model), *PICTURE_FILES)
-
-

@@ -9,17 +9,17 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Self
 
+from p2pkit.cluster import Cluster
 from p2pkit.core.errors import Closing, close_on_error
 from p2pkit.core.libraries import notebook_shell
 from p2pkit.view.frontends.autosave import StillSaver
 from p2pkit.view.frontends.detection import open_browser
+from p2pkit.view.frontends.latest_call import LatestCall
 from p2pkit.view.frontends.server import Page
 from p2pkit.view.model.layout import Position, layout_name
 from p2pkit.view.model.picture import OperationScene
-from p2pkit.view.render.stills import Still, figure_of, still
 from p2pkit.view.render.operation.figure import is_styled
-from p2pkit.view.frontends.latest_call import LatestCall
-from p2pkit.cluster import Cluster
+from p2pkit.view.render.stills import Still, figure_of, still
 from p2pkit.view.render.svg import require_suffix
 from p2pkit.view.sessions import recording
 from p2pkit.view.sessions.guides import GuidedRun
@@ -79,7 +79,11 @@ class LiveView(Closing):
         if self._latest is not None:
             self._latest.close()
             self._latest = None
-        if isinstance(self._cluster, Cluster) and not self._cell.guide and not self._page:
+        if (
+            isinstance(self._cluster, Cluster)
+            and not self._cell.guide
+            and not self._page
+        ):
             is_live = self._session is not None
             self._latest = LatestCall(self._cluster, self._redraw, is_live=is_live)
 

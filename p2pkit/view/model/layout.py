@@ -121,7 +121,7 @@ def key_position(
     if name == "prefix-tree":
         return prefix_position(graph, key)
     if name in ID_LAYOUTS and len(graph):
-        axis = IdAxis({_id_fraction(graph, one): where[one] for one in graph})
+        axis = IdAxis({id_fraction(graph, one): where[one] for one in graph})
         return axis.point(key / (1 << id_bits(graph)), -0.16 if axis.is_ring else 0.1)
     if name == "id-circle":
         turn = key / (1 << id_bits(graph))
@@ -158,7 +158,7 @@ MAX_LARGE_NODES = 16
 
 def id_ring(graph: Overlay) -> Positions:
     """Place nodes on a circle as near to their ids as they can be without overlaps."""
-    there = sorted((_id_fraction(graph, name), name) for name in graph)
+    there = sorted((id_fraction(graph, name), name) for name in graph)
     count = max(len(there), 1)
     is_small = count <= MAX_LARGE_NODES
     gap = min(0.07, 0.92 / count) if is_small else min(0.03, 0.7 / count)
@@ -170,11 +170,12 @@ def id_ring(graph: Overlay) -> Positions:
 
 def id_tree(graph: Overlay) -> Positions:
     """Place nodes in one row by id; a view draws the trie of their ids above it."""
-    names = sorted(graph, key=lambda name: (_id_fraction(graph, name), name))
+    names = sorted(graph, key=lambda name: (id_fraction(graph, name), name))
     return {name: ((2 * i + 1) / len(names) - 1, 0.0) for i, name in enumerate(names)}
 
 
-def _id_fraction(graph: Overlay, name: str) -> float:
+def id_fraction(graph: Overlay, name: str) -> float:
+    """Return where a node lies in the id space, from 0 to 1."""
     if (look := graph.graph.get("looks", {}).get(name)) is not None:
         return float(look.at)
     bits = graph.graph.get("id_bits") or id_bits(graph)
@@ -660,7 +661,7 @@ def id_tree_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
 
     Each fork is one level below its parent, however many bits lie between them.
     """
-    ids = sorted(int(_id_fraction(graph, name) * 2**52) for name in graph)
+    ids = sorted(int(id_fraction(graph, name) * 2**52) for name in graph)
     branches: list[tuple[Position, Position]] = []
 
     def split(first: int, end: int, level: int) -> Position:

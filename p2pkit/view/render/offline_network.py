@@ -16,8 +16,11 @@ class OfflineNetwork(Network):  # type: ignore[misc]
     def generate_html(
         self, name: str = "index.html", local: bool = True, notebook: bool = False
     ) -> str:
+        """Return the page."""
         has_template = notebook and self.template is not None
-        self.html = _REMOTE_TAG.sub("", super().generate_html(name, local, has_template))
+        self.html = _REMOTE_TAG.sub(
+            "", super().generate_html(name, local, has_template)
+        )
         return self.html
 
     def write_html(
@@ -27,7 +30,8 @@ class OfflineNetwork(Network):  # type: ignore[misc]
         notebook: bool = False,
         open_browser: bool = False,
     ) -> None:
-        # pyvis writes in the locale's encoding, which on Windows cannot hold its script.
+        """Write the page to the file `name`."""
+        # pyvis writes in the locale's encoding, which fails on Windows.
         path = Path(name)
         path.write_text(self.generate_html(path.name, local, notebook), "utf-8")
         if open_browser:

@@ -22,11 +22,9 @@ from p2pkit.observe.meters import Meter
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.registry import find_description
 from p2pkit.scenes import steps
-from p2pkit.view.browser import write_page
-from p2pkit.view.render.network import network_of, vis_model
-from p2pkit.view.render.operation.figure import Figure, draw_figure, has_own_picture, is_styled
 from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
+from p2pkit.view.browser import write_page
 from p2pkit.view.model.layout import Position, overlay_of
 from p2pkit.view.model.picture import (
     ColorBy,
@@ -34,6 +32,13 @@ from p2pkit.view.model.picture import (
     Picture,
     path_hops,
     picture,
+)
+from p2pkit.view.render.network import network_of, vis_model
+from p2pkit.view.render.operation.figure import (
+    Figure,
+    draw_figure,
+    has_own_picture,
+    is_styled,
 )
 from p2pkit.view.render.svg import Drawn, svg_image, write_svg
 

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.frames import Film, Frame, Mark, Scene
-from p2pkit.view.render.network import overlay_model
 from p2pkit.view.model.layout import EAGER, ID_LAYOUTS, Layouter, Position
 from p2pkit.view.model.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
+from p2pkit.view.render.network import overlay_model
 from p2pkit.view.sessions.messages import plain_frame
 
 MAX_HISTORY_ITEMS = 150_000

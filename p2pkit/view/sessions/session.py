@@ -12,17 +12,22 @@ from math import inf
 from typing import Any, NamedTuple, Protocol
 
 from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
+from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.scenes import steps
 from p2pkit.scenes.following import Follower, Report
-from p2pkit.core.description import Description
 from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
-from p2pkit.view.render.operation.figure import Figure, draw_figure, has_own_picture, is_styled
 from p2pkit.view.model.layout import Position, overlay_of
 from p2pkit.view.model.picture import key_of
+from p2pkit.view.render.operation.figure import (
+    Figure,
+    draw_figure,
+    has_own_picture,
+    is_styled,
+)
 from p2pkit.view.sessions import commands, messages, panels
 from p2pkit.view.sessions.controller import Controller, HistoryLine
 from p2pkit.view.sessions.frame_store import FrameStore
@@ -368,7 +373,11 @@ class Session:
         return steps.draw_steps(run.frame_builder, hops, changes, max_looks)
 
     def _show_path(
-        self, path: Any, message: dict[str, Any], key: int | None = None, story: Story | None = None
+        self,
+        path: Any,
+        message: dict[str, Any],
+        key: int | None = None,
+        story: Story | None = None,
     ) -> None:
         """Set or clear the animated path in all current and future views."""
         with self._lock:

@@ -95,7 +95,8 @@ class Player {
     this.costLine.hidden = !cost;
     this.packetButton.hidden = !this.hasPackets;
     if (isNew) closePacket(this.view);
-    setText(this.costLine, cost ? costText(cost, is_complete) : "");
+    const [amount, ...bytes] = cost ? costText(cost, is_complete).split(/(?=;)/) : [""];
+    this.costLine.replaceChildren(amount, make("span", {}, ...bytes));
     this.costLine.title = cost && is_complete ? costDetails(cost, notes) : "";
     this.show(stepped ?? hops.length, false, stepped !== null);
     if (figure && has_speed) figure.replay_ms = (1000 * (Math.max(...hops.map((hop) => hop.at_s + hop.took_s)) - hops[0].at_s)) / speed;

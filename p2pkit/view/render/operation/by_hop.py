@@ -248,7 +248,7 @@ def _draw_lanes(sheet: Sheet) -> bool:
         return False
     top = TOP + 6
     left = 64
-    step = min(200, (WIDTH - left - 30) / depth)
+    step = min(200, (WIDTH - left - 44) / depth)
     lane = (BOTTOM - top) / len(starts)
     radius = min(MAX_RADIUS + 2, 0.37 * step, 0.44 * lane)
     spots = {0: Spot(sheet.story.origin, None, 34, (top + BOTTOM) / 2, MAX_RADIUS)}
@@ -265,7 +265,7 @@ def _draw_lanes(sheet: Sheet) -> bool:
         if message.role == "lost":
             sheet.mark(message, symbol(x - step / 2, y, 6, "lost"))
     for spot in spots.values():
-        sheet.node(spot)
+        sheet.node(spot, room=step - 2 * radius - 12 if lane >= 11 else 0)
     for hop in range(depth, 0, -ceil(60 / step)):
         sheet.ground.append(text(left + hop * step, 14, f"hop {hop}"))
     return True

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
 from math import cos, dist, sin, tau
-from os.path import commonprefix
 
 from p2pkit.observe.frames import HUES
 from p2pkit.scenes.story import Story, StoryMessage
@@ -102,9 +101,11 @@ def draw_ring(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     for spot in spots.values():
         spot.radius = min(17.0, 0.22 * length / len(spots))
     idle = [Spot(name, radius=small) for name in shown if name not in spots]
-    turns = {key_spot: key} | {spot: ids[spot.name] for spot in [*spots.values(), *idle]}
+    nodes = [*spots.values(), *idle]
+    turns = {key_spot: key} | {spot: ids[spot.name] for spot in nodes}
     order = sorted(turns, key=turns.__getitem__)
-    gaps = [1.1 * (a.radius + b.radius) / length for a, b in pairwise([*order, order[0]])]
+    adjacent = pairwise([*order, order[0]])
+    gaps = [1.1 * (a.radius + b.radius) / length for a, b in adjacent]
     exact = [turns[spot] for spot in order]
     for spot, turn in zip(order, spread_on_circle(exact, gaps) or exact, strict=True):
         spot.x = RING_CENTER[0] + RING_RADII[0] * sin(tau * turn)
@@ -168,20 +169,17 @@ class _Subtree:
         return [subtree for subtree in self.walk() if not subtree.halves]
 
 
-def _bits(share: float) -> str:
-    return f"{min(int(share * 2**ID_BITS), 2**ID_BITS - 1):0{ID_BITS}b}"
-
-
-def _unfold(tree: _Subtree, bits: Mapping[str, str], key: str, asked: set[str]) -> None:
+def _unfold(tree: _Subtree, bits: Mapping[str, int], key: int, asked: set[str]) -> None:
     """Split a subtree until each asked node has its own, and further toward the key."""
     names = tree.names
-    if len(names) == 1 or len(asked.intersection(names)) <= (not tree.is_nearest):
+    max_asked = 0 if tree.is_nearest else 1
+    if len(names) == 1 or len(asked.intersection(names)) <= max_asked:
         return
-    shared = len(commonprefix([bits[names[0]], bits[names[-1]]]))
-    fork = slice(shared, shared + 1)
-    zeros = sum(bits[name][fork] == "0" for name in names) or len(names) // 2
-    for bit, half in (("0", names[:zeros]), ("1", names[zeros:])):
-        is_nearest = tree.is_nearest and key[fork] == bit
+    # The highest bit in which the ids differ, or 0.
+    fork = 1 << (bits[names[0]] ^ bits[names[-1]]).bit_length() >> 1
+    zeros = sum(not bits[name] & fork for name in names) if fork else len(names) // 2
+    for bit, half in ((0, names[:zeros]), (fork, names[zeros:])):
+        is_nearest = tree.is_nearest and key & fork == bit
         tree.halves.append(_Subtree(half, tree.depth + 1, is_nearest))
         _unfold(tree.halves[-1], bits, key, asked)
 
@@ -189,9 +187,9 @@ def _unfold(tree: _Subtree, bits: Mapping[str, str], key: str, asked: set[str]) 
 def draw_id_tree(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     """Draw the binary tree of the ids, with the untouched subtrees folded."""
     spots = _spots(sheet.story)
-    bits = {name: _bits(share) for name, share in ids.items()}
+    bits = {name: int(share * 2**ID_BITS) for name, share in ids.items()}
     root = _Subtree(sorted(bits, key=bits.__getitem__), 0, is_nearest=True)
-    _unfold(root, bits, _bits(key), set(spots))
+    _unfold(root, bits, int(key * 2**ID_BITS), set(spots))
     leaves = root.leaves()
     pitch = (WIDTH - 28) / len(leaves)
     radius = min(22.0, 0.45 * pitch)

@@ -9,7 +9,7 @@ from p2pkit.core.description import Description
 from p2pkit.observe.frames import Scene
 from p2pkit.protocols.wording import counted
 from p2pkit.scenes.story import CostPart, Story
-from p2pkit.view.model.layout import id_bits, id_shares
+from p2pkit.view.model.layout import id_bits, id_fraction
 from p2pkit.view.model.picture import ROLE_COLORS, ROLE_LABELS
 from p2pkit.view.render.operation.by_hop import draw_by_hop
 from p2pkit.view.render.operation.by_id import draw_id_tree, draw_ring
@@ -104,9 +104,9 @@ def draw_figure(story: Story, graph: Any, hints: Iterable[str | None]) -> Figure
     states = graph.nodes.data("state")
     alive = [name for name, state in states if state not in ("dead", "foreign")]
     if fits and has_ids and (draw := next(spaces, None)):
-        shares = id_shares(graph)
-        ids = {name: shares[name] for name in sorted({*alive, *involved})}
-        draw(sheet, ids, (story.key or 0) / 2 ** id_bits(graph))
+        bits = graph.graph["id_bits"] = id_bits(graph)
+        ids = {name: id_fraction(graph, name) for name in sorted({*alive, *involved})}
+        draw(sheet, ids, (story.key or 0) / 2**bits)
     else:
         draw_by_hop(sheet, [str(name) for name in alive])
     return Figure(story.sentence, arrow_tips() + sheet.svg(), _cost_bar(story))

@@ -65,11 +65,13 @@ class Sheet:
         self._numbers: dict[Spot, int] = {}
 
     def svg(self) -> str:
+        """Return all elements, the lowest layer first."""
         nodes = (node for _, node in sorted(self._nodes))  # large ones on top
         ground = f'<g data-hop="0">{"".join(self.ground)}</g>'
         return "".join([ground, *self._links, *self._marks, *nodes])
 
     def look_of(self, spot: Spot) -> Look:
+        """Return what decides a node's shape and color."""
         message = spot.message
         if message is None:
             return "caller"
@@ -85,9 +87,14 @@ class Sheet:
     def node(self, spot: Spot, look: Look | None = None, room: float = 0.0) -> None:
         """Draw a node, named inside, or else in the free `room` to its right."""
         radius = spot.radius
-        if look is None and self.is_prominent(spot):
+        fits_beside = text_width(spot.name, 11) + 6 <= room
+        if (
+            look is None
+            and self.is_prominent(spot)
+            and not (fits_beside and spot.message)
+        ):
             radius = max(radius, NAMED_RADIUS)
-            room = WIDTH - spot.x - radius
+            fits_beside = True
         look = look or self.look_of(spot)
         size = min(0.9 * radius, 1.85 * radius / text_width(spot.name or " ", 1))
         label = ""
@@ -95,8 +102,11 @@ class Sheet:
             inks = {"useful": ON_DARK, "result": ON_DARK, "idle": MUTED}
             ink = INK if look in ("lost", "other") else inks.get(look, ON_LIGHT)
             label = text(spot.x, spot.y, spot.name, size, ink)
-        elif text_width(spot.name, 11) + 6 <= room:
-            label = text(spot.x + radius + 3, spot.y, spot.name, 11, INK, "start")
+        elif fits_beside:
+            left = spot.x + radius + 3
+            blank = f"M{left:.1f},{spot.y:.1f} h{text_width(spot.name, 11) + 2:.0f}"
+            label = stroke(blank, PAPER, 9)  # hides the lines behind the name
+            label += text(left + 1, spot.y, spot.name, 11, INK, "start")
         name = escape(spot.name)
         element = (
             f'<g data-node="{name}" data-spot="{self._number(spot)}" '
@@ -118,7 +128,7 @@ class Sheet:
         way = "M{} C{} {} {}".format(*(f"{x:.1f},{y:.1f}" for x, y in curve))
         band = stroke(way, HUES["green"], 10, 'opacity=".35"') if message.leads else ""
         style = f'marker-end="url(#p2p-tip-{message.role})"' if has_tip else ""
-        if dashes := DASHES.get(message.role):
+        if has_tip and (dashes := DASHES.get(message.role)):
             style += f' stroke-dasharray="{dashes}"'
         source, target = map(self._number, ends)
         self._links.append(
@@ -178,6 +188,7 @@ def symbol(x: float, y: float, radius: float, look: Look) -> str:
 
 
 def stroke(way: str, color: str, width: float, style: str = "") -> str:
+    """Return a line along the path data `way`."""
     line = f'stroke="{color}" stroke-width="{width:.2g}"'
     return f'<path d="{way}" fill="none" {line} {style}/>'
 
@@ -185,6 +196,7 @@ def stroke(way: str, color: str, width: float, style: str = "") -> str:
 def box(
     x: float, y: float, width: float, height: float, fill: str, corner: float = 0.0
 ) -> str:
+    """Return a rectangle, by its upper left corner."""
     size = f'width="{width:.1f}" height="{height:.1f}" rx="{corner:.1f}"'
     return f'<rect x="{x:.1f}" y="{y:.1f}" {size} fill="{fill}"/>'
 
@@ -205,8 +217,10 @@ def text(
 
 
 def heading(x: float, y: float, words: str, size: float = 12) -> str:
+    """Return bold text that starts at `x`."""
     return f'<g font-weight="700">{text(x, y, words, size, INK, "start")}</g>'
 
 
 def text_width(words: str, size: float) -> float:
+    """Return about the most pixels that a text needs."""
     return LETTER_WIDTH * size * len(words)
