@@ -57,11 +57,13 @@ def _(reader):
     reader.sees(".p2p-sentence", "Your turn")
 
 
-@follows("01", "*Replay*")
+@follows("01", "*Replay*", "*Overlay*")
 def _(reader):
-    reader.visitor.until("(view) => view.player.count && !view.player.isBusy")
+    reader.visitor.until("(view) => view.player.count && !view.figure.isReplaying")
     reader.press("Replay")
-    reader.visitor.until("(view) => view.player.isBusy")
+    reader.visitor.until("(view) => view.figure.isReplaying")
+    reader.press("Overlay")
+    reader.sees(".p2p-caption", "40 nodes")
 
 
 @follows("02", "*Step*", "a node")
@@ -112,7 +114,7 @@ def _(reader):
     assert reader.visitor.evaluate("(view) => view.player.involved.size") == 16
 
 
-@follows("14", "*Play*")
+@follows("14", "*Overlay*", "*Play*")
 def _(reader):
     def ultrapeers_of(leaf):
         return {
@@ -122,6 +124,7 @@ def _(reader):
         }
 
     before = ultrapeers_of("n22")
+    reader.press("Overlay")
     reader.click_node(min(before))
     reader.press("Kill")
     reader.play("16")
