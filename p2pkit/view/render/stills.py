@@ -36,6 +36,7 @@ from p2pkit.view.model.picture import (
 from p2pkit.view.render.network import network_of, vis_model
 from p2pkit.view.render.operation.figure import (
     Figure,
+    count_members,
     draw_figure,
     has_own_picture,
     is_styled,
@@ -104,7 +105,7 @@ def still(
     shown = Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
     if path is not None and wants_figure:
         hops = path_hops(graph, path, events, source)
-        nodes = sum(state != "foreign" for _, state in graph.nodes.data("state"))
+        nodes = count_members(graph, hops)
         shown._figure = figure_of(story_of_path(path, hops, nodes), overlay, shown)
     return shown
 

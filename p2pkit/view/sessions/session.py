@@ -24,6 +24,7 @@ from p2pkit.view.model.layout import Position, overlay_of
 from p2pkit.view.model.picture import key_of
 from p2pkit.view.render.operation.figure import (
     Figure,
+    count_members,
     draw_figure,
     has_own_picture,
     is_styled,
@@ -355,7 +356,9 @@ class Session:
         message = messages.play_message(hops, speed, hops[0].label, step=step)
         changes = steps.changes_of(what, hops, getattr(self.cluster, "trace", ()))
         message["pictures"] = self._pictures(hops, changes, steps.MAX_LOOKS)
-        story = story_of_path(what, hops, len(self.cluster))
+        with self._lock:
+            graph = overlay_of(self.frame_store.film.scene(), is_bare=True)
+        story = story_of_path(what, hops, count_members(graph, hops))
         message["has_speed"] = speed is not None
         self._show_path(what, message, key_of(what), story)
         return len(hops)

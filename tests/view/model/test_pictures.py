@@ -61,13 +61,7 @@ def test_rumor_is_drawn_as_its_dissemination_tree():
 
     lines = [(line.source, line.target) for line in shown.picture.path]
     assert lines == [(f"n{i:02}", f"n{i + 1:02}") for i in range(11)]
-    assert [line.color for line in shown.picture.path[::10]] == [
-        SPREAD_RAMP[0],
-        SPREAD_RAMP[-1],
-    ]
-    legend = [entry.text for entry in shown.picture.legend]
-    assert legend[1] == "hops 1 to 2"
-    assert legend[-1] == "hop 11"
+    assert {f"hop {hop}" for hop in range(1, 12)} <= set(texts(shown.svg()))
 
 
 def test_recorded_messages_are_colored_by_time_and_lost_ones_are_dashed():

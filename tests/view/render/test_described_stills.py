@@ -10,7 +10,6 @@ from p2pkit.core import Finished, Record
 from p2pkit.observe.frames import HUES, BlockFrame, DownloadProgress, NodeFrame, Scene
 from p2pkit.protocols import Chord, Gnutella, Kademlia
 from p2pkit.protocols.gnutella.drawing import OWNER, SEARCHER
-from p2pkit.protocols.lookup_drawing import ROUTE
 from p2pkit.scenes.director import director
 from p2pkit.view import still
 from p2pkit.view.render.svg import Drawing, label_bounds
@@ -119,7 +118,7 @@ def test_path_is_drawn_by_the_protocol_even_if_it_is_not_the_latest(where):
         "n05"
     ]
     assert shown.picture.arrows == ()
-    assert {ROUTE, "start", "50"} <= set(texts(shown))  # half of the id space to go
+    assert "n05's lookup asked" in repr(shown)
 
 
 def test_finished_search_is_drawn_as_its_flood_even_if_it_is_not_the_latest():

@@ -9,7 +9,7 @@ import pytest
 from p2pkit.core import LocalProtocolError
 from p2pkit.view import still
 from p2pkit.view.model.layout import circle, on_circle, places
-from p2pkit.view.model.picture import FAILED_COLOR, HOP_COLORS, MAX_EDGES
+from p2pkit.view.model.picture import HOP_COLORS, MAX_EDGES, ROLE_COLORS
 
 SVG = "{http://www.w3.org/2000/svg}"
 
@@ -24,7 +24,7 @@ def test_picture_shows_every_node_and_the_node_count(overlay):
     assert {"alive", "paused", "dead", "foreign"} <= set(texts)
 
 
-def test_path_starts_at_the_initiator_and_is_colored_by_hop(overlay, lookup):
+def test_path_starts_at_the_initiator_and_is_colored_by_role(overlay, lookup):
     path = still(overlay, path=lookup).picture.path
 
     assert [(one.source, one.target, one.number) for one in path] == [
@@ -32,14 +32,16 @@ def test_path_starts_at_the_initiator_and_is_colored_by_hop(overlay, lookup):
         ("n00", "n03", 2),
         ("n00", "n08", 3),
     ]
-    assert [one.color for one in path] == [HOP_COLORS[0], FAILED_COLOR, HOP_COLORS[1]]
+    colors = [ROLE_COLORS[role] for role in ("useful", "lost", "useful")]
+    assert [one.color for one in path] == colors
     assert [one.dashed for one in path] == [False, True, False]
 
 
-def test_the_legend_explains_the_path_and_the_key(overlay, lookup):
-    svg = still(overlay, path=lookup).svg()
+@pytest.mark.parametrize("layout", [None, "circle"])
+def test_the_legend_explains_the_path_and_the_key(overlay, lookup, layout):
+    svg = still(overlay, lookup, layout).svg()
 
-    for text in ("hop 1", "hop 2", "no answer", "key 80000000"):
+    for text in ("request or first copy", "no answer", "key 80000000"):
         assert f">{text}</text>" in svg
 
 

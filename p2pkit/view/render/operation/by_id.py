@@ -34,14 +34,14 @@ ID_BITS = 52
 MAX_RING_NODES = 150
 """Maximum nodes on a ring for which those that took no part are drawn."""
 
-MAX_LISTED = 13
+MAX_LISTED = 12
 """Maximum requests listed beside a ring."""
 
 RING_CENTER = 590, HEIGHT / 2
 RING_RADII = 230, HEIGHT / 2 - 28
 
 LEAVES_Y = 178
-HOP_NOTE = "The number on an arrow is its hop."
+TREE_NOTE = "The tree of ids. Gray boxes count nodes not asked; arrows show their hop."
 FATES = {"lost": ", no reply", "wasted": ", unneeded"}
 
 
@@ -132,7 +132,7 @@ def _draw_ring_ground(sheet: Sheet, key_at: Position) -> None:
         f'<ellipse {shape} fill="none" stroke="{PALE}" stroke-width="2"/>',
         f'<path d="{diamond}" fill="{HUES["green"]}"/>',
         text(*_between(RING_CENTER, key_at, 1.15), "key", 13, INK),
-        text(WIDTH - 14, HEIGHT - 12, "Ids grow clockwise.", anchor="end"),
+        text(14, HEIGHT - 9, "The ring of ids, clockwise.", 11, anchor="start"),
     ]
 
 
@@ -211,8 +211,7 @@ def draw_id_tree(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
         low += 8 if message.role == "lost" else 0
         curve = (source.x, y - 3), (source.x, low), (target.x, low), (target.x, y)
         _draw_request(sheet, message, (source, target), curve)
-    note = f"The tree of ids; gray boxes count the nodes not asked. {HOP_NOTE}"
-    sheet.ground.append(text(14, HEIGHT - 9, note, 11, anchor="start"))
+    sheet.ground.append(text(14, HEIGHT - 9, TREE_NOTE, 11, anchor="start"))
 
 
 def _folded(x: float, y: float, pitch: float, count: int) -> list[str]:

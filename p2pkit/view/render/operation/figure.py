@@ -5,8 +5,10 @@ from collections.abc import Iterable, Mapping
 from textwrap import shorten, wrap
 from typing import Any, NamedTuple
 
+from p2pkit.core import short
 from p2pkit.core.description import Description
 from p2pkit.observe.frames import Scene
+from p2pkit.observe.paths import Hop
 from p2pkit.protocols.wording import counted
 from p2pkit.scenes.story import CostPart, Story
 from p2pkit.view.model.layout import id_bits, id_fraction
@@ -101,15 +103,28 @@ def draw_figure(story: Story, graph: Any, hints: Iterable[str | None]) -> Figure
     spaces = (ID_SPACES[hint] for hint in hints if hint in ID_SPACES)
     fits = story.shape == "lookup" and len(involved) <= MAX_ASKED
     has_ids = story.key is not None and involved <= set(graph)
-    states = graph.nodes.data("state")
-    alive = [name for name, state in states if state not in ("dead", "foreign")]
+    alive = _alive(graph)
     if fits and has_ids and (draw := next(spaces, None)):
         bits = graph.graph["id_bits"] = id_bits(graph)
         ids = {name: id_fraction(graph, name) for name in sorted({*alive, *involved})}
-        draw(sheet, ids, (story.key or 0) / 2**bits)
+        key = story.key or 0
+        draw(sheet, ids, key / 2**bits)
+        label = f"key {short(key, bits)}"
+        sheet.ground.append(text(WIDTH - 14, HEIGHT - 9, label, 11, anchor="end"))
     else:
         draw_by_hop(sheet, [str(name) for name in alive])
     return Figure(story.sentence, arrow_tips() + sheet.svg(), _cost_bar(story))
+
+
+def count_members(graph: Any, hops: Iterable[Hop]) -> int:
+    """Return the number of nodes that are alive or took part in a path."""
+    involved = {name for hop in hops for name in (hop.source, hop.target)}
+    return len(involved.union(_alive(graph)))
+
+
+def _alive(graph: Any) -> list[str]:
+    states = graph.nodes.data("state")
+    return [name for name, state in states if state not in ("dead", "foreign")]
 
 
 def is_styled(settings: Mapping[str, Any]) -> bool:

@@ -1,0 +1,49 @@
+"""An overlay in other libraries' hands: pyvis, and networkx's file formats."""
+
+import networkx as nx
+import pytest
+from pyvis.network import Network
+
+from p2pkit import Cluster, watch
+from p2pkit.observe import overlay_graph
+from p2pkit.protocols import Chord
+
+
+def test_a_pyvis_network_has_the_overlay_and_the_route(overlay, lookup):
+    network = watch(overlay, lookup).to_pyvis()
+
+    route = [edge for edge in network.edges if edge["id"].startswith("step-")]
+    assert isinstance(network, Network)
+    assert set(network.get_nodes()) == {*overlay, "the key"}
+    assert [edge["to"] for edge in route] == ["n04", "n03", "n08"]
+    assert len(network.edges) - len(route) == overlay.number_of_edges()
+
+
+@pytest.mark.browser
+@pytest.mark.slow
+def test_a_restyled_pyvis_page_works_offline(overlay, lookup, visitor, tmp_path):
+    network = watch(overlay, lookup).to_pyvis()
+    network.get_node("n04")["shape"] = "star"
+    network.show(str(tmp_path / "route.html"))
+
+    visitor.tab.context.set_offline(True)
+    visitor.tab.goto((tmp_path / "route.html").as_uri())
+
+    assert visitor.tab.evaluate("network.body.nodes.n04.options.shape") == "star"
+    assert visitor.hosts() == set()
+    assert visitor.errors == []
+
+
+@pytest.mark.parametrize("form", ["graphml", "gexf"])
+def test_a_plain_graph_is_written_and_read_back(form, tmp_path):
+    with Cluster(Chord, 6, carrier="virtual", seed=1) as cluster:
+        graph = cluster.wait_ready().graph()
+        plain = overlay_graph(cluster.snapshot(), plain=True)
+
+    getattr(nx, f"write_{form}")(plain, tmp_path / "overlay")
+    read = getattr(nx, f"read_{form}")(tmp_path / "overlay")
+
+    for name, node_id in graph.nodes.data("id"):
+        assert int(read.nodes[name]["hex_id"], 16) == node_id
+    for source, target, kinds in graph.edges.data("kinds"):
+        assert tuple(read.edges[source, target]["kinds"].split(",")) == kinds
