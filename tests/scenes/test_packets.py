@@ -111,6 +111,7 @@ def test_an_arrow_opens_its_packet_in_which_a_field_marks_its_bytes(visitor):
         report = finished_action(cluster, "lookup", "n03")
         visitor.open(view.url)
         visitor.wait_for(".p2p-cost", f"{report.cost.wire_bytes:,} bytes on the wire")
+        visitor.click("Overlay")
         visitor.evaluate("(view) => view.player.show(1)")
         visitor.until("(view) => !view.stage.moving.size && !view.ticking")
         visitor.tab.mouse.click(*visitor.evaluate(MIDDLE_OF_ARROW))

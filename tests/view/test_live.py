@@ -118,6 +118,20 @@ def test_headless_notebook_gets_pictures_and_no_other_output():
 
 
 @pytest.mark.slow
+def test_headless_notebook_stores_the_last_call_of_a_closed_cluster():
+    book = run_notebook(
+        "from p2pkit import Cluster, watch\n"
+        "from p2pkit.protocols import Kademlia\n"
+        "with Cluster(Kademlia, 6, processes=1, seed=7, progress='none') as cluster:\n"
+        "    watch(cluster.wait_ready())\n"
+        "    cluster[3].put(b'tea')"
+    )
+
+    [output] = book.cells[0].outputs
+    assert re.match(r'<img alt="n03\S+ put returned key', output["data"]["text/html"])
+
+
+@pytest.mark.slow
 def test_watch_displays_once_wherever_it_is_called_in_a_cell():
     draw = "import networkx as nx\nfrom p2pkit import watch\ng = nx.DiGraph([(1, 2)])\n"
     book = run_notebook(draw + "w = watch(g)\n0", "watch(g)", "w")

@@ -9,6 +9,7 @@ from p2pkit.core import Finished
 from p2pkit.protocols import Kademlia
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
+from p2pkit.textbook import Flooding
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
@@ -65,6 +66,7 @@ def test_stepping_through_a_rumor_moves_its_states_and_chart(visitor):
         cluster.advance(5)  # the workload's rumors follow
         visitor.open(view.url)
         visitor.wait_for(".p2p-cost", "Cost: ")
+        visitor.click("Overlay")
         for step in 0, 1:
             show_step(visitor, step)
             assert sorted(visitor.evaluate(counts).values()) == [1 + step, 7 - step]
@@ -90,6 +92,7 @@ def test_the_nodes_of_an_action_are_named_and_no_label_is_covered(
         cluster.advance(3)
         visitor.open(view.url)
         visitor.wait_for(".p2p-cost", "Cost: ")
+        visitor.click("Overlay")
         involved = visitor.evaluate("(view) => [...view.player.involved]")
         for _ in range(2):  # the diagram takes room from the drawing
             show_step(visitor, visitor.evaluate("(view) => view.player.hops.length"))
@@ -106,8 +109,44 @@ def test_a_path_has_no_other_traffic_and_no_covered_label(visitor, layout):
         path = cluster.trace.of(Finished)[-1]
         with watch(cluster, path, layout, where="browser", show=False) as view:
             visitor.open(view.url)
+            if layout is None:
+                visitor.click("Overlay")
             visitor.until("(view) => view.player.isAtRest")
-            cluster[5].put(b"other traffic")
+            cluster.restart(5)  # other traffic, which is no call
+            cluster.advance(0.1)
             visitor.until("(view) => view.pulses.live.length > 0")
             assert overlaps(*visitor.evaluate(PAINTED)) == []
             assert visitor.evaluate("(view) => view.pulses.dots.length") == 0
+
+
+def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
+    tab = visitor.tab
+    tab.set_viewport_size({"width": 940, "height": 510})  # a cell on a small laptop
+    cluster = Cluster(Flooding, 16, processes=1, seed=7)
+    with cluster, watch(cluster.wait_ready(), where="browser", show=False) as view:
+        visitor.open(view.url)
+        cluster[9].share("song")
+        cluster[3].search("song")
+        cluster.close()
+        visitor.wait_for(".p2p-status", "closed")
+    visitor.wait_for(".p2p-told", "from n09")
+    visitor.until("(view) => view.figure.isShown && !view.figure.isReplaying")
+    bar = tab.locator(".p2p-cost-bar").bounding_box()
+    assert bar["y"] + bar["height"] < 510
+    assert tab.locator(".p2p-side").is_hidden()
+
+    finder = tab.locator('[data-node="n09"]')
+    link = tab.locator(f'[data-to="{finder.get_attribute("data-spot")}"] path').last
+    before = link.get_attribute("d")
+    finder.drag_to(tab.locator(".p2p-figure"), target_position={"x": 200, "y": 30})
+    assert link.get_attribute("d") != before
+    width = finder.bounding_box()["width"]
+    finder.dispatch_event("wheel", {"deltaY": -1, "ctrlKey": True})
+    assert finder.bounding_box()["width"] > width
+    finder.click()
+    visitor.wait_for(".p2p-panel h2", "n09")
+
+    visitor.click("Overlay")
+    tab.wait_for_selector(".p2p-figure", state="hidden")
+    visitor.wait_for(".p2p-caption", "16 nodes")
+    assert visitor.errors == []

@@ -1,11 +1,14 @@
 """A cluster's latest call, for the image that a notebook stores of a view."""
 
 from collections.abc import Callable
+from typing import Any
 
 from p2pkit.cluster import Cluster
+from p2pkit.core import ClusterError
 from p2pkit.core.libraries import notebook_shell
 from p2pkit.scenes.director import director
 from p2pkit.scenes.following import Report
+from p2pkit.view.model.layout import overlay_of
 
 
 class LatestCall:
@@ -24,11 +27,27 @@ class LatestCall:
         self._director = director(cluster)
         self._earlier = self._director.follower
         self._drawn: object = None
+        self._graph = None if is_live else overlay_of(cluster)
+        self.description = self._director.description
         self._viewers = cluster.run.watching.operations.viewers
         self._viewers.add(self)
         self._events = getattr(notebook_shell(), "events", None)
         if self._events is not None:
             self._events.register("post_run_cell", self._after_cell)
+
+    @property
+    def is_cluster_closed(self) -> bool:
+        """Whether the cluster can no longer be asked for its overlay."""
+        try:
+            return self._cluster.run.watching.is_closed
+        except ClusterError:
+            return True
+
+    def graph(self) -> Any:
+        """Return the overlay; of a closed cluster, as it was last seen."""
+        if not self.is_cluster_closed:
+            self._graph = overlay_of(self._cluster)
+        return self._graph
 
     def report(self) -> Report | None:
         """Return the report of the latest operation since the view was opened."""
@@ -46,7 +65,7 @@ class LatestCall:
         self._viewers.discard(self)
 
     def _after_cell(self, _: object = None) -> None:
-        is_closed = self._cluster.run.watching.is_closed
+        is_closed = self.is_cluster_closed
         if is_closed or not self._is_live:
             self._redraw_if_changed()
         if is_closed:

@@ -261,6 +261,8 @@ class LiveView(Closing):
         path = Path(path)
         if path.suffix in (".svg", ".png") or not hasattr(self._cluster, "frames"):
             return self.still().save(path)
+        if self._session is None and self._latest and self._latest.is_cluster_closed:
+            return self.still().save(path)  # no frames were recorded
         require_suffix(path)
         session = self._session or Session(self._cluster, self._layout, self._settings)
         try:
@@ -309,12 +311,14 @@ class LiveView(Closing):
         return (self._session and self._session.figure) or self._still()
 
     def _still_of_call(self, style: dict[str, Any]) -> Still:
-        report = self._latest.report() if self._latest else None
-        if report is None or self._path is not None:
+        latest = self._latest
+        if not latest or self._path is not None or not (report := latest.report()):
             return still(self._cluster, self._path, self._layout, **style)
-        drawn = still(self._cluster, report.hops or None, self._layout, **style)
+        graph = latest.graph()
+        overlay = graph if latest.is_cluster_closed else self._cluster
+        drawn = still(overlay, report.hops or None, self._layout, **style)
         if self._layout is None and not is_styled(style):
-            drawn._figure = figure_of(report.story, self._cluster, drawn)
+            drawn._figure = figure_of(report.story, graph, latest.description, drawn)
         return drawn
 
     def _still(self) -> Still:

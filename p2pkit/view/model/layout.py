@@ -174,11 +174,11 @@ def id_tree(graph: Overlay) -> Positions:
     return {name: ((2 * i + 1) / len(names) - 1, 0.0) for i, name in enumerate(names)}
 
 
-def id_fraction(graph: Overlay, name: str) -> float:
+def id_fraction(graph: Overlay, name: str, bits: int = 0) -> float:
     """Return where a node lies in the id space, from 0 to 1."""
     if (look := graph.graph.get("looks", {}).get(name)) is not None:
         return float(look.at)
-    bits = graph.graph.get("id_bits") or id_bits(graph)
+    bits = bits or id_bits(graph)
     return float(id_of(graph, name) / (1 << bits))
 
 

@@ -8,6 +8,7 @@ same picture as an image file, or the overlay as a page that can be dragged and 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Any
 
 from p2pkit.cluster import Cluster
@@ -106,21 +107,20 @@ def still(
     if path is not None and wants_figure:
         hops = path_hops(graph, path, events, source)
         nodes = count_members(graph, hops)
-        shown._figure = figure_of(story_of_path(path, hops, nodes), overlay, shown)
+        story = story_of_path(path, hops, nodes)
+        shown._figure = figure_of(story, graph, _description_of(overlay), shown)
     return shown
 
 
-def figure_of(story: Story, overlay: Any, shown: Still) -> Figure | None:
+def figure_of(
+    story: Story, graph: Any, description: Description, shown: Still
+) -> Figure | None:
     """Return the picture of an operation, unless the one `shown` says more."""
-    is_cluster = isinstance(overlay, Cluster)
-    description = _description_of(overlay) if is_cluster else Description()
     scene = shown.picture.scene or Scene()
     if has_own_picture(story, description, scene):
         return None
-    graph = overlay_of(overlay).copy()
-    graph.graph["looks"] = scene.looks
     kinds = (kind for *_, kind in graph.edges.data("kind"))
-    return draw_figure(story, graph, [description.layout, *kinds])
+    return draw_figure(story, graph, chain([description.layout], kinds))
 
 
 def _scene_of_path(
@@ -154,8 +154,10 @@ def _graph_with_tips(overlay: Any, events: Trace | list[Record]) -> Any:
     return graph
 
 
-def _description_of(cluster: Cluster) -> Description:
-    return find_description(cluster.run.task.protocol_class)[1]
+def _description_of(overlay: Any) -> Description:
+    if not isinstance(overlay, Cluster):
+        return Description()
+    return find_description(overlay.run.task.protocol_class)[1]
 
 
 def _scene_with_looks(

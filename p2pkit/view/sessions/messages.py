@@ -15,6 +15,7 @@ from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, sho
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop
 from p2pkit.scenes.following import Follower, Report
+from p2pkit.scenes.story import Story
 from p2pkit.view.model import picture
 
 COLORS: dict[str, Any] = {
@@ -68,6 +69,13 @@ def play_message(
     speed = max(speed, 1e-6)
     rows = [msgspec.to_builtins(hop) for hop in hops]
     return {"type": "play", "hops": rows, "speed": speed, "title": title, "step": step}
+
+
+def mark_repeats(play: dict[str, Any], story: Story) -> None:
+    """Give a role to the hops to a node already reached, which are drawn thin."""
+    for hop, message in zip(play["hops"], story.messages, strict=False):
+        if message.is_forward and message.role == "other" and not hop["role"]:
+            hop["role"] = "again"
 
 
 MAX_DRAWN_HOPS = 1_500

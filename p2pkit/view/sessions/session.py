@@ -501,6 +501,7 @@ class Session:
             return
         hops = report.hops[: messages.MAX_DRAWN_HOPS]
         message = messages.play_message(hops, None, follower.title, step=False)
+        messages.mark_repeats(message, report.story)
         most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
         message["pictures"] = self._pictures(hops, report.changes, most)
         message |= summary | {"operation": self._operations}

@@ -257,7 +257,7 @@ class Player {
   color(hop) {
     const { looks } = this.view, { isFailed, isMuted } = styleOf(hop);
     if (isFailed || isMuted) return isFailed ? looks.colors.failed : looks.colors.roles.wasted;
-    return looks.colors.roles[hop.role === "back" ? "other" : "useful"];
+    return looks.colors.roles[["back", "again"].includes(hop.role) ? "other" : "useful"];
   }
 
   paintHop(context, layer, hop, ends, share, isCurrent) {

@@ -60,17 +60,18 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
         _draw_bars(sheet)
     reached = {message.target for message in forward if message.is_first}
     reached |= {message.source for message in forward}
-    _draw_idle(sheet, [name for name in names if name not in reached])
+    idle = [name for name in names if name not in reached]
+    _draw_idle(sheet, idle, story.others - len(reached - {story.origin}))
 
 
-def _draw_idle(sheet: Sheet, names: Sequence[str]) -> None:
-    if not names:
+def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
+    if count <= 0:
         return
     y = HEIGHT - 14
     fate = "not seen reached" if sheet.story.is_lower_bound else "not reached"
-    label = f"{len(names):,} {fate}"
+    label = f"{count:,} {fate}"
     sheet.ground.append(heading(MARGIN, y, label))
-    if len(names) > MAX_IDLE_NODES:
+    if count > MAX_IDLE_NODES or count != len(names):  # some have come or gone since
         return
     left = 2 * MARGIN + text_width(label, 12)
     pitch = min(27, (WIDTH - MARGIN - left) / len(names))
@@ -266,6 +267,7 @@ def _draw_lanes(sheet: Sheet) -> bool:
             sheet.mark(message, symbol(x - step / 2, y, 6, "lost"))
     for spot in spots.values():
         sheet.node(spot, room=step - 2 * radius - 12 if lane >= 11 else 0)
+    labels_y = top + lane / 2 - radius - 14
     for hop in range(depth, 0, -ceil(60 / step)):
-        sheet.ground.append(text(left + hop * step, 14, f"hop {hop}"))
+        sheet.ground.append(text(left + hop * step, labels_y, f"hop {hop}"))
     return True

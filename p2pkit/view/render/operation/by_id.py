@@ -3,6 +3,7 @@
 Ids and keys are given as shares of the id space, from 0 to 1.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -37,7 +38,7 @@ MAX_RING_NODES = 150
 MAX_LISTED = 12
 """Maximum requests listed beside a ring."""
 
-RING_CENTER = 590, HEIGHT / 2
+RING_CENTER = 640, HEIGHT / 2
 RING_RADII = 230, HEIGHT / 2 - 28
 
 LEAVES_Y = 178
@@ -137,16 +138,18 @@ def _draw_ring_ground(sheet: Sheet, key_at: Position) -> None:
 
 
 def _list_requests(sheet: Sheet) -> None:
-    requests = sheet.story.forward
-    y = HEIGHT / 2 - 11 * min(len(requests) - 1, MAX_LISTED)
-    for message in requests[:MAX_LISTED]:
-        fate = FATES.get(message.role, "")
-        words = f"{message.source} → {message.target}: {message.kind}{fate}"
-        line = heading(14, y, f"hop {message.hop}") + text(66, y, words, anchor="start")
-        sheet.mark(message, line)
+    repeats = defaultdict[str, list[StoryMessage]](list)
+    for message in sheet.story.forward:
+        what = message.kind + FATES.get(message.role, "")
+        repeats[f"{message.source} → {message.target}: {what}"].append(message)
+    y = HEIGHT / 2 - 11 * min(len(repeats) - 1, MAX_LISTED)
+    for words, (first, *again) in list(repeats.items())[:MAX_LISTED]:
+        times = f" ({len(again) + 1} times)" if again else ""
+        line = text(66, y, words + times, anchor="start")
+        sheet.mark(first, heading(14, y, f"hop {first.hop}") + line)
         y += 22
-    if rest := requests[MAX_LISTED:]:
-        sheet.mark(rest[0], text(66, y, f"and {len(rest)} more", anchor="start"))
+    if rest := sum(map(len, list(repeats.values())[MAX_LISTED:])):
+        sheet.ground.append(text(66, y, f"and {rest} more", anchor="start"))
 
 
 @dataclass

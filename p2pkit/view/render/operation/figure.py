@@ -105,8 +105,10 @@ def draw_figure(story: Story, graph: Any, hints: Iterable[str | None]) -> Figure
     has_ids = story.key is not None and involved <= set(graph)
     alive = _alive(graph)
     if fits and has_ids and (draw := next(spaces, None)):
-        bits = graph.graph["id_bits"] = id_bits(graph)
-        ids = {name: id_fraction(graph, name) for name in sorted({*alive, *involved})}
+        bits = id_bits(graph)
+        ids = {
+            name: id_fraction(graph, name, bits) for name in sorted({*alive, *involved})
+        }
         key = story.key or 0
         draw(sheet, ids, key / 2**bits)
         label = f"key {short(key, bits)}"

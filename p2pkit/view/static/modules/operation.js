@@ -6,6 +6,7 @@ const DIMMING = 0.72; // opacity of the background color over what is not involv
 
 // By `Hop.role`; `legend` is the mark and the text of its row in the legend.
 const ROLES = {
+  again: { width: 0.4, legend: ["line", "to a node already reached"] },
   back: { dashes: [6, 3], width: 0.7, legend: ["dash", "going back"] },
   duplicate: { width: 0.4, isMuted: true, legend: ["line", "duplicate"] },
   edge: { legend: ["ghost", "not forwarded at once"] },
