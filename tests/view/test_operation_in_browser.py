@@ -129,24 +129,24 @@ def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
         cluster[3].search("song")
         cluster.close()
         visitor.wait_for(".p2p-status", "closed")
-    visitor.wait_for(".p2p-told", "from n09")
-    visitor.until("(view) => view.figure.isShown && !view.figure.isReplaying")
-    bar = tab.locator(".p2p-cost-bar").bounding_box()
-    assert bar["y"] + bar["height"] < 510
-    assert tab.locator(".p2p-side").is_hidden()
+        visitor.wait_for(".p2p-told", "from n09")
+        visitor.until("(view) => view.figure.isShown && !view.figure.isReplaying")
+        bar = tab.locator(".p2p-cost-bar").bounding_box()
+        assert bar["y"] + bar["height"] < 510
+        assert tab.locator(".p2p-side").is_hidden()
 
-    finder = tab.locator('[data-node="n09"]')
-    link = tab.locator(f'[data-to="{finder.get_attribute("data-spot")}"] path').last
-    before = link.get_attribute("d")
-    finder.drag_to(tab.locator(".p2p-figure"), target_position={"x": 200, "y": 30})
-    assert link.get_attribute("d") != before
-    width = finder.bounding_box()["width"]
-    finder.dispatch_event("wheel", {"deltaY": -1, "ctrlKey": True})
-    assert finder.bounding_box()["width"] > width
-    finder.click()
-    visitor.wait_for(".p2p-panel h2", "n09")
+        finder = tab.locator('[data-node="n09"]')
+        link = tab.locator(f'[data-to="{finder.get_attribute("data-spot")}"] path').last
+        before = link.get_attribute("d")
+        finder.drag_to(tab.locator(".p2p-figure"), target_position={"x": 200, "y": 30})
+        assert link.get_attribute("d") != before
+        width = finder.bounding_box()["width"]
+        finder.dispatch_event("wheel", {"deltaY": -1, "ctrlKey": True})
+        assert finder.bounding_box()["width"] > width
+        finder.click()
+        visitor.wait_for(".p2p-panel h2", "n09")
 
-    visitor.click("Overlay")
-    tab.wait_for_selector(".p2p-figure", state="hidden")
-    visitor.wait_for(".p2p-caption", "16 nodes")
-    assert visitor.errors == []
+        visitor.click("Overlay")
+        tab.wait_for_selector(".p2p-figure", state="hidden")
+        visitor.wait_for(".p2p-caption", "16 nodes")
+        assert visitor.errors == []

@@ -44,7 +44,7 @@ def test_more_tabs_than_connections_all_work_after_the_first_closes(browser, vie
             assert one.errors == []
 
 
-def test_a_followed_action_is_drawn_in_place_of_later_operations(visitor):
+def test_a_call_is_drawn_in_place_of_an_earlier_action(visitor):
     is_publisher = "(view) => view.drawing.looks.get('n03').color === 'publisher'"
     with (
         start_scene("gossipsub", 8, carrier="virtual") as cluster,
@@ -52,15 +52,16 @@ def test_a_followed_action_is_drawn_in_place_of_later_operations(visitor):
     ):
         visitor.open(view.url)
         director(cluster).pause()
-        director(cluster).act("publish", 3)
-        cluster[5].publish(TOPIC, b"later")
+        director(cluster).act("publish", 5)
+        cluster[3].publish(TOPIC, b"later")
         cluster.advance(5)
         visitor.wait_for(".p2p-cost", "Cost: ")
+        visitor.wait_for(".p2p-told", "n03's publish")
+        visitor.click("Overlay")
         visitor.until(is_publisher)
         assert view.still().picture.scene.looks["n03"].color == "publisher"
 
         visitor.click("Clear the path")
-        visitor.until(is_publisher.replace("n03", "n05"))
         visitor.until("(view) => view.legend.textContent.includes('publisher')")
         names = visitor.tab.locator(".p2p-legend > *").all_text_contents()
         assert names.count("mesh") == 1
@@ -82,7 +83,7 @@ def test_a_badge_and_its_fill_are_painted_in_the_same_frame(visitor):
     }"""
     with (
         start_scene("gossipsub", 8, carrier="virtual") as cluster,
-        watch(cluster, where="browser", show=False) as view,
+        watch(cluster, where="browser", show=False, layout="circle") as view,
     ):
         director(cluster).pause()
         visitor.open(view.url).evaluate(spy)

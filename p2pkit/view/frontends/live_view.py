@@ -18,7 +18,7 @@ from p2pkit.view.frontends.latest_call import LatestCall
 from p2pkit.view.frontends.server import Page
 from p2pkit.view.model.layout import Position, layout_name
 from p2pkit.view.model.picture import OperationScene
-from p2pkit.view.render.operation.figure import is_styled
+from p2pkit.view.render.operation.figure import Figure, is_styled
 from p2pkit.view.render.stills import Still, figure_of, still
 from p2pkit.view.render.svg import require_suffix
 from p2pkit.view.sessions import recording
@@ -308,7 +308,13 @@ class LiveView(Closing):
 
     def _image(self) -> Any:
         """Return what a cell stores, without drawing an overlay that it would hide."""
-        return (self._session and self._session.figure) or self._still()
+        return self._live_figure() or self._still()
+
+    def _live_figure(self) -> Figure | None:
+        shown = self._settings.as_dict()
+        if self._session is None or is_styled(shown) or shown["at_s"] is not None:
+            return None
+        return self._session.figure
 
     def _still_of_call(self, style: dict[str, Any]) -> Still:
         latest = self._latest
@@ -333,8 +339,7 @@ class LiveView(Closing):
         trace = getattr(self._cluster, "trace", ())
         layout = reel.layout_for_still(scene)
         drawn = still(scene, self._session.path, layout, trace=trace, **style)
-        shows_overlay = is_styled(style) or shown["at_s"] is not None
-        drawn._figure = None if shows_overlay else self._session.figure
+        drawn._figure = self._live_figure()
         return drawn
 
 

@@ -94,6 +94,7 @@ class Player {
     this.element.hidden = !hops.length && !cost;
     this.costLine.hidden = !cost;
     this.packetButton.hidden = !this.hasPackets;
+    if (isNew && operation && !is_action && view.about.live) view.say(""); // it was about something earlier
     if (isNew) closePacket(this.view);
     const [amount, ...bytes] = cost ? costText(cost, is_complete).split(/(?=;)/) : [""];
     this.costLine.replaceChildren(amount, make("span", {}, ...bytes));

@@ -80,6 +80,7 @@ class View {
       if (frame.number <= this.film.latest.number) continue;
       this.film.append(frame);
       this.pace.onFrame(frame);
+      if (this.stage) this.figure.onFrame(frame);
       if (this.isLive) {
         this.take(frame);
         if (this.isVisible && this.stage && !this.figure.isShown) for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (message.now_s - mark.at_s));

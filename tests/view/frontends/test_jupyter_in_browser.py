@@ -118,10 +118,12 @@ def test_view_updates_while_a_cell_blocks(notebook, visitor):
     notebook.begin(4)
     before = visitor.evaluate("view => view.stats.marks")
     visitor.until("(view, before) => view.stats.marks > before", before)
-    visitor.until("view => view.pulses.live.length > 0")
+    visitor.until("view => view.figure.isShown")
 
     assert "slept" not in notebook.output(4)  # it still blocks
     notebook.wrote(4, "slept")
+    visitor.until("view => !view.player.isGrowing")
+    visitor.click("Clear the path")
 
 
 @pytest.mark.slow
@@ -197,7 +199,7 @@ def test_after_a_restart_the_saved_notebook_shows_the_last_picture(notebook, vis
     assert visitor.tab.locator(".p2pkit-still img").count() == 2
     saved = pictures(notebook)
     assert len(saved) == 2
-    assert all(re.search(r"n07 \w+ at [\d.:]+, dead", one) for one in saved)
+    assert all(re.search(r"n02\S+ lookup asked", one) for one in saved)
     assert visitor.hosts() == {"127.0.0.1"}
 
 

@@ -81,6 +81,13 @@ export class Figure {
     this.update();
   }
 
+  // The picture is of the past, so it names a fault that it cannot show.
+  onFrame({ notes }) {
+    const { view } = this;
+    const later = this.isShown && notes.findLast(({ at_s }) => at_s > view.player.hops.at(-1).at_s);
+    if (later) view.say(`After this call: ${later.text}. Overlay shows the cluster as it is now.`);
+  }
+
   keepPanel(isKept) {
     this.isPanelKept = isKept;
     if (!isKept) this.view.select(null);
