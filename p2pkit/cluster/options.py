@@ -701,7 +701,7 @@ class NullProgressBar:
         """Advance the count by `steps`."""
         self.n += steps
 
-    def set_postfix_str(self, text: str) -> None:
+    def set_postfix_str(self, text: str, *, refresh: bool = True) -> None:
         """Do nothing: nothing is shown."""
 
     def close(self) -> None:
