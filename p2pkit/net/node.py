@@ -162,7 +162,7 @@ class NetContext:
 # A timer wheel: timers and delayed packets in buckets of one millisecond.
 #
 # One event loop timer serves them all. Compared with a loop timer per delayed datagram,
-# this saves a third of the cost and adds at most a millisecond of delay.
+# this saves a third of the cost and adds about a millisecond of delay.
 
 TICKS_PER_S = 1000
 """Buckets per second."""
@@ -227,7 +227,9 @@ class TimerWheel:
                 return
             self._handle.cancel()
         self._armed_for = tick
-        delay_s = max(0.0, tick / TICKS_PER_S - self.clock())
+        left_s = tick / TICKS_PER_S - self.clock()
+        # uvloop rounds to milliseconds, so it would spin through a shorter wait.
+        delay_s = max(left_s, 1 / TICKS_PER_S) if left_s > 0 else 0.0
         self._handle = self._loop.call_later(delay_s, self._on_tick)
 
     def _on_tick(self) -> None:
