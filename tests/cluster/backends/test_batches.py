@@ -37,7 +37,10 @@ class Echo(Protocol):
         await self.sleep(3600)
 
     def block(self, seconds: float) -> None:
-        time.sleep(seconds)
+        """Compute for that long, as a slow handler does."""
+        until_s = time.perf_counter() + seconds
+        while time.perf_counter() < until_s:
+            pass
 
     def slow_down(self, turns: int) -> None:
         """Take long in each of the loop's next turns, and then never return."""
