@@ -25,6 +25,13 @@ SCORE = "Your guesses: 1 right, 0 close, 1 wrong."
 SHUT_DOWN = "jupyterapp.shell.currentWidget.sessionContext.shutdown()"
 
 
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    """Yield one server for all tests, whose notebooks thus need distinct names."""
+    with Lab(tmp_path_factory.mktemp("lab")) as lab:
+        yield lab
+
+
 def guess_and_slide(tab, sliders):
     """Operate the widgets as a reader would, and check what is displayed."""
     number, choice = (tab.locator(".p2pkit-predict").nth(one) for one in (0, 1))
@@ -52,29 +59,26 @@ def guess_and_slide(tab, sliders):
 
 
 @pytest.mark.timeout(300)  # a server, a kernel and a browser, all cold
-def test_in_jupyterlab_guesses_and_sliders_work_and_outlive_the_kernel(
-    visitor, tmp_path
-):
+def test_in_jupyterlab_guesses_and_sliders_work_and_outlive_the_kernel(visitor, lab):
     tab = visitor.tab
     tab.set_viewport_size({"width": 1280, "height": 1400})
     tab.set_default_timeout(START_MS)
-    with Lab(tmp_path) as lab:
-        lab.write("widgets.ipynb", *CELLS)
-        notebook = Notebook(lab, tab, "widgets.ipynb").open()
-        for place in range(len(CELLS)):
-            notebook.run(place)
+    lab.write("widgets.ipynb", *CELLS)
+    notebook = Notebook(lab, tab, "widgets.ipynb").open()
+    for place in range(len(CELLS)):
+        notebook.run(place)
 
-        guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
-        notebook.command("docmanager:save")
-        tab.evaluate(SHUT_DOWN)
-        notebook.open()
+    guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
+    notebook.command("docmanager:save")
+    tab.evaluate(SHUT_DOWN)
+    notebook.open()
 
-        expect_the_readers_work(tab)
-        assert tab.locator(".p2pkit-explore .noUi-handle").count() == 0
-        for place in range(len(CELLS)):
-            notebook.run(place)
-        tab.locator(".p2pkit-explore .noUi-handle[aria-valuenow='1.0']").wait_for()
-        expect_the_readers_work(tab)
+    expect_the_readers_work(tab)
+    assert tab.locator(".p2pkit-explore .noUi-handle").count() == 0
+    for place in range(len(CELLS)):
+        notebook.run(place)
+    tab.locator(".p2pkit-explore .noUi-handle[aria-valuenow='1.0']").wait_for()
+    expect_the_readers_work(tab)
 
 
 def expect_the_readers_work(tab):
@@ -84,8 +88,8 @@ def expect_the_readers_work(tab):
 
 
 @pytest.mark.timeout(300)
-def test_work_needs_no_save_and_survives_a_save_without_outputs(visitor, tmp_path):
-    tab, folder = visitor.tab, tmp_path / "notebooks"
+def test_work_needs_no_save_and_survives_a_save_without_outputs(visitor, lab):
+    tab, folder = visitor.tab, lab.folder / "notebooks"
     tab.set_viewport_size({"width": 1280, "height": 1400})
     tab.set_default_timeout(START_MS)
 
@@ -93,37 +97,36 @@ def test_work_needs_no_save_and_survives_a_save_without_outputs(visitor, tmp_pat
         for place in range(len(CELLS)):
             notebook.run(place)
 
-    with Lab(tmp_path) as lab:
-        lab.write("first.ipynb", *CELLS)
-        notebook = Notebook(lab, tab, "first.ipynb").open()
-        run_all(notebook)
-        notebook.command("docmanager:save")
-        guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
-        tab.evaluate(SHUT_DOWN)
-        assert "data-work" not in (folder / "first.ipynb").read_text("utf-8")
+    lab.write("first.ipynb", *CELLS)
+    notebook = Notebook(lab, tab, "first.ipynb").open()
+    run_all(notebook)
+    notebook.command("docmanager:save")
+    guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
+    tab.evaluate(SHUT_DOWN)
+    assert "data-work" not in (folder / "first.ipynb").read_text("utf-8")
 
-        run_all(notebook.open())
-        expect_the_readers_work(tab)
-        notebook.command("docmanager:save")
-        tab.evaluate(SHUT_DOWN)
+    run_all(notebook.open())
+    expect_the_readers_work(tab)
+    notebook.command("docmanager:save")
+    tab.evaluate(SHUT_DOWN)
 
-        # A copy has only its outputs, which Run All clears before any cell runs.
-        shutil.copy(folder / "first.ipynb", folder / "copy.ipynb")
-        notebook = Notebook(lab, tab, "copy.ipynb").open()
-        notebook.command("notebook:clear-all-cell-outputs")
-        notebook.command("docmanager:save")
-        assert "data-work" not in (folder / "copy.ipynb").read_text("utf-8")
-        run_all(notebook)
-        expect_the_readers_work(tab)
+    # A copy has only its outputs, which Run All clears before any cell runs.
+    shutil.copy(folder / "first.ipynb", folder / "copy.ipynb")
+    notebook = Notebook(lab, tab, "copy.ipynb").open()
+    notebook.command("notebook:clear-all-cell-outputs")
+    notebook.command("docmanager:save")
+    assert "data-work" not in (folder / "copy.ipynb").read_text("utf-8")
+    run_all(notebook)
+    expect_the_readers_work(tab)
 
-        tab.get_by_role("button", name="Start over").click()
-        tab.get_by_text("0 right, 0 close, 0 wrong").wait_for()
-        notebook.run(1)
-        tab.locator(".p2pkit-predict input[type=text]:enabled").wait_for()
+    tab.get_by_role("button", name="Start over").click()
+    tab.get_by_text("0 right, 0 close, 0 wrong").wait_for()
+    notebook.run(1)
+    tab.locator(".p2pkit-predict input[type=text]:enabled").wait_for()
 
 
 @pytest.mark.timeout(300)
-def test_unsaved_work_follows_a_renamed_notebook_and_its_folder(visitor, tmp_path):
+def test_unsaved_work_follows_a_renamed_notebook_and_its_folder(visitor, lab):
     tab = visitor.tab
     tab.set_viewport_size({"width": 1280, "height": 1400})
     tab.set_default_timeout(START_MS)
@@ -141,67 +144,64 @@ def test_unsaved_work_follows_a_renamed_notebook_and_its_folder(visitor, tmp_pat
         field.press("Enter")
         tab.get_by_text(f"{n} right, 0 close").wait_for()
 
-    with Lab(tmp_path) as lab:
-        (tmp_path / "notebooks" / "week1").mkdir()
-        lab.write("first.ipynb", CELLS[0], *questions, "Score()")
-        run_all("first.ipynb")
-        guess(1)
-        tab.evaluate(rename, ["first.ipynb", "week1/mine.ipynb"])
-        guess(2)
-        tab.evaluate(rename, ["week1", "done"])
-        guess(3)
-        tab.evaluate(SHUT_DOWN)
+    (lab.folder / "notebooks" / "week1").mkdir()
+    lab.write("draft.ipynb", CELLS[0], *questions, "Score()")
+    run_all("draft.ipynb")
+    guess(1)
+    tab.evaluate(rename, ["draft.ipynb", "week1/mine.ipynb"])
+    guess(2)
+    tab.evaluate(rename, ["week1", "done"])
+    guess(3)
+    tab.evaluate(SHUT_DOWN)
 
-        run_all("done/mine.ipynb")
+    run_all("done/mine.ipynb")
 
-        tab.get_by_text("3 right, 0 close").wait_for()
+    tab.get_by_text("3 right, 0 close").wait_for()
 
 
 @pytest.mark.timeout(300)
-def test_a_question_whose_text_changes_counts_once(visitor, tmp_path):
+def test_a_question_whose_text_changes_counts_once(visitor, lab):
     tab = visitor.tab
     tab.set_default_timeout(START_MS)
     ask = "n += 1\nPredict(f'Twice {n}?', 2 * n, '')"
-    with Lab(tmp_path) as lab:
-        lab.write("seeds.ipynb", CELLS[0] + "\nn = 0", ask, "Score()")
-        notebook = Notebook(lab, tab, "seeds.ipynb").open()
-        notebook.run(0)
-        notebook.run(2)
+    lab.write("seeds.ipynb", CELLS[0] + "\nn = 0", ask, "Score()")
+    notebook = Notebook(lab, tab, "seeds.ipynb").open()
+    notebook.run(0)
+    notebook.run(2)
 
-        for guess, score in (
-            ("2", "1 right, 0 close, 0"),
-            ("9", "0 right, 0 close, 1"),
-        ):
-            notebook.run(1)
-            tab.get_by_text("0 right, 0 close, 0 wrong").wait_for()
-            field = tab.locator(".p2pkit-predict input:enabled")
-            field.fill(guess)
-            field.press("Enter")
-            tab.get_by_text(score).wait_for()
+    for guess, score in (
+        ("2", "1 right, 0 close, 0"),
+        ("9", "0 right, 0 close, 1"),
+    ):
+        notebook.run(1)
+        tab.get_by_text("0 right, 0 close, 0 wrong").wait_for()
+        field = tab.locator(".p2pkit-predict input:enabled")
+        field.fill(guess)
+        field.press("Enter")
+        tab.get_by_text(score).wait_for()
 
 
 @pytest.mark.timeout(300)
-def test_a_reader_needs_only_the_keyboard(visitor, tmp_path):
+def test_a_reader_needs_only_the_keyboard(visitor, lab):
     tab = visitor.tab
     tab.set_default_timeout(START_MS)
-    with Lab(tmp_path) as lab:
-        lab.write("keys.ipynb", *CELLS[:3], "print('the', 'next cell')", "")
-        notebook = Notebook(lab, tab, "keys.ipynb").open()
-        notebook.run(0)
-        tab.locator(".jp-Cell .cm-content").nth(1).click()
+    lab.write("keys.ipynb", *CELLS[:3], "print('the', 'next cell')", "")
+    notebook = Notebook(lab, tab, "keys.ipynb").open()
+    notebook.run(0)
+    tab.locator(".jp-Cell .cm-content").nth(1).click()
 
-        tab.keyboard.press("Shift+Enter")
-        tab.locator(".p2pkit-predict input:focus").wait_for()
-        tab.keyboard.type("31\n")
-        tab.get_by_text("Your guess: 31 nodes").wait_for()
-        tab.keyboard.press("Shift+Enter")
-        tab.locator(".p2pkit-predict input[type=radio]:focus").wait_for()
-        tab.keyboard.press("ArrowDown")
-        tab.keyboard.press("Enter")
-        tab.get_by_text("Your guess: That").wait_for()
-        tab.keyboard.press("Shift+Enter")
+    tab.keyboard.press("Shift+Enter")
+    tab.locator(".p2pkit-predict input:focus").wait_for()
+    tab.keyboard.type("31\n")
+    tab.get_by_text("Your guess: 31 nodes").wait_for()
+    tab.keyboard.press("Shift+Enter")
+    tab.locator(".p2pkit-predict input[type=radio]:focus").wait_for()
+    tab.keyboard.press("ArrowDown")
+    tab.keyboard.press("Enter")
+    tab.get_by_text("Your guess: That").wait_for()
+    tab.keyboard.press("Shift+Enter")
 
-        notebook.wrote(3, "the next cell")
+    notebook.wrote(3, "the next cell")
 
 
 @pytest.fixture(scope="module")
