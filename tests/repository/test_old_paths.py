@@ -1,5 +1,6 @@
 """Old import paths work, and the rules that named them cover the moved modules."""
 
+import os
 import pickle
 import re
 import subprocess
@@ -249,6 +250,15 @@ def test_banning_the_classroom_package_also_bans_modules_moved_out_of_it():
         LocalSubject(namespace, lab.all_closed).call("answer", 1.0, 1.0)
 
 
+# Reading them would take most of the time, and the test reveals none of their types.
+SKIP_LARGE_LIBRARIES = """
+[mypy]
+[mypy-IPython.*,dask.*,distributed.*,networkx.*,numpy.*,pandas.*,rich.*,scapy.*]
+follow_imports = skip
+follow_imports_for_stubs = True
+"""
+
+
 @pytest.mark.timeout(240)
 @pytest.mark.slow
 def test_type_checkers_see_old_paths_in_the_wheel(tmp_path):
@@ -265,12 +275,14 @@ def test_type_checkers_see_old_paths_in_the_wheel(tmp_path):
         "class Mine(Server): ...\n"
         "reveal_type((subsidy(1, 1), read_links(''), patched, Polluter))\n"
     )
+    (tmp_path / "mypy.ini").write_text(SKIP_LARGE_LIBRARIES)
     check = [
         sys.executable,
         "-m",
         "mypy",
         "--strict",
         "--follow-imports=silent",
+        f"--cache-dir={os.devnull}",
         "old.py",
     ]
 
