@@ -1,6 +1,6 @@
 """The nemesis: fault injection into a running cluster.
 
-`fault_kinds` defines the faults; this module injects them by a plan of `Step`s, and
+`kinds` defines the faults; this module injects them by a plan of `Step`s, and
 applies churn, in the same way on both backends.
 """
 

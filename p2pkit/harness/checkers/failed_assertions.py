@@ -8,7 +8,7 @@ from functools import lru_cache
 from pathlib import Path
 from textwrap import dedent
 from traceback import walk_tb
-from types import FrameType
+from types import FrameType, FunctionType
 from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Record
@@ -88,7 +88,10 @@ def _variable_values(node: ast.AST, frame: FrameType) -> Iterator[tuple[str, Any
     if is_lookup and not any(isinstance(one, calls) for one in ast.walk(node)):
         with suppress(Exception):  # it may be the very lookup that failed
             text = ast.unparse(node)
-            if not callable(value := eval(text, frame.f_globals, frame.f_locals)):
+            # Not `eval`, after which `p2pkit.aio` would search the whole heap again.
+            code = compile(text, "<lookup>", "eval")
+            value = FunctionType(code, {**frame.f_globals, **frame.f_locals})()
+            if not callable(value):
                 yield text, value
                 is_field = isinstance(node, ast.Attribute)
                 while is_field and isinstance(node, ast.Attribute):
