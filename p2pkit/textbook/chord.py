@@ -11,7 +11,8 @@ paper leaves storage to the application; here a value's key is its hash, and eac
 stores its values again in rounds.
 
 Left out: leaving gracefully (IV-E.4), virtual nodes, deleting surplus copies, merging
-rings after a partition, retransmission, and every limit and defense.
+rings after a partition, repairing a ring that many simultaneous joins have disordered,
+retransmission, and every limit and defense.
 """
 
 from collections.abc import Sequence
@@ -116,15 +117,12 @@ class Chord(Protocol):
         self.successors = [ctx.me]  # in a small ring, the list goes around again
         self.fingers = [ctx.me] * ID_BITS  # finger i is the successor of our id + 2**i
         self.next_finger = 0
-        self.joining_with: list[Address] = []  # we and our contacts, during a join
         self.values: dict[Id, bytes] = {}
         self.spawn(self._maintain_forever())
         self.spawn(self._replicate_forever())
 
-    def receive(self, sender: Address, request: Request) -> Answer | None:
+    def receive(self, sender: Address, request: Request) -> Answer:
         """Answer a request."""
-        if self.joining_with and sender not in self.joining_with:
-            return None  # after a restart, answering as a ring of one splits the ring
         successors = tuple(node.address for node in self.successors)
         match request:
             case FindSuccessor(key):
@@ -182,16 +180,16 @@ class Chord(Protocol):
     async def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Join through the first contact that answers; without any, remain alone."""
         me = self.ctx.me
-        self.joining_with = [me.address, *contacts] if self.successors[0] == me else []
+        if contacts and self.successors[0] == me:
+            # Peers may ask us meanwhile; answering as a ring of one splits the ring.
+            self.successors = [contact_at(contacts[0])]
         for known in map(contact_at, contacts):
             with suppress(RequestTimeout, PeerUnreachable):
                 found = await self._find_successors(Id(me.id), known)
                 # After a restart, the ring may still list us as our own successor.
                 self.successors = [node for node in found if node != me] or [known]
-                self.joining_with = []
                 await self._stabilize()
                 return
-        self.joining_with = []
         if contacts:
             raise RequestTimeout("no contact answered: join through another node")
 

@@ -55,9 +55,18 @@ def test_textbook_chord_survives_simultaneous_restarts(seed):
 
 
 @pytest.mark.filterwarnings("ignore:the overlay is not the topology")
-def test_textbook_chord_nodes_join_through_each_other_without_a_timeout():
-    with Cluster(textbook.Chord, 8, topology="complete", **VIRTUAL) as ring:
+@pytest.mark.parametrize("topology", ["complete", "ring", "tree"])
+@pytest.mark.parametrize("seed", range(3))
+def test_textbook_chord_nodes_join_through_each_other_without_a_timeout(topology, seed):
+    class Uneven(textbook.Chord):
+        async def _find_successors(self, key, node):
+            if self.ctx.now() < 0.001:  # as on sockets, some joins end before others
+                await self.sleep(self.ctx.rng.choice([0, 0.15]))
+            return await super()._find_successors(key, node)
+
+    with Cluster(Uneven, 8, carrier="virtual", topology=topology, seed=seed) as ring:
         assert ring.now() < 1
+        assert check.ring(ring.wait_ready())
 
 
 def test_two_rings_are_named_and_restarting_one_merges_them():
