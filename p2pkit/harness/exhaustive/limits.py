@@ -46,9 +46,8 @@ class Limits:
         if now_s - self._checked_s < CHECK_S:
             return
         self._checked_s = now_s
-        if hasattr(self._bar, "set_postfix_str"):
-            self._bar.set_postfix_str(self.status, refresh=False)
-            self._bar.update(int(now_s - self._began_s) - self._bar.n)
+        self._bar.set_postfix_str(self.status, refresh=False)
+        self._bar.update(int(now_s - self._began_s) - self._bar.n)
         if _used_bytes() - self._first_bytes > self.share * self._memory_bytes:
             reason = f"memory_bytes={self._memory_bytes:,.0f}"
             raise CutOff(reason)
