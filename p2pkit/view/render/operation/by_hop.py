@@ -9,6 +9,7 @@ from p2pkit.scenes.story import HopSummary, StoryMessage
 from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
+    ON_LIGHT,
     WIDTH,
     Sheet,
     Spot,
@@ -55,8 +56,8 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
     """Draw a story among the live nodes with these names."""
     story = sheet.story
     forward = story.forward
-    draw = _draw_lanes if story.shape == "passed" else _draw_tree
-    if len(forward) > MAX_MESSAGES or not draw(sheet):
+    layouts = [_draw_lanes, _draw_tree] if story.shape == "passed" else [_draw_tree]
+    if len(forward) > MAX_MESSAGES or not any(draw(sheet) for draw in layouts):
         _draw_bars(sheet)
     reached = {message.target for message in forward if message.is_first}
     reached |= {message.source for message in forward}
@@ -236,7 +237,10 @@ def _draw_bars(sheet: Sheet) -> None:
         for role, color in ROLE_COLORS.items():
             if copies := [copy for copy in sent if copy.role == role]:
                 width = (WIDTH - MARGIN - left) * len(copies) / longest
-                sheet.mark(copies[0], box(x, y, width, height, color))
+                bar = box(x, y, width, height, color)
+                if text_width(count := f"{len(copies):,}", 11) < width:
+                    bar += text(x + width / 2, y + height / 2, count, 11, ON_LIGHT)
+                sheet.mark(copies[0], bar)
                 x += width + 1
 
 
