@@ -329,17 +329,22 @@ class _Operation:
             return True
         return now_s < self._active_until_s if self._ours else now_s < self._end_s
 
+    def _count_gaps(self, has_ended: bool) -> None:
+        """Count the ways in which the log may lack some of its messages."""
+        self._counts["full"] = self._full_s < self._end_s
+        if not self._counts["carried"]:  # no chain of causes is broken
+            self._counts["other"] += self._counts.pop("unmarked", 0)
+        if has_ended and self._round_s and self._end_s > self._deadline_s + QUIET_S:
+            self._counts["late"] = 1  # the log ends before another round would
+
     def report(self, now_s: float) -> Report:
         followed = self._followed
         is_under_way = self._is_under_way(now_s)
         is_closed = self._run.watching.is_closed and not followed.is_open
-        self._counts["full"] = self._full_s < self._end_s
-        if not self._counts["carried"]:  # no chain of causes is broken
-            self._counts["other"] += self._counts.pop("unmarked", 0)
         has_ended = now_s >= self._end_s or followed.is_over(now_s)
-        if has_ended and self._round_s and self._end_s > self._deadline_s + QUIET_S:
-            self._counts["late"] = 1  # the log ends before another round would
-        is_complete = has_ended or is_closed
+        is_cut = followed.ended_s is not None and now_s > self._full_s + MAX_SKEW_S
+        is_complete = has_ended or is_closed or is_cut
+        self._count_gaps(has_ended)
         log = [entry for entry in self._log if entry.at_s <= self._end_s]
         self._counts["looks"] = sum(one.way == "no more looks" for one in log)
         ends = [
@@ -366,7 +371,7 @@ class _Operation:
             is_lower_bound=any(self._counts[note] for note in INCOMPLETE),
         )
         hops = self._tell(story, ends, lookups, has_ended and not self._counts["full"])
-        self._word(story, is_under_way)
+        self._word(story, is_under_way and not (has_ended or is_cut))
         return Report(
             hops,
             story.notes,

@@ -74,6 +74,7 @@ class CauseLog:
         self._entries: list[LogEntry] = []
         self._count = 0
         self._max_count = MAX_ENTRIES
+        self._quota: int | None = None
         self._is_stopped = False
         self._look_bytes_left = MAX_LOOK_BYTES
         self._look_of: Callable[[Any], Any] = cache(
@@ -96,9 +97,10 @@ class CauseLog:
     def limit(self, until_s: float, entries: int | None) -> None:
         """Stop at a time; with `entries`, after that many more, and without looks."""
         self._until_s = until_s
-        self._max_count = MAX_ENTRIES
+        if entries != self._quota:  # the same limit again does not renew it
+            self._quota = entries
+            self._max_count = min(self._count + (entries or MAX_ENTRIES), MAX_ENTRIES)
         if entries is not None:
-            self._max_count = min(self._count + entries, MAX_ENTRIES)
             self._end_looks()
         if self._now() > until_s:
             self.stop()
