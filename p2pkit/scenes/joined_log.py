@@ -10,6 +10,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import cache, partial
 from math import inf
+from operator import is_
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster.telemetry.causes import LogEntry
@@ -118,7 +119,15 @@ class JoinedLog:
     def _on_sent(self, sent: LogEntry) -> None:
         message = LoggedMessage(sent, self._name_of(sent.peer))
         self.messages.append(message)
-        self._matcher.add(sent.what, message)
+        self._matcher.add(self._key_of(sent), message)
+
+    def _key_of(self, entry: LogEntry) -> tuple[Any, str]:
+        """Return the payload of a send or a loss, and its target if that is certain.
+
+        A flood has thousands of equal payloads, too many to search at each receipt.
+        """
+        is_certain = entry.peer in self._listening
+        return entry.what, self._name_of(entry.peer) if is_certain else ""
 
     def _on_lost(self, loss: LogEntry) -> None:
         """Match a loss with a message that was just sent, or else with the oldest."""
@@ -127,14 +136,15 @@ class JoinedLog:
             return message.sent.node == loss.node and message.sent.peer == loss.peer
 
         ended = self._ended[loss.what, loss.node, self._name_of(loss.peer)]
-        candidates = self._matcher.candidates(loss.what, is_on_link)
+        key = self._key_of(loss)
+        candidates = self._matcher.candidates(key, is_on_link)
         last_sent_s = candidates[-1].sent.at_s if candidates else -inf
         was_just_sent = loss.at_s <= last_sent_s + self._skew_s
         is_at_sender = was_just_sent and loss.kind not in LOSSES_IN_FLIGHT
         if is_at_sender:
-            message = self._matcher.match_newest(loss.what, is_on_link)
+            message = self._matcher.match_newest(key, is_on_link)
         else:
-            message = self._matcher.match_oldest(loss.what, is_on_link)
+            message = self._matcher.match_oldest(key, is_on_link)
         if message is None:
             self._on_surplus(loss, ended)
             return
@@ -148,11 +158,15 @@ class JoinedLog:
         """Match a receipt with the oldest equal message whose two ends fit best."""
         ended = self._ended[heard.what, self._name_of(heard.peer), heard.node]
         fit = partial(self._fit_of_ends, heard)
-        candidates = self._matcher.candidates(heard.what, fit)
-        message = self._matcher.match_oldest(heard.what, fit)
-        if message is None:
+        candidates = self._matcher.candidates((heard.what, heard.node), fit)
+        candidates += self._matcher.candidates((heard.what, ""), fit)
+        if not candidates:
             self._on_surplus(heard, ended)
             return
+        best = max(map(fit, candidates))
+        candidates = [candidate for candidate in candidates if fit(candidate) == best]
+        message = min(candidates, key=lambda candidate: candidate.sent.at_s)
+        self._matcher.match_oldest(self._key_of(message.sent), partial(is_, message))
         message.end_with(heard)
         ended.append(message)
         if len({candidate.sent.cause for candidate in candidates}) > 1:

@@ -40,8 +40,8 @@ def owners_in(scene):
     return ringed | colored(scene, "has a match")
 
 
-def bars(scene):
-    return list(scene.samples[-1][1].values())
+def route(scene):
+    return [trail for look in scene.looks.values() for trail in look.trails]
 
 
 @pytest.mark.parametrize("name", ["rumor", "textbook-rumor"])
@@ -77,11 +77,14 @@ def test_the_distance_left_on_a_ring_only_falls(name, action):
         do, longest = CommandRunner(cluster), 0
         director(cluster).pause()
         for node in cluster:
-            played = follow(do, action, node.name)
-            for scene in scenes_of(played)[1:] if played["hops"] else ():
-                if scene.samples:
-                    assert bars(scene) == sorted(bars(scene), reverse=True)
-                    longest = max(longest, len(bars(scene)))
+            follow(do, action, node.name)
+            story = director(cluster).latest_report().story
+            asked = [x for x in story.forward if x.kind == "FindSuccessor"]
+            way = [node, *(cluster[request.target] for request in asked)]
+            left = [(story.key - peer.id) % 2**160 for peer in way]
+            assert left == sorted(left, reverse=True)
+            assert [request.hop for request in asked] == list(range(1, len(way)))
+            longest = max(longest, len(way))
 
     assert longest >= 3
 
@@ -95,8 +98,8 @@ def test_a_lookup_gains_its_hops_as_the_replies_arrive(name):
         do.session.play(next(x for x in done if x.event.verb == "lookup"), None)
         path = scenes_of(do.session.hello()["play"])
 
-    assert [len(bars(one)) for one in scenes[:3]] == [1, 1, 2]
-    assert [len(bars(one)) for one in path[:2]] == [1, 2]
+    assert [len(route(one)) for one in scenes[:3]] == [0, 0, 1]
+    assert [len(route(one)) for one in path[:2]] == [0, 1]
     assert path[-1].looks["n14"].trails == scenes[-1].looks["n14"].trails
     assert [name for name, x in scenes[-1].looks.items() if x.trails] == ["n14"]
 
