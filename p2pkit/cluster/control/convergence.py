@@ -1,12 +1,13 @@
 """`wait_ready`: rounds of maintenance, until the overlay converges or stalls.
 
 A stall is counted in completed rounds, so a slow machine does not cause one. On sockets
-it ends the wait if time alone cannot help, and otherwise the progress bar explains it.
+it ends the wait if time alone cannot help, and otherwise the log explains it.
 In virtual time it only spaces out the rounds: the rest of the timeout is cheap there.
 """
 
 from __future__ import annotations
 
+import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from concurrent.futures import Future
@@ -81,19 +82,17 @@ def settle(
     backoff = _Backoff(run, deadline_s)
     before: dict[str, str] = {}
     ask_all = False
-    shown_stall = ""
     while lacking := overlay.check():
         alive = [x for x in run.records if x.state == "alive" and not x.is_attacker]
         bar.total = len(alive)
         bar.update(len(alive) - len(lacking) - bar.n)
         if has_pending_steps(run):
             overlay.note_change()
-        if overlay.is_hopeless(timeout_s):
-            waited_s = round(run.carrier.now() - began_s, 1)
-            raise ClusterError(overlay.explain(len(alive), waited_s))
-        if (stall := overlay.describe_stall()) != shown_stall:
-            bar.set_postfix_str(stall)
-            shown_stall = stall
+        if overlay.has_outlasted_patience(timeout_s):
+            if overlay.is_hopeless():
+                waited_s = round(run.carrier.now() - began_s, 1)
+                raise ClusterError(overlay.explain(len(alive), waited_s))
+            overlay.log_stall(timeout_s)
         if lacking == before:
             ask_all = not ask_all
             run.carrier.step()
@@ -125,6 +124,7 @@ class _Overlay:
         self._lacking: dict[str, str] = {}
         self._state: object = None
         self._changed_s = 0.0
+        self._logged_stall = ""
         self.fruitless_rounds = Counter[str]()  # by node, since the last change
 
     def check(self) -> dict[str, str]:
@@ -169,21 +169,36 @@ class _Overlay:
             return self._run.carrier.now() - self._changed_s
         return 0.0
 
-    def describe_stall(self) -> str:
-        """Return one line on a stall on sockets; empty if there is none."""
-        if self._run.is_virtual or not self.stalled_s():
-            return ""
-        return f"no progress: {self._split() or next(iter(self._lacking.values()))}"
-
-    def is_hopeless(self, timeout_s: float) -> bool:
-        """Return whether a stall on sockets has lasted long enough to give up."""
+    def has_outlasted_patience(self, timeout_s: float) -> bool:
+        """Return whether nothing has changed on sockets for long enough to say so."""
         patience_s = STALL_SHARE * max(timeout_s, DEFAULT_TIMEOUT_S["real"])
-        if self._run.is_virtual or self.stalled_s() < patience_s:
-            return False
-        if _may_repair_later(self._run):
+        unchanged_s = self._run.carrier.now() - self._changed_s
+        return not self._run.is_virtual and unchanged_s >= patience_s
+
+    def is_hopeless(self) -> bool:
+        """Return whether maintenance has stalled, and time alone cannot help."""
+        if not self.stalled_s() or _may_repair_later(self._run):
             return False
         # The last timer may have fired since the snapshot.
         return bool(self.check()) and self.stalled_s() > 0
+
+    def log_stall(self, timeout_s: float) -> None:
+        """Say once what is missing, and why the wait goes on.
+
+        A split needs no stall: each round may wait for a dead peer's timeout.
+        """
+        stall = self._split()
+        if not stall and self.stalled_s():
+            stall = next(iter(self._lacking.values()))
+        if stall and stall != self._logged_stall:
+            self._logged_stall = stall
+            logging.getLogger("p2pkit").warning(
+                "Maintenance changes nothing: %s. wait_ready waits for up to %g s, in "
+                "case %s repairs this later; you can interrupt it",
+                stall,
+                timeout_s,
+                self._run.task.protocol_class.__name__,
+            )
 
     def explain(self, total: int, waited_s: float) -> str:
         """Return what is missing, why, and what to do."""

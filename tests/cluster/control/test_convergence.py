@@ -7,7 +7,6 @@ import pytest
 from benchmarks.recovery import OPERATIONS, disturb
 from p2pkit import Cluster, check, textbook
 from p2pkit.cluster.control import convergence
-from p2pkit.cluster.options import NullProgressBar
 from p2pkit.core import ClusterError
 from p2pkit.core.description import Description, State
 from p2pkit.protocols import PROTOCOLS, Kademlia
@@ -115,7 +114,12 @@ def test_on_sockets_a_stall_ends_the_wait_unless_a_step_is_pending():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("impatient")
-def test_maintenance_that_waits_for_the_clock_is_explained_and_awaited(monkeypatch):
+@pytest.mark.parametrize("rounds", [3, 1000], ids=["stalled", "too few rounds"])
+def test_maintenance_that_waits_for_the_clock_is_explained_and_awaited(
+    rounds, caplog, monkeypatch
+):
+    monkeypatch.setattr(convergence, "SPLIT_STALL_ROUNDS", rounds)
+
     class Patient(textbook.Flooding):
         def bootstrap(self, contacts):
             self.spares = contacts
@@ -124,15 +128,14 @@ def test_maintenance_that_waits_for_the_clock_is_explained_and_awaited(monkeypat
         async def maintain(self):
             self.rounds += 1
             if self.rounds <= 10:
+                await self.sleep(0.02)  # so that the stall outlasts the patience
                 self.due_s = self.ctx.now() + 0.5
             elif self.ctx.now() > self.due_s:
                 self.links.update(self.spares)
 
-    shown = []
-    monkeypatch.setattr(NullProgressBar, "set_postfix_str", shown.append)
     with Cluster(Patient, 4, 1, progress="none") as cluster:
         assert check.connected(cluster.wait_ready())
-    assert "no live neighbor" in shown[0]
+    assert caplog.text.count("n01, n02, n03 have no live neighbor") == 1
 
 
 @pytest.mark.slow
