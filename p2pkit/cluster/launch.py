@@ -123,10 +123,12 @@ def shut_down(run: ClusterRun, folder: Path | None, owner: int) -> None:
         if results is not None:
             with suppress(P2PError):  # a host has exited, or `neighbors` raises
                 snapshot = run.snapshot(details=True, is_final=True)
-        run.close()
-        if results is not None:
-            log = folder and folder / "hosts.log"
-            results.save(run.trace, log, snapshot, run.history)
-    finally:
-        if folder is not None:
-            shutil.rmtree(folder, ignore_errors=True)
+    finally:  # the user may interrupt the wait for a stuck node
+        try:
+            run.close()
+            if results is not None:
+                log = folder and folder / "hosts.log"
+                results.save(run.trace, log, snapshot, run.history)
+        finally:
+            if folder is not None:
+                shutil.rmtree(folder, ignore_errors=True)

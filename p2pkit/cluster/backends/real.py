@@ -313,7 +313,8 @@ class RealCarrier:
     def _on_host_exit(self, host: int) -> None:
         self._exiting.add(host)
         self._up.discard(host)
-        self._stalls.pop(host, None)
+        if self._stalls.pop(host, None):
+            self._logged_stalls = ""  # a restarted node may get stuck at the same line
         self._on_exit(host)
         self._exiting.discard(host)
         self._activity.set()

@@ -1,5 +1,6 @@
 """Commands from the controller to the hosts of a run, with their timeouts."""
 
+import logging
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
@@ -13,8 +14,8 @@ OnError = Callable[[Exception], None]
 COMMAND_TIMEOUT_S = 30.0
 """Timeout of a command that does not wait for a peer."""
 
-STUCK_GRACE_S = 3.0
-"""How much longer a node that is reported as stuck may take, once it is to be ended."""
+STUCK_GRACE_S = COMMAND_TIMEOUT_S
+"""How long a stuck node may take before its state is given up: it may only be slow."""
 
 
 def timeout_error(carrier: HostRunner, what: str, advice: str) -> RequestTimeout:
@@ -48,11 +49,18 @@ class Hosts:
         return [one for one in hosts if one not in paused and self.carrier.is_up(one)]
 
     def stays_stuck(self, nodes: list[NodeRecord]) -> bool:
-        """Return whether one of the nodes blocks its host, and does not return soon."""
+        """Return whether one of the nodes blocks its host beyond a grace period."""
         stuck = self.carrier.stuck_nodes()
-        hosts = [node.host for node in nodes if node.name in stuck]
-        replies = [self.carrier.begin(host, "flush") for host in hosts]
-        return bool(replies) and not self.carrier.wait(replies, STUCK_GRACE_S)
+        hosts = {node.name: node.host for node in nodes if node.name in stuck}
+        if not hosts:
+            return False
+        logging.getLogger("p2pkit").warning(
+            "waiting up to %g s for the code of %s to return, so that no state is lost",
+            STUCK_GRACE_S,
+            ", ".join(hosts),
+        )
+        replies = [self.carrier.begin(host, "flush") for host in hosts.values()]
+        return not self.carrier.wait(replies, STUCK_GRACE_S)
 
     def request(
         self, host: int, command: str, *args: Any, timeout_s: float = COMMAND_TIMEOUT_S

@@ -1,6 +1,7 @@
 """Endless loops, breakpoints and JupyterLab's debugger in a cluster on sockets."""
 
 import os
+import threading
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,12 @@ class Buggy(Pinger):
 
     def answer(self) -> int:
         return 42
+
+    def save(self) -> bytes:
+        return b"state"
+
+    def restore(self, saved: bytes) -> None:
+        pass
 
     def debug(self) -> int:
         breakpoint()
@@ -87,6 +94,35 @@ def test_a_stuck_node_in_a_shared_process_refuses_a_kill_and_lets_the_run_be_sav
             cluster.kill(1)
 
     assert "the overlay is not stored: n01 is stuck" in caplog.text
+    assert (tmp_path / "trace.msgpack").exists()
+
+
+@pytest.mark.slow
+def test_stopping_a_slow_node_saves_its_state(tmp_path: Path) -> None:
+    with Cluster(Buggy, nodes=2, processes=2) as cluster:
+        cluster[1].block_until(str(tmp_path / "go"))
+        cluster.run.wait_until(lambda: bool(cluster.run.carrier.stuck_nodes()), 30)
+        threading.Timer(4, (tmp_path / "go").touch).start()
+
+        cluster.stop(1)
+
+        assert cluster.run.by_name["n01"].disk == b"state"
+
+
+def test_an_interrupted_close_ends_the_hosts_and_saves_the_trace(
+    tmp_path: Path, monkeypatch
+) -> None:
+    def interrupt(nodes: object) -> None:
+        raise KeyboardInterrupt
+
+    cluster = Cluster(Buggy, nodes=2, processes=1, run_folder=tmp_path)
+    run = cluster.run
+    monkeypatch.setattr(run.hosts, "stays_stuck", interrupt)
+
+    with pytest.raises(KeyboardInterrupt):
+        cluster.close()
+
+    assert not run.carrier.is_up(0)
     assert (tmp_path / "trace.msgpack").exists()
 
 
