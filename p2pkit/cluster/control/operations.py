@@ -126,6 +126,7 @@ class FollowedOperations:
         self._log = SKIPPED  # the hosts' log is named by the latest cause
         self._skipped = 0  # calls since that log began
         self._is_crowded = False  # they have sent messages
+        self._silent_methods: set[str] = set()  # their last call sent nothing
         self._lock = threading.Lock()  # never held during a command
 
     def latest(self) -> FollowedOperation | None:
@@ -169,6 +170,8 @@ class FollowedOperations:
             if all(reply.done() for reply in stored):
                 with self._lock:
                     operation.is_silent = not operation.has_sent
+                    if operation.is_silent:
+                        self._silent_methods.add(operation.title)
                 self._limit_log()
 
         stored = self._request("causes", False)
@@ -189,7 +192,8 @@ class FollowedOperations:
                 self._request("causes", False)
             return reply
         is_small = len(self._hosts.records) <= MAX_NODES_WITH_LOOKS
-        has_looks = is_small and number == 1 and not is_batch
+        is_single = number == 1 and not is_batch
+        has_looks = is_small and is_single and verb not in self._silent_methods
         operation = self.begin(verb, node, is_action=False, has_looks=has_looks)
         try:
             reply = start(operation.cause)
@@ -255,6 +259,7 @@ class FollowedOperations:
         if self._shown is not None:
             self._shown.is_open = False
         self._shown = operation
+        self._silent_methods.discard(operation.title)
         self._candidates = later
 
     def _on_reply(self, operation: FollowedOperation, reply: Future[Any]) -> None:
