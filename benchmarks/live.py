@@ -131,6 +131,8 @@ def measure_processes(browser: Any, nodes: int) -> dict[str, Any]:
         Kademlia, nodes=nodes, processes=2, seed=7, progress="none"
     ) as cluster:
         _, (tab, view) = on_page(browser, cluster, wall=False)
+        # The picture of a call would hide the marks.
+        tab.eval_on_selector(".p2pkit", "root => root.view.figure.isWanted = false")
         spans = []
         for _ in range(SPANS):
             tab.evaluate("() => document.querySelector('.p2pkit').view.stats.reset()")

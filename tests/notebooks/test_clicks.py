@@ -114,7 +114,7 @@ def _(reader):
     assert reader.visitor.evaluate("(view) => view.player.involved.size") == 16
 
 
-@follows("14", "*Overlay*", "*Play*")
+@follows("14", "*Play*")
 def _(reader):
     def ultrapeers_of(leaf):
         return {
@@ -124,7 +124,6 @@ def _(reader):
         }
 
     before = ultrapeers_of("n22")
-    reader.press("Overlay")
     reader.click_node(min(before))
     reader.press("Kill")
     reader.play("16")

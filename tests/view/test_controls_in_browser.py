@@ -115,7 +115,7 @@ def test_step_through_an_action_then_inspect_and_drop_a_message(visitor, cluster
     visitor.until("view => !view.player.isGrowing && !view.player.isBusy")
     visitor.click("Next step of the path")
     visitor.wait_for(".p2p-path", "step 1 of")
-    visitor.wait_for(".p2p-path", f"n02 asks {reply.source}; {reply.source} returns n")
+    visitor.wait_for(".p2p-path", f"n02 asks {reply.source} for")
     visitor.click("Show the space-time diagram")
     visitor.tab.wait_for_selector(".p2p-arrow.p2p-current", state="attached")
     arrows = visitor.tab.locator(".p2p-arrow")

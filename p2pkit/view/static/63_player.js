@@ -41,6 +41,9 @@ class Player {
 
   get isFollowing() { return Boolean(this.cost) && this.hops.length > 0; }
 
+  // Whether the operation has yet to return.
+  get isPending() { return this.cost?.result_s === null; }
+
   get hasPackets() { return this.isFollowing && this.view.about.can.includes("hop"); }
 
   // Whether each hop has an arrow, since the protocol's drawing does not show the way.
@@ -101,8 +104,8 @@ class Player {
     this.costLine.title = cost && is_complete ? costDetails(cost, notes) : "";
     this.show(stepped ?? hops.length, false, stepped !== null);
     if (figure && has_speed) figure.replay_ms = (1000 * (Math.max(...hops.map((hop) => hop.at_s + hop.took_s)) - hops[0].at_s)) / speed;
-    // In virtual time, the reader delivers and drops an action's messages on the overlay.
-    view.figure.load(figure ?? null, isNew, Boolean(is_action && !is_complete && view.timeline.hasClock));
+    // In virtual time, the reader delivers and drops an operation's messages on the overlay.
+    view.figure.load(figure ?? null, isNew, Boolean((is_action || this.isPending) && !is_complete && view.timeline.hasClock));
     if (!view.figure.isShown && is_complete && !this.isStepping) this.begin();
     this.openDiagram(hops.length > 0 && !isNew && !this.diagram.element.hidden);
     this.view.labels.paint();

@@ -220,7 +220,10 @@ class View {
   // Shows the answer. A change happens in the present, so the picture goes there.
   async command(name, args = {}) {
     if (!this.isLive && !["run", "rewind", "python", "tidy"].includes(name)) this.toPresent();
-    if (!["act", "run", "python"].includes(name)) this.figure.suspend(); // its effect is on the overlay
+    if (!["act", "run", "python"].includes(name)) {
+      this.player.rest(); // its effect is on the overlay as it is now
+      this.figure.suspend();
+    }
     const answer = await this.ask(name, args);
     const hasEnded = name === "act" && answer.ok && this.about.history.at(-1)?.keep === null;
     if (answer.error || (answer.said && !hasEnded)) this.say(answer.error ?? answer.said, !answer.ok);

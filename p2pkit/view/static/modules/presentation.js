@@ -104,7 +104,7 @@ export class Presentation {
   // A path that is shown is what the audience looks at, so the keys step through that.
   step(by) {
     const { player, timeline } = this.view;
-    if (!player.element.hidden) player.step(by);
+    if (!player.element.hidden && !player.isPending) player.step(by);
     else if (by > 0) timeline.step();
     else timeline.stepRecording(-1);
   }
