@@ -31,7 +31,9 @@ export class Figure {
     this.bar = make("div", { className: "p2p-cost-bar" });
     const small = { className: "p2p-small", hidden: true };
     this.overlayButton = button("Overlay", "Show the route on the overlay", () => this.toggle(), small);
+    this.overlayButton.classList.add("p2p-to-overlay");
     this.panelButton = button("Panel", "Show the side panel", () => this.keepPanel(this.isFolded), small);
+    this.panelButton.classList.add("p2p-at-desk"); // a presentation has its own
   }
 
   get isReplaying() {

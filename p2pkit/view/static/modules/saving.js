@@ -22,7 +22,8 @@ export async function savePicture(view) {
   context.scale(DENSITY, DENSITY);
   context.fillStyle = ink;
   context.font = `650 ${18 * scale}px system-ui, sans-serif`;
-  context.fillText(view.about.title, 14 * scale, 26 * scale);
+  const heading = view.figure.isShown ? view.player.sentence : view.about.title;
+  context.fillText(heading, 14 * scale, 26 * scale, wide - 28 * scale);
   // Canvases first and without waiting, so that they all show one moment.
   const tops = [TITLE_PX * scale, TITLE_PX * scale + boxes[0].height];
   for (const layer of view.figure.isShown ? [] : parts[0].querySelectorAll("canvas")) {
