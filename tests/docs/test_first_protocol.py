@@ -55,7 +55,7 @@ def test_watch_renders_the_protocol_as_an_image(page: list[tuple[Any, str]]) -> 
     (watched,) = [cell for cell, _ in page if cell.source == "watch(cluster)\n"]
     (shown,) = [one.data for one in watched.outputs if "data" in one]
 
-    assert 'alt="6 nodes, 15 links' in shown["text/html"]
+    assert "greet reached 5 of 5 others" in shown["text/html"]
 
 
 def test_the_views_show_the_code_and_the_edit(

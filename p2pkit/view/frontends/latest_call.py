@@ -31,9 +31,11 @@ class LatestCall:
         self.description = self._director.description
         self._viewers = cluster.run.watching.operations.viewers
         self._viewers.add(self)
-        self._events = getattr(notebook_shell(), "events", None)
-        if self._events is not None:
-            self._events.register("post_run_cell", self._after_cell)
+        # Keep the shell and not its events, which lead to the clusters of other views:
+        # the search for clusters that a notebook no longer uses stops at the shell.
+        self._shell = notebook_shell()
+        if self._shell is not None:
+            self._shell.events.register("post_run_cell", self._after_cell)
 
     @property
     def is_cluster_closed(self) -> bool:
@@ -57,9 +59,9 @@ class LatestCall:
 
     def close(self) -> None:
         """Draw the last picture of a view without a widget, and stop following."""
-        if self._events is not None:
-            self._events.unregister("post_run_cell", self._after_cell)
-            self._events = None
+        if self._shell is not None:
+            self._shell.events.unregister("post_run_cell", self._after_cell)
+            self._shell = None
             if not self._is_live:
                 self._redraw_if_changed()
         self._viewers.discard(self)
