@@ -30,7 +30,8 @@ class LatestCall:
         self._graph = None if is_live else overlay_of(cluster)
         self.description = self._director.description
         self._viewers = cluster.run.watching.operations.viewers
-        self._viewers.add(self)
+        self._token = object()  # not `self`, or the run would keep its cluster alive
+        self._viewers.add(self._token)
         # Keep the shell and not its events, which lead to the clusters of other views:
         # the search for clusters that a notebook no longer uses stops at the shell.
         self._shell = notebook_shell()
@@ -64,7 +65,7 @@ class LatestCall:
             self._shell = None
             if not self._is_live:
                 self._redraw_if_changed()
-        self._viewers.discard(self)
+        self._viewers.discard(self._token)
 
     def _after_cell(self, _: object = None) -> None:
         is_closed = self.is_cluster_closed
