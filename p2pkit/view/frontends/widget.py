@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
+from weakref import WeakMethod
 
 import anywidget
 import traitlets
@@ -94,6 +95,18 @@ def _call_in_kernel(call: Callable[[], None]) -> None:
         call()
 
 
+async def _keep_pinging(ping: WeakMethod[Any], end: Future[None]) -> None:
+    # All views share the loop. A strong reference would lead from each to the clusters
+    # of the others, which then stay open when their cells run again.
+    ended = asyncio.wrap_future(end)
+    while True:
+        await asyncio.wait([ended], timeout=PING_S)
+        if ended.done() or (send := ping()) is None:
+            return
+        send()
+        del send
+
+
 class OverlayWidget(anywidget.AnyWidget):
     """The widget that shows a live overlay in a cell; created by `watch`.
 
@@ -138,15 +151,12 @@ class OverlayWidget(anywidget.AnyWidget):
         self._port = AcknowledgedConnection(self.send_text, _call_in_kernel)
         session.subscribe(self._port)
         self._ended = Future[None]()
-        BACKGROUND.submit(self._keep_pinging())
+        BACKGROUND.submit(_keep_pinging(WeakMethod(self._ping), self._ended))
 
-    async def _keep_pinging(self) -> None:
-        ended = asyncio.wrap_future(self._ended)
-        while True:
-            await asyncio.wait([ended], timeout=PING_S)
-            if ended.done() or self._session.has_ended:
-                ended.cancel()
-                return
+    def _ping(self) -> None:
+        if self._session.has_ended:
+            self._ended.cancel()
+        else:
             self._port.ping()
 
     def _on_message(self, _: Any, content: Any, __: Any) -> None:
