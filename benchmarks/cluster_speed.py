@@ -31,7 +31,7 @@ import psutil
 
 from benchmarks.dht_systems import SYSTEMS, Answer, Get
 from benchmarks.loopback import enter_own_loopback
-from benchmarks.report import figure, line, run_benchmark, table
+from benchmarks.report import figure, line, table
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
 
@@ -235,4 +235,9 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    run_benchmark(main)
+    if any(word.startswith("--child") for word in sys.argv):
+        main()  # perhaps in a checkout that has no `run_benchmark`
+    else:
+        from benchmarks.report import run_benchmark
+
+        run_benchmark(main)
