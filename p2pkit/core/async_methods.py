@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from p2pkit.core import waiting
 from p2pkit.core.addresses import Address, Contact
-from p2pkit.core.call_sites import DISCARDED, STORED, site_of
+from p2pkit.core.call_sites import AWAITED, DISCARDED, KEPT, STORED, site_of
 from p2pkit.core.errors import validate
 from p2pkit.core.message import Request
 from p2pkit.core.operations import Operation
@@ -98,12 +98,12 @@ class AsyncMethods:
         return call
 
     def first(self, calls: Iterable[Awaitable[Any]]) -> AsyncCall[Operation[Any]]:
-        """Wait until one of these calls has ended; the result is that call.
+        """Wait until one of these calls has ended; the result is the first to end.
 
         Await it for its result or error. The others go on, and may be awaited later.
         """
         race: AsyncCall[Operation[Any]] = self.__new_call("first")
-        operations = self.__operations_of(calls, "first")
+        operations = self.__operations_of(calls, race)
         validate(operations, "first needs at least one call", operations, ValueError)
         waiting.first(race, operations)
         return race
@@ -122,9 +122,10 @@ class AsyncMethods:
         """
         whole: AsyncCall[list[Any]] = self.__new_call("gather")
         given: Any = (calls, *more) if more or hasattr(calls, "__await__") else calls
-        operations = self.__operations_of(given, "gather")
+        operations = self.__operations_of(given, whole)
         whole.parent = self._async_tasks.current
-        waiting.Gathering(whole, operations, return_exceptions)
+        is_ordered = not isinstance(given, (set, frozenset))
+        waiting.Gathering(whole, operations, return_exceptions, is_ordered=is_ordered)
         return whole
 
     def quorum(self, calls: Iterable[Awaitable[T]], size: int) -> AsyncCall[list[T]]:
@@ -135,7 +136,7 @@ class AsyncMethods:
         Any other exception ends it at once.
         """
         whole: AsyncCall[list[T]] = self.__new_call("quorum")
-        operations = self.__operations_of(calls, "quorum")
+        operations = self.__operations_of(calls, whole)
         is_possible = size in range(len(operations) + 1)
         wanted = (
             f"a quorum of {len(operations)} calls needs a size from 0 to that number"
@@ -163,9 +164,10 @@ class AsyncMethods:
         tasks = self._async_tasks
         site = tasks.check_site(sys._getframe(1), "wait_for")
         limit = AsyncMethods.timeout(self, timeout)
-        return tasks.start(
-            waiting.wait_for(limit, tasks.operation_of(call)), None, site
-        )
+        limited = waiting.wait_for(limit, tasks.operation_of(call))
+        whole = tasks.start(limited, None, site)
+        tasks.expect_use(whole, replaces_others=True)
+        return whole
 
     def spawn(self, call: Awaitable[T]) -> AsyncCall[T]:
         """Let a call go on in the background; return it, to cancel or await it later.
@@ -175,23 +177,30 @@ class AsyncMethods:
         """
         tasks = self._async_tasks
         use = site_of(sys._getframe(1)).use
-        is_kept = use == STORED or (use != DISCARDED and tasks.current is not None)
-        return tasks.spawn(call, is_kept=is_kept)  # type: ignore[return-value]
+        is_kept = use in (KEPT, STORED) or (
+            use != DISCARDED and tasks.current is not None
+        )
+        return tasks.spawn(tasks.operation_of(call), is_kept=is_kept)  # type: ignore[return-value]
 
     def __new_call(self, verb: str) -> AsyncCall[Any]:
         """Return the operation of the helper that calls this."""
         tasks = self._async_tasks
         call: AsyncCall[Any] = AsyncCall(tasks, verb)
-        call.site = tasks.check_site(sys._getframe(2), verb)
+        call.site = site = tasks.check_site(sys._getframe(2), verb)
+        if site.use != AWAITED:
+            tasks.expect_use(call)
         return call
 
     def __operations_of(
-        self, calls: Iterable[Awaitable[T]], verb: str
+        self, calls: Iterable[Awaitable[T]], whole: AsyncCall[Any]
     ) -> list[Operation[T]]:
         if hasattr(calls, "__await__"):
+            verb = whole.verb
             reason = f"{verb} takes a list: write self.{verb}([one, another])"
             raise TypeError(reason)
-        return list(map(self._async_tasks.operation_of, calls))
+        operations = list(map(whole.tasks.operation_of, calls))
+        whole.tasks.expect_use(whole, replaces_others=True)
+        return operations
 
     @cached_property
     def _async_tasks(self) -> Tasks:

@@ -89,7 +89,7 @@ def _use_of_value(steps: list[dis.Instruction], at: int) -> str:
         return TESTED
     if steps[at].opname in _ATTRIBUTES:
         return INSPECTED
-    if steps[at].opname == "STORE_FAST" and steps[at].argval != "_":
+    if steps[at].opname == "STORE_FAST":
         return _use_of_variable(steps, steps[at].argval)
     if [one.opname for one in steps[at + 1 : at + 2]] == ["STORE_ATTR"]:
         return STORED
@@ -97,7 +97,7 @@ def _use_of_value(steps: list[dis.Instruction], at: int) -> str:
 
 
 def _use_of_variable(steps: list[dis.Instruction], name: str) -> str:
-    use = DISCARDED
+    use = KEPT
     for at, one in enumerate(steps):
         if "FAST" not in one.opname or one.opname == "STORE_FAST":
             continue

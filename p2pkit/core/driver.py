@@ -157,6 +157,11 @@ class NodeTimer(msgspec.Struct, eq=False):
         """Cancel the callback; does nothing if it has run or was canceled."""
         self._call = None
 
+    def _expedite(self) -> None:
+        """Run the callback as soon as the node's current handler has returned."""
+        if self._node is not None:
+            self._node._expedited += (self,)
+
     def fire(self) -> None:
         """Run the callback unless canceled; defer it while the node is paused."""
         call = self._call
@@ -200,9 +205,25 @@ class Node:
     """
 
     __slots__ = (
-        "_counters", "_driver", "_drops", "ahead_s", "cause", "drift_s", "fault_rng",
-        "held_timers", "is_on_stream", "me", "name", "pace", "protocol", "received",
-        "rng", "sent", "sockets", "state",
+        "_counters",
+        "_driver",
+        "_drops",
+        "_expedited",
+        "ahead_s",
+        "cause",
+        "drift_s",
+        "fault_rng",
+        "held_timers",
+        "is_on_stream",
+        "me",
+        "name",
+        "pace",
+        "protocol",
+        "received",
+        "rng",
+        "sent",
+        "sockets",
+        "state",
     )  # fmt: skip
     _crashes_on: ClassVar[type[BaseException]] = Exception
 
@@ -220,6 +241,7 @@ class Node:
         self.sockets: tuple[Node, ...] = ()  # see `bind`
         self.rng = seeded(driver.seed, name)  # for its protocol
         self.fault_rng: Any = LazyRng(driver.seed, name, "faults")  # for its packets
+        self._expedited: tuple[NodeTimer, ...] = ()
         self._counters = Counters()
         self._drops: tuple[Dropped, ...] = ()  # the kinds already recorded
         self.sent = Tallies(self._counters.sent)
@@ -360,6 +382,18 @@ class Node:
             self._counters.reject(error.reason)
         except self._crashes_on as error:  # a bug in one protocol's class
             self.crash(error)
+        if self._expedited:
+            self._run_expedited()
+
+    def _run_expedited(self) -> None:
+        """Continue the methods that a handler has woken, with that handler's cause."""
+        timers = self._expedited
+        self._expedited = ()
+        for timer in timers:
+            call = timer.call
+            if call is not None and self.state is ALIVE:
+                timer.cancel()
+                self.guard(call)
 
     def crash(self, error: BaseException) -> None:
         """Report an exception raised by the protocol, and kill the node."""

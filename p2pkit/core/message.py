@@ -14,7 +14,7 @@ from typing import Any, Protocol, Self, get_type_hints
 
 import msgspec
 
-from p2pkit.core.addresses import Id
+from p2pkit.core.addresses import Contact, Id
 from p2pkit.core.complete_graph import Others
 from p2pkit.core.errors import FrameTooLarge, LocalProtocolError, RemoteProtocolError
 
@@ -57,6 +57,38 @@ def _with_ids(value: Any) -> Any:
     return Id(value) if type(value) is int and value >= 2**64 else value
 
 
+def _comparable(message: Message) -> Any:
+    """Return a message as plain data, in which a list equals a tuple."""
+
+    def plain(value: Any) -> Any:
+        return int(value) if isinstance(value, Id) else _encodable(value)
+
+    return _with_ids(
+        msgspec.to_builtins(message, builtin_types=[bytes], enc_hook=plain)
+    )
+
+
+def _has_contact(info: Any, seen: set[int]) -> bool:
+    """Return whether msgspec's description of a type includes `Contact`."""
+    if isinstance(info, msgspec.Struct) and id(info) not in seen:
+        seen.add(id(info))
+        info = msgspec.structs.astuple(info)
+    if isinstance(info, tuple):
+        return any(_has_contact(part, seen) for part in info)
+    return info is Contact
+
+
+def _with_contacts(value: Any) -> Any:
+    """Return decoded data with a number as the id of each contact."""
+    if isinstance(value, list):
+        return list(map(_with_contacts, value))
+    if not isinstance(value, dict):
+        return value
+    if value.keys() == {"id", "address"} and isinstance(value["id"], bytes):
+        return value | {"id": int.from_bytes(value["id"], "big")}
+    return {key: _with_contacts(item) for key, item in value.items()}
+
+
 def _decode_id(kind: type, value: Any) -> Any:
     """Decode a field that is annotated as `Id`; msgspec rejects any other result."""
     return Id.parse(value) if kind is Id and type(value) in (bytes, int) else value
@@ -84,7 +116,8 @@ class MsgpackCodec:
 
     A message with a field that does not match its annotation is sent, and its receiver
     rejects it. The sender warns once per field and cluster. A field for a key or a
-    node id has the type `Id`, since an ``int`` is limited to 64 bits.
+    node id has the type `Id`, since an ``int`` is limited to 64 bits. A field may
+    also hold a `Contact`.
 
     Parameters
     ----------
@@ -126,7 +159,23 @@ class MsgpackCodec:
 
     def _decoder(self) -> Callable[[bytes], Any]:
         any_type = reduce(or_, self.types)
-        return msgspec.msgpack.Decoder(any_type, dec_hook=_decode_id).decode
+        decode = msgspec.msgpack.Decoder(any_type, dec_hook=_decode_id).decode
+        if not _has_contact(msgspec.inspect.type_info(any_type), set()):
+            return decode
+
+        # `Contact.id` is an ``int``, so msgspec calls no hook for a long one's bytes.
+        def decode_contacts(data: bytes) -> Any:
+            with suppress(msgspec.ValidationError):
+                return decode(data)
+            try:
+                plain = _with_contacts(msgspec.msgpack.decode(data))
+            except TypeError as error:  # a map as a key
+                raise msgspec.ValidationError(str(error)) from error
+            return msgspec.convert(
+                plain, any_type, builtin_types=[bytes], dec_hook=_decode_id
+            )
+
+        return decode_contacts
 
     def _decode_first(self, data: bytes) -> Any:
         self._decode = self._decoder()
@@ -164,7 +213,8 @@ class MsgpackCodec:
         plain = msgspec.to_builtins(message, builtin_types=[bytes], enc_hook=_encodable)
         data = self._encode(_with_ids(plain))
         with suppress(msgspec.ValidationError):
-            if self._decode(data) == message:
+            decoded = self._decode(data)
+            if decoded == message or _comparable(decoded) == _comparable(message):
                 return data
         reason = (
             f"a {type(message).__name__} holds an int of more than 64 bits: give its "

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
+from itertools import count
 from typing import Generic, Self, TypeVar
 
 from p2pkit.core.errors import P2PError
@@ -10,11 +11,14 @@ from p2pkit.core.events import Finished, Step
 
 T = TypeVar("T")
 
+_END_NUMBERS = count(1)  # shared by all runs, so only their order has a meaning
+
 
 class Operation(Generic[T]):
     """A future: it completes once, then runs its callbacks.
 
-    An ``async`` method of a protocol may await it.
+    An ``async`` method of a protocol may await it, and continues after the handler
+    that completes it has returned.
 
     Parameters
     ----------
@@ -40,6 +44,7 @@ class Operation(Generic[T]):
         self.done = False
         self.error: P2PError | None = None
         self._result: T | None = None
+        self._end_number = 0
         self._callbacks: tuple[Callable[[Operation[T]], object], ...] = ()
 
     @property
@@ -61,9 +66,11 @@ class Operation(Generic[T]):
         if not self.done:
             self.done = True
             self._result = result
-            then, self._callbacks = self._callbacks, ()
-            for call in then:
-                call(self)
+            self._end_number = next(_END_NUMBERS)
+            if callbacks := self._callbacks:
+                self._callbacks = ()
+                for call in callbacks:
+                    call(self)
 
     def fail(self, error: P2PError) -> None:
         """Complete with an error; later completions are ignored."""

@@ -136,7 +136,8 @@ class Requests:
         )
         if self._size_of is not None:
             pending.size_bytes = self._size_of(message)
-        if self._waiting or not self._window.has_room(pending, now):
+        has_room = self._size_of is None or self._window.has_room(pending, now)
+        if self._waiting or not has_room:
             self._waiting.append((tid, timeout_s))
         else:
             self._send(tid, pending, timeout_s, now)
@@ -183,7 +184,9 @@ class Requests:
         if pending.size_bytes:
             pending.number = self._order
             self._window.on_send(pending, now)
-        first_s = min(self._interval_s(pending, now), timeout_s)
+        first_s = timeout_s
+        if self.resend_s < timeout_s or pending.early_s:
+            first_s = min(self._interval_s(pending, now), timeout_s)
         pending.first_resend_s = now + first_s
         if pending.on_slow is not None and self._window.is_roomy():
             first_s = min(first_s, pending.early_s or self.resend_s)

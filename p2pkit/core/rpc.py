@@ -56,6 +56,7 @@ class Rpc:
         self._handler = handler
         self._requests = Requests(protocol.ctx, resend_s=inf, timeout_s=inf)
         self._known_ids: dict[Address, int] = {}
+        self._depth = 0  # of the handler, which may itself call ``receive``
 
     def receive(self, sender: Address, message: Any) -> Any:
         """Complete the call that a reply belongs to, or return the handler's answer."""
@@ -68,6 +69,8 @@ class Rpc:
             answer = self._answer(sender, message)
             if isinstance(answer, Operation):
                 answer.then(partial(self._on_answered, None, message))
+            if answer is not None and self._was_sent(sender, message):
+                self._report_unsent(message, answer)
             return answer
         try:
             answer = self._answer(sender, message)
@@ -81,9 +84,28 @@ class Rpc:
         return answer
 
     def _answer(self, sender: Address, message: Any) -> Any:
-        answer = self._handler(sender, message)
+        self._depth += 1
+        try:
+            answer = self._handler(sender, message)
+        finally:
+            self._depth -= 1
         is_later = hasattr(answer, "__await__")
         return self._protocol._async_tasks.operation_of(answer) if is_later else answer
+
+    def _was_sent(self, sender: Address, message: Any) -> bool:
+        """Return whether this is a peer's request, not a direct call of ``receive``."""
+        protocol = self._protocol
+        if self._depth or sender == protocol.ctx.me.address:
+            return False
+        return isinstance(message, Request) and protocol._async_tasks.current is None
+
+    def _report_unsent(self, request: Request, answer: Any) -> None:
+        if isinstance(answer, Operation):
+            answer.then(lambda ended: self._report_unsent(request, ended._result))
+        elif isinstance(answer, Reply):
+            what = f"its reply to a {type(request).__name__} that came from ctx.send"
+            remedy = "to get the reply, write await self.ask(peer, request)"
+            self._protocol.ctx.emit(Dropped(what, remedy))
 
     def _on_answered(
         self, caller: Address | None, request: Any, answer: Operation[Any]
@@ -130,11 +152,14 @@ class Rpc:
     ) -> None:
         """End `call` with the peer's reply, or with `RequestTimeout`."""
         address = peer.address if isinstance(peer, Contact) else peer
-        validate(_is_address(address), "ask takes a peer first", peer, TypeError)
-        wanted = "ask takes a message whose class derives from Request"
-        validate(isinstance(request, Request), wanted, request, TypeError)
+        is_peer = _is_address(address)
+        is_request = isinstance(request, Request)
         is_positive = timeout_s is not None and timeout_s > 0
-        validate(is_positive, "timeout_s must be above 0", timeout_s, ValueError)
+        if not (is_peer and is_request and is_positive):
+            validate(is_peer, "ask takes a peer first", peer, TypeError)
+            wanted = "ask takes a message whose class derives from Request"
+            validate(is_request, wanted, request, TypeError)
+            validate(is_positive, "timeout_s must be above 0", timeout_s, ValueError)
         time_out = partial(_time_out, call, address, type(request), timeout_s)
         if address == self._protocol.ctx.me.address:
             self._ask_self(call, request)
@@ -208,25 +233,37 @@ class Rpc:
         def on_end(_: object) -> None:
             reply: Any = call._result  # `result` would count as a read
             if call.error is None:
-                peers = _addresses_in(astuple(reply))
-                returned = tuple(dict.fromkeys(map(self._id_of, peers)))
+                returned = tuple(dict.fromkeys(self._ids_in(astuple(reply))))
                 steps[index] = Step(peer_id, hop, asked_s, now(), "answered", returned)
             elif not call.cancelled():
                 steps[index] = Step(peer_id, hop, asked_s, now(), "failed")
 
         Operation.then(call, on_end)
 
+    def _ids_in(self, values: tuple[Any, ...] | list[Any]) -> list[int]:
+        """Return the ids of the peers that the fields of a reply name."""
+        found = []
+        for value in values:
+            if isinstance(value, tuple):
+                # `_is_address`, inlined for speed.
+                if len(value) == 2 and type(value[1]) is int and type(value[0]) is str:
+                    found.append(self._known_ids.get(value) or self._id_of(value))
+                elif value:
+                    found += self._ids_in(value)
+            elif isinstance(value, list):
+                found += self._ids_in(value)
+            elif type(value) is Contact:
+                found.append(int(value.id))
+        return found
+
     def _id_of(self, peer: Address) -> int:
         known = self._known_ids
-        if peer not in known:
-            if len(known) >= MAX_KNOWN_IDS:
-                known.clear()
-            rng: Any = LazyRng(
-                peer
-            )  # not the node's: recording must not change the run
-            known[peer] = int(
-                self._protocol.choose_id(rng, peer, self._protocol.config)
-            )
+        if (peer_id := known.get(peer)) is not None:
+            return peer_id
+        if len(known) >= MAX_KNOWN_IDS:
+            known.clear()
+        rng: Any = LazyRng(peer)  # not the node's: recording must not change the run
+        known[peer] = int(self._protocol.choose_id(rng, peer, self._protocol.config))
         return known[peer]
 
 
@@ -264,14 +301,3 @@ def _require_reply(request: Request, reply: Any) -> None:
 def _is_address(value: Any) -> bool:
     is_pair = isinstance(value, tuple) and len(value) == 2
     return is_pair and type(value[0]) is str and type(value[1]) is int
-
-
-def _addresses_in(values: tuple[Any, ...] | list[Any]) -> list[Address]:
-    """Return the peers that the fields of a reply name."""
-    found = []
-    for value in values:
-        if _is_address(value):
-            found.append(value)
-        elif isinstance(value, (tuple, list)):
-            found += _addresses_in(value)
-    return found

@@ -3,7 +3,8 @@
 Calling such a method starts an `AsyncTask`, which is an `Operation`. The task runs
 until it awaits an operation that has not ended, and continues when a reply or a timer
 ends that one. All its code therefore runs inside the driver's ordinary calls, which
-keeps it deterministic, and makes it wait while its node is paused.
+keeps it deterministic, and makes it wait while its node is paused. A method never
+continues in the middle of a handler or of another task.
 
 A call keeps its exception until it is awaited. A caller may leave a `P2PError` unread,
 as when it has its answer from another peer. Any other exception that stays unread is a
@@ -18,13 +19,22 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from functools import partial
 from types import CoroutineType, FrameType
-from typing import Any, NoReturn, Self, TypeVar
+from typing import Any, NoReturn, Self, TypeVar, cast
 
+from p2pkit.core._kept_calls import holds_any
 from p2pkit.core.addresses import Id
-from p2pkit.core.call_sites import AWAITED, DISCARDED, KEPT, STORED, CallSite, site_of
+from p2pkit.core.call_sites import (
+    AWAITED,
+    DISCARDED,
+    KEPT,
+    RETURNED,
+    STORED,
+    CallSite,
+    site_of,
+)
 from p2pkit.core.driver import monotonic_of
 from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
-from p2pkit.core.errors import LocalProtocolError, P2PError, brief
+from p2pkit.core.errors import LocalProtocolError, P2PError, RemoteProtocolError, brief
 from p2pkit.core.events import Dropped, Step
 from p2pkit.core.operations import Operation
 
@@ -57,6 +67,7 @@ class AsyncCall(Operation[T]):
     is_spawned = False
     is_claimed = False  # whether anything has asked for its result
     is_awaited = False  # whether a task has; only those can take any exception
+    is_watched = False  # whether it was canceled, or asked how it ends
 
     def __init__(self, tasks: Tasks, verb: str) -> None:
         Operation.__init__(self, verb)
@@ -82,6 +93,7 @@ class AsyncCall(Operation[T]):
 
     def cancel(self) -> bool:
         """Stop waiting, as in asyncio; return False if the call has ended already."""
+        self.is_watched = True
         if self.done:
             return False
         self.tasks.hold()
@@ -105,11 +117,13 @@ class AsyncCall(Operation[T]):
 
     def exception(self) -> Exception | None:
         """Return the error of a call that has ended, as in asyncio."""
+        self.is_watched = True
         self.tasks.unread.pop(self, None)
         return self.error
 
     def add_done_callback(self, call: Callable[[Operation[T]], object]) -> None:
         """Call `call` at the end, as in asyncio; an error still needs a reader."""
+        self.is_watched = True
         Operation.then(self, call)
 
     def advice(self) -> str:
@@ -147,25 +161,31 @@ class AsyncTask(AsyncCall[T]):
     """One coroutine, which runs from each ``await`` to the next.
 
     A task without a `parent` runs in the background, unless it is a public call.
+    A *sequence* is a part of a built-in protocol that stands for a chain of callbacks,
+    and so continues at once.
     """
 
     is_public = False  # whether it ends with a `Finished` event
     is_kept = False  # in the background, where its caller may await it later
+    is_sequence = False
+    arguments: object  # of a method, which may leave its calls in them
     cancel_requests = 0
     path: list[Step] | None = None  # the requests of the public call that it is part of
-    _awaited: Operation[Any] | None = None
-    _must_cancel = False
 
     def __init__(self, tasks: Tasks, coroutine: Coroutine[Any, Any, T]) -> None:
         Operation.__init__(self, coroutine.__name__)  # type: ignore[attr-defined]
         self.tasks = tasks
         self.coroutine = coroutine
+        self._awaited: Operation[Any] | None = None
+        self._must_cancel = False
+        self.new_calls: list[AsyncCall[Any]] = []  # made since its last ``await``
         self.parent = parent = tasks.current
         if parent is not None:
             self.path = parent.path
 
     def cancel(self) -> bool:
         """Raise ``CancelledError`` where the task waits, as asyncio does."""
+        self.is_watched = True
         if self.done:
             return False
         self.tasks.hold()
@@ -203,9 +223,31 @@ class AsyncTask(AsyncCall[T]):
         ):
             mistake = _never_awaited(self.verb, result.verb, result.site)
             self._fail(mistake, is_first=is_first)
-        elif self._end(None):
+            return
+        if self.new_calls:
+            self._warn_of_unused_calls(result)
+        if self._end(None):
             self.parent = None
             self.finish(result)
+
+    def _warn_of_unused_calls(self, result: object) -> None:
+        """Warn if a method has awaited, spawned, returned or kept no new call."""
+        calls = self.new_calls
+        for call in calls:
+            if call.is_claimed or call.is_spawned or call.is_watched:
+                return
+        if self.arguments is None and not self.is_public:
+            return  # a nested function may have left them in its caller's variables
+        tasks = self.tasks
+        site = calls[0].site
+        if site in tasks.keeping_sites:
+            return
+        if holds_any([result, self.arguments, tasks.protocol], calls):
+            tasks.keeping_sites.add(site)
+            return
+        what = f"the result of {calls[0].verb}, which {self.verb} never awaits ({site})"
+        remedy = "await the call or self.gather(calls), or pass it to self.spawn(...)"
+        tasks.protocol.ctx.emit(Dropped(what, remedy))
 
     def _advance(self) -> object:
         """Return what the coroutine awaits next."""
@@ -226,6 +268,7 @@ class AsyncTask(AsyncCall[T]):
                 tasks.show_loop()
 
     def _suspend(self, awaited: object) -> None:
+        self.new_calls.clear()
         if self.tasks.is_closed:  # the node was killed during this step
             self.coroutine.close()
         elif not isinstance(awaited, Operation):
@@ -235,11 +278,16 @@ class AsyncTask(AsyncCall[T]):
             self._wake(awaited)
         else:
             self._awaited = awaited
-            awaited.then(self._wake)
+            Operation.then(awaited, self._wake)  # its ``__await__`` has claimed it
 
-    def _wake(self, _: object) -> None:
+    def _wake(self, ended: Operation[Any]) -> None:
         self._awaited = None
-        self.tasks.resume(self)
+        tasks = self.tasks
+        tasks.ready.append(self)
+        if not (isinstance(ended, AsyncCall) or self.is_sequence):
+            tasks.hold(is_same_step=True)
+        if not tasks.is_resuming:
+            tasks.run_ready()
 
     def _fail(self, error: Exception, *, is_first: bool) -> None:
         is_expected = isinstance(error, P2PError)
@@ -251,9 +299,13 @@ class AsyncTask(AsyncCall[T]):
             return
         if not can_wait:
             raise error
-        if is_expected and self.is_kept and not self.is_claimed:
+        if is_expected and not self.is_claimed and self._is_held():
             self.tasks.require_read(self)
         self.throw(error)
+
+    def _is_held(self) -> bool:
+        """Return whether it is more than a spare call in its caller's variables."""
+        return self.is_kept or holds_any([self.tasks.protocol], [self])
 
     def _end_canceled(self) -> None:
         error = Canceled(f"{self.verb} was canceled")
@@ -264,6 +316,8 @@ class AsyncTask(AsyncCall[T]):
         """Emit a public call's event; return whether the node still runs."""
         tasks = self.tasks
         tasks.running.pop(self, None)
+        self.new_calls.clear()
+        self.arguments = None
         if self.is_public and isinstance(error, P2PError | None):
             self.steps = tuple(self.path or ())
             self.error = error
@@ -279,28 +333,43 @@ class Tasks:
         self.current: AsyncTask[Any] | None = None
         self.running: dict[AsyncTask[Any], None] = {}
         self.unread: dict[AsyncCall[Any], None] = {}  # failed calls
+        self.keeping_sites: set[CallSite | None] = set()  # saves repeating a search
         self.is_closed = False
         self.hidden_loop: object = None  # asyncio's, while the code of a task runs
-        self._ready: deque[AsyncTask[Any]] = deque()
-        self._is_resuming = False
+        self.ready: deque[AsyncTask[Any]] = deque()
+        self.is_resuming = False
         self._public_calls = 0
 
     def check_site(self, caller: FrameType, verb: str) -> CallSite:
         """Return where a call is made; raise `TypeError` if it lacks its ``await``."""
         site = site_of(caller)
-        if (
-            site.callee != verb and site.use != AWAITED
-        ):  # as in `calls.extend(map(...))`
+        if site.use == AWAITED:
+            if self.current is not None:
+                self.current.new_calls.clear()
+            return site
+        if site.callee != verb:  # as in `calls.extend(map(...))`
             return site._replace(use=KEPT)
         if site.lacks_await:
             raise _never_awaited(site.code.co_name, verb, site)
         return site
+
+    def expect_use(
+        self, call: AsyncCall[Any], *, replaces_others: bool = False
+    ) -> None:
+        """Note a call that the current task should await, spawn, return or keep."""
+        if self.current is None or call.site is None:
+            return
+        if replaces_others:
+            self.current.new_calls.clear()
+        if call.site.use in (KEPT, RETURNED):
+            self.current.new_calls.append(call)
 
     def start(
         self,
         coroutine: Coroutine[Any, Any, T],
         target: int | None = None,
         site: CallSite | None = None,
+        arguments: object = None,
     ) -> AsyncTask[T]:
         """Start a task, and run it until it first waits.
 
@@ -308,10 +377,13 @@ class Tasks:
         """
         task = AsyncTask(self, coroutine)
         task.site = site
-        if site is not None and site.use == DISCARDED:
+        task.arguments = arguments
+        if site is None:
+            task.is_sequence = target is None
+        elif site.use == DISCARDED:
             task.parent = None
-        elif site is not None and site.use == STORED:
-            task.is_kept = True
+        elif self.current is None:  # a timer's call of a method does not name it
+            task.is_kept = site.use in (KEPT, STORED) and site.callee == task.verb
         if target is not None and self.current is None:
             self._public_calls += 1
             task.is_public = True
@@ -326,8 +398,8 @@ class Tasks:
         try:
             task.step(is_first=True)
         finally:
-            if self._ready or self.unread:
-                self._run_ready()
+            if self.ready or self.unread:
+                self._run_ready_soon()
         return task
 
     def operation_of(self, work: Awaitable[T]) -> Operation[T]:
@@ -335,7 +407,9 @@ class Tasks:
         if isinstance(work, Operation):
             return work
         if isinstance(work, CoroutineType):
-            return self.start(work)
+            task: AsyncTask[T] = self.start(work)
+            task.is_sequence = False
+            return task
         reason = (
             f"{brief(work)} cannot be awaited: pass the call of an async method, such "
             "as self.work(), with parentheses and without await"
@@ -345,9 +419,12 @@ class Tasks:
     def spawn(self, work: Awaitable[T], *, is_kept: bool = False) -> Operation[T]:
         """Return an operation that goes on in the background.
 
-        If the caller keeps it, that may still await its error.
+        If the caller keeps it, that may still await its error. A coroutine is started
+        as a sequence.
         """
-        operation = self.operation_of(work)
+        operation: Operation[T] = (
+            work if isinstance(work, Operation) else self.start(cast("Any", work))
+        )
         if not isinstance(operation, AsyncCall):
             operation.then(lambda ended: ended.result)  # raises its error
             return operation
@@ -366,9 +443,9 @@ class Tasks:
     def outside(self, handler: Callable[..., T], *args: Any) -> T:
         """Call a handler as the driver would, so that it is not a part of any task."""
         task = self.current
-        was_resuming = self._is_resuming
+        was_resuming = self.is_resuming
         self.current = None
-        self._is_resuming = True
+        self.is_resuming = True
         was_hidden = self.hidden_loop is not None
         if was_hidden:
             self.show_loop()
@@ -378,46 +455,54 @@ class Tasks:
             if was_hidden:
                 self.hidden_loop = _hide_running_loop()
             self.current = task
-            self._is_resuming = was_resuming
-            if self._ready:
-                self._run_ready()
+            self.is_resuming = was_resuming
+            if self.ready:
+                self._run_ready_soon()
 
-    def hold(self) -> None:
+    def on_end(self, awaited: Operation[Any]) -> None:
+        """Let the handler that has completed a plain operation return first."""
+        if not isinstance(awaited, AsyncCall):
+            self.hold(is_same_step=True)
+
+    def _run_ready_soon(self) -> None:
+        if self.current is None and not all(task.is_sequence for task in self.ready):
+            self.hold(is_same_step=True)
+        self.run_ready()
+
+    def hold(self, *, is_same_step: bool = False) -> None:
         """Continue no task until the current handler has returned.
 
         A handler may cancel several calls, and the first must not pass a lock to the
-        second in between.
+        second in between. With `is_same_step`, no other message is handled first.
         """
-        if self.current is None and not self._is_resuming:
-            self._is_resuming = True
-            self.protocol.ctx.after(0.0, self._end_hold)
+        if self.current is None and not self.is_resuming:
+            self.is_resuming = True
+            timer = self.protocol.ctx.after(0.0, self._end_hold)
+            if is_same_step and hasattr(timer, "_expedite"):  # only our drivers have it
+                timer._expedite()
 
     def _end_hold(self) -> None:
-        self._is_resuming = False
-        self._run_ready()
+        self.is_resuming = False
+        self.run_ready()
 
     def show_loop(self) -> None:
         """Make `hidden_loop` the running loop of asyncio again."""
         sys.modules["asyncio"]._set_running_loop(self.hidden_loop)
         self.hidden_loop = None
 
-    def resume(self, task: AsyncTask[Any]) -> None:
-        """Continue a task, but never in the middle of another task's code."""
-        self._ready.append(task)
-        self._run_ready()
-
-    def _run_ready(self) -> None:
-        if self.current is not None or self._is_resuming:
+    def run_ready(self) -> None:
+        """Continue the woken tasks, but never in the middle of another task's code."""
+        if self.current is not None or self.is_resuming:
             return
-        self._is_resuming = True
-        ready = self._ready
+        self.is_resuming = True
+        ready = self.ready
         try:
             while ready and not self.is_closed:
                 ready.popleft().step()
         finally:
-            self._is_resuming = False
+            self.is_resuming = False
             if ready:  # a `RemoteProtocolError` ends a step, but not the node
-                self.protocol.ctx.after(0.0, self._run_ready)
+                self.protocol.ctx.after(0.0, self.run_ready)
         if self.unread:
             for call in [x for x in self.unread if x.parent not in self.running]:
                 self._report_unread(call)
@@ -434,6 +519,8 @@ class Tasks:
         if not isinstance(call.error, P2PError):
             raise call.error
         self.note_failure(f"an unused call of {call.verb}", call.error)
+        if isinstance(call.error, RemoteProtocolError):  # the driver counts it
+            self.protocol.ctx.after(0.0, partial(_raise, call.error))
 
     def note_failure(self, what: str, error: Exception) -> None:
         """Report, without a crash, an error that has no one to receive it."""
@@ -453,7 +540,7 @@ class Tasks:
         """End all tasks; their ``finally`` blocks run, but reach nothing outside."""
         self.is_closed = True
         self.protocol.ctx = _EndedContext(self.protocol.ctx)
-        self._ready.clear()
+        self.ready.clear()
         self.unread.clear()
         for task in list(self.running):
             if not getattr(task.coroutine, "cr_running", False):

@@ -1,7 +1,10 @@
 """What tasks wait for besides replies: several calls, a deadline, and a lock."""
 
+from __future__ import annotations
+
 from collections import deque
 from collections.abc import Callable
+from operator import attrgetter
 from types import TracebackType
 from typing import Any, TypeVar
 
@@ -11,10 +14,17 @@ from p2pkit.core.tasks import AsyncCall, Canceled, Tasks, cancelled_error, forge
 
 T = TypeVar("T")
 
+_END_NUMBER = attrgetter("_end_number")
+
 
 def first(race: AsyncCall[Operation[T]], calls: list[Operation[T]]) -> None:
     """End `race` with the first of the calls that ends."""
-    finish = race.finish
+    if ended := [call for call in calls if call.done]:
+        race.finish(min(ended, key=_END_NUMBER))
+
+    def finish(call: Operation[T]) -> None:
+        race.tasks.on_end(call)
+        race.finish(call)
 
     def stop_listening(_: object) -> None:
         for call in calls:  # a loop may race against one signal forever
@@ -30,15 +40,21 @@ class Gathering:
     """Ends `whole` with the results of all calls, in their order.
 
     It waits for all even if one fails with a `P2PError`, and fails at once with any
-    other exception.
+    other exception. Calls without an order, as from a set, take that of their ends.
     """
 
     def __init__(
-        self, whole: AsyncCall[list[Any]], calls: list[Operation[Any]], returns: bool
+        self,
+        whole: AsyncCall[list[Any]],
+        calls: list[Operation[Any]],
+        returns: bool,
+        *,
+        is_ordered: bool,
     ) -> None:
         self._whole = whole
         self._calls = calls
         self._returns_exceptions = returns
+        self._is_ordered = is_ordered
         self._left = len(calls)
         whole.on_cancel = self._cancel_calls
         if not calls:
@@ -51,6 +67,7 @@ class Gathering:
         _cancel_all(self._whole.tasks, self._calls)
 
     def _on_end(self, call: Operation[Any]) -> None:
+        self._whole.tasks.on_end(call)
         self._left -= 1
         if self._returns_exceptions and self._left >= 0:
             _outcome_of(call)
@@ -58,6 +75,8 @@ class Gathering:
             _pass_on(call, self._whole)
         if self._left or self._whole.done:
             return
+        if not self._is_ordered:
+            self._calls = sorted(self._calls, key=_END_NUMBER)
         outcomes = [_outcome_of(one) for one in self._calls]
         failed = [one.error for one in self._calls if one.error is not None]
         if failed and not self._returns_exceptions:
@@ -81,10 +100,11 @@ class Quorum:
         whole.on_cancel = self._cancel_calls
         if not size:
             whole.finish([])
-        for call in calls:
+        for call in sorted(calls, key=_END_NUMBER):
             call.then(self._on_end)
 
     def _on_end(self, call: Operation[Any]) -> None:
+        self._whole.tasks.on_end(call)
         if _is_unexpected(call.error):
             _pass_on(call, self._whole)
             return
@@ -150,7 +170,7 @@ class Timeout:
         """Return whether the time ran out."""
         return self._has_expired
 
-    async def __aenter__(self) -> "Timeout":
+    async def __aenter__(self) -> Timeout:
         task = self._tasks.current
         if task is None:
             self._tasks.refuse_asyncio()

@@ -188,6 +188,8 @@ class DatagramNode(NetNode):
         except self._crashes_on as error:  # a bug in one protocol's class
             self._undecoded += message is None
             self.crash(error)
+        if self._expedited:
+            self._run_expedited()
 
     def on_receive_error(self, error: OSError) -> None:
         """Count an error that a read returned instead of a datagram."""

@@ -174,6 +174,8 @@ class StreamNode(NetNode):
 
     def _deliver(self, peer: Address, message: Any) -> None:
         self.protocol.receive(peer, message)
+        if self._expedited:
+            self._run_expedited()
 
     def _accept(self, sock: socket.socket) -> None:
         if len(self.streams) >= MAX_STREAMS:
@@ -608,6 +610,8 @@ class StreamHalf(StreamNode):
 
     def _deliver(self, peer: Address, message: Any) -> None:
         self.protocol.receive_stream(peer, message)
+        if self._owner._expedited:
+            self._owner._run_expedited()
 
 
 class DualNode(DatagramNode):

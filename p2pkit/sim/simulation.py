@@ -471,6 +471,8 @@ class Scheduler:
             node.refuse(sender, data, error.reason)
         except Exception as error:  # noqa: BLE001  # a bug in one protocol
             node.crash(error)
+        if node._expedited:
+            node._run_expedited()
 
     def _node_behind_nat(self, sender: Address, to: Address) -> SimNode | None:
         internet = self._faults.internet
@@ -737,6 +739,8 @@ class StreamEnd:
                 node.counters.reject(error.reason)
             except Exception as error:  # noqa: BLE001  # a bug in one protocol
                 node.crash(error)
+            if node._expedited:
+                node._run_expedited()
 
     def _split(self, data: bytes) -> Iterator[bytes]:
         """Yield the complete messages, until the stream closes or the node dies."""

@@ -87,11 +87,10 @@ async def calls_a_backup(self):
     return reply.key
 
 
-async def returns_before_it_awaits(self):
-    request = self.ask(self.contacts[1], Get())
-    if self.contacts:
-        return BIG_KEY
-    return await request
+async def never_reads_the_backup(self):
+    primary = self.ask(self.contacts[0], Get())
+    _backup = self.ask(self.contacts[1], Get())
+    return (await primary).key
 
 
 async def spawns_a_request(self):
@@ -111,7 +110,7 @@ async def extends_a_list(self):
     [
         asks_a_backup,
         calls_a_backup,
-        returns_before_it_awaits,
+        never_reads_the_backup,
         spawns_a_request,
         extends_a_list,
     ],
@@ -137,8 +136,29 @@ def keeps_a_call_without_async(self):
     self._kept = self.spawn(self._forward(Get(via=self.contacts[1])))
 
 
+async def keeps_a_call_in_a_list(self):
+    self._kept = [self._forward(Get(via=self.contacts[1]))]
+
+
+def keeps_a_call_in_a_dictionary(self):
+    self._kept = {}
+    self._kept["job"] = self._forward(Get(via=self.contacts[1]))
+
+
+def keeps_a_spawned_call_in_a_dictionary(self):
+    self._kept = {"job": self.spawn(self._forward(Get(via=self.contacts[1])))}
+
+
 @pytest.mark.parametrize(
-    "method", [keeps_a_call, keeps_a_spawned_call, keeps_a_call_without_async]
+    "method",
+    [
+        keeps_a_call,
+        keeps_a_spawned_call,
+        keeps_a_call_without_async,
+        keeps_a_call_in_a_list,
+        keeps_a_call_in_a_dictionary,
+        keeps_a_spawned_call_in_a_dictionary,
+    ],
 )
 def test_the_unread_timeout_of_a_kept_method_is_reported_without_a_crash(method):
     with started(with_method(method)) as cluster:

@@ -405,6 +405,7 @@ class Population:
                 raise refused from None
             self.nodes[name].crash(error)
             raise crash_error(name, Crashed.of(error)) from None
+        self.nodes[name]._run_expedited()
         if self.nodes[name].state == "dead":  # its code went on after a power failure
             reason = f"{name} died during the call"
             raise ClusterError(reason)

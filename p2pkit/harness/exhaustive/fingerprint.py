@@ -39,11 +39,12 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core import Contact, Id, MsgpackCodec
+from p2pkit.core import Contact, Id, MsgpackCodec, Operation
 from p2pkit.observe.values import ATOMIC_TYPES, copied, frozen
 
-IGNORED_ATTRIBUTES = {
+IGNORED_ATTRIBUTES: dict[str, tuple[str, ...]] = {
     "p2pkit.harness.faults.disk": ("_syncs",),
+    "p2pkit.core.tasks": ("keeping_sites", "arguments"),
     "p2pkit.core.rpc": ("_known_ids",),
     "p2pkit.harness.exhaustive.timers": ("serial",),
 }
@@ -82,6 +83,7 @@ class Fingerprinter:
         self._tokens: list[Any] = []  # scalars, and tuples that describe structure
         self._seen = {id(one): (at, one) for at, one in enumerate(skipped)}
         self._named = named
+        self._end_numbers: list[int] = []  # of operations; ``first`` compares them
 
     def digest(self, value: Any) -> bytes:
         """Return the fingerprint of a value, or raise `Opaque`."""
@@ -90,6 +92,9 @@ class Fingerprinter:
         except RecursionError:
             reason = "deeply nested value"
             raise Opaque(reason) from None
+        if len(ends := self._end_numbers) > 1:
+            order = sorted(range(len(ends)), key=ends.__getitem__)
+            self._tokens.append(("ended", *order))
         return blake2b(self.encode(self._tokens), digest_size=16).digest()
 
     def encode(self, tokens: list[Any]) -> bytes:
@@ -99,6 +104,8 @@ class Fingerprinter:
     def parts_of(self, value: Any) -> Iterable[Any]:
         """Return the values that make up an object."""
         kind: type = type(value)
+        if isinstance(value, Operation) and value.done:
+            self._end_numbers.append(value._end_number)
         return _reader_of(kind)(value)
 
     def _walk(self, parts: Iterable[Any]) -> None:
@@ -175,6 +182,8 @@ def _reader_of(kind: type) -> Reader:
     if not (slots or kind.__dictoffset__):
         return read_contents
     ignored = IGNORED_ATTRIBUTES.get(kind.__module__, ())
+    if issubclass(kind, Operation):
+        ignored = (*ignored, "_end_number")  # `digest` adds only their order
 
     @lru_cache(maxsize=64)
     def layout(names: tuple[str, ...]) -> tuple[str, list[str]]:

@@ -130,6 +130,9 @@ class ModelNode:
         ctx.rng.begin_step(choices, is_delivery=kind == "receive")
         try:
             getattr(self, f"on_{kind}")(*stimulus[1:])
+            while call := ctx.timers.take_expedited():
+                with suppress(RemoteProtocolError):
+                    call()
         except Exception as error:  # noqa: BLE001  # a bug in the protocol's class
             self.crash = Crashed.of(error)
             self.on_crash()

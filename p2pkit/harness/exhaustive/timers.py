@@ -40,6 +40,10 @@ class ModelTimer:
     due_s: float
     delay_s: float
     serial: int  # tells it from its node's other timers; in no fingerprint
+    is_expedited: bool = False
+
+    def _expedite(self) -> None:
+        self.is_expedited = True
 
     def cancel(self) -> None:
         """Cancel the callback; does nothing if it has run or was canceled."""
@@ -95,6 +99,14 @@ class Timers:
                 row.append(row[0] - delay_ns)
             self._zone.append([bound + delay_ns for bound in self._zone[0]])
         return timer
+
+    def take_expedited(self) -> Callable[[], object] | None:
+        """Return a callback that belongs to the current step, if there is one."""
+        for timer in self.pending:
+            if timer.is_expedited and (call := timer.call):
+                timer.cancel()
+                return call
+        return None
 
     def can_be_next(self, index: int) -> bool:
         """Return whether a timer can fire before all the others."""

@@ -1,0 +1,223 @@
+"""The rules for ``async`` methods hold however a method is written."""
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import (
+    Contact,
+    Dropped,
+    Id,
+    MsgpackCodec,
+    Operation,
+    RemoteProtocolError,
+    Reply,
+)
+from p2pkit.harness.exhaustive.fingerprint import Fingerprinter
+from tests.core.async_nodes import (
+    BIG_KEY,
+    Base,
+    Get,
+    Note,
+    result_of,
+    started,
+    with_method,
+)
+
+
+def warnings_of(method):
+    with started(with_method(method)) as cluster:
+        cluster[0].run()
+        cluster.advance(15)
+        assert cluster[0].state == "alive"
+        return [record.event.what for record in cluster.trace.of(Dropped)]
+
+
+async def checks_all_calls(self):
+    return all(self.ask(peer, Get()) for peer in self.contacts)
+
+
+async def forgets_in_the_second_phase(self):
+    await self.get(Id(1))
+    return len([self.get(Id(2)), self.get(Id(3))])
+
+
+async def forgets_a_quorum(self):
+    return bool(self.quorum([self.ask(peer, Get()) for peer in self.contacts], 1))
+
+
+async def returns_before_it_awaits(self):
+    request = self.ask(self.contacts[1], Get())
+    return None if self.contacts else await request
+
+
+@pytest.mark.parametrize(
+    "method",
+    [
+        checks_all_calls,
+        forgets_in_the_second_phase,
+        forgets_a_quorum,
+        returns_before_it_awaits,
+    ],
+)
+def test_a_method_that_uses_none_of_its_calls_gets_a_warning(method):
+    [warning] = warnings_of(method)
+
+    assert f"{method.__name__} never awaits (line " in warning
+
+
+async def keeps_its_calls(self):
+    self.rounds = {1: [self.ask(peer, Get()) for peer in self.contacts]}
+
+
+async def returns_its_calls(self, is_inner=False):
+    if is_inner:
+        return [self.get(Id(1))]
+    return await self.gather(await self.run(True))
+
+
+async def fills_its_argument(self, calls=None):
+    if calls is not None:
+        return calls.append(self.get(Id(1)))
+    calls = []
+    await self.run(calls)
+    return await self.gather(calls)
+
+
+async def cancels_its_call(self):
+    call = self.get(Id(1))
+    call.cancel()
+
+
+async def calls_receive(self):
+    self.receive(self.contacts[0], Get())
+
+
+@pytest.mark.parametrize(
+    "method",
+    [
+        keeps_its_calls,
+        returns_its_calls,
+        fills_its_argument,
+        cancels_its_call,
+        calls_receive,
+    ],
+)
+def test_correct_code_gets_no_warning(method):
+    assert warnings_of(method) == []
+
+
+@pytest.mark.parametrize("is_forwarded", [False, True])
+def test_the_reply_to_a_sent_request_is_reported(is_forwarded):
+    def run(self):
+        via = self.contacts[1] if is_forwarded else None
+        self.ctx.send(self.contacts[0], Get(via=via))
+
+    assert warnings_of(run) == ["its reply to a Get that came from ctx.send"]
+
+
+class Election(Base):
+    """Its handler wakes the waiting method first, and counts the vote afterwards."""
+
+    votes = 0
+
+    async def collect(self, waits_with, is_indirect):
+        self.votes = 0
+        self.is_indirect = is_indirect
+        for peer in self.contacts:
+            self.ctx.send(peer, Get())
+        seen = []
+        while self.votes < len(self.contacts):
+            self.voted = Operation("voted")
+            if waits_with:
+                await getattr(self, waits_with)([self.voted])
+            await self.voted
+            seen.append(self.votes)
+        return seen
+
+    async def _wake(self):
+        self.voted.finish(None)
+
+    def receive(self, sender, message):
+        if isinstance(message, Get):
+            self.ctx.send(sender, Note())
+            return
+        if self.is_indirect:
+            self._wake()
+        else:
+            self.voted.finish(None)
+        self.votes += 1
+
+
+@pytest.mark.parametrize(
+    "carrier",
+    ["virtual", pytest.param("real", marks=[pytest.mark.sockets, pytest.mark.slow])],
+)
+def test_a_method_continues_between_its_handler_and_the_next_message(carrier):
+    with Cluster(Election, 4, carrier=carrier, progress="none") as cluster:
+        cluster.wait_ready()
+        for waits_with in ("", "first", "gather"):
+            assert cluster[0].collect(waits_with, False) == [1, 2, 3]
+            assert cluster[0].collect(waits_with, True) == [1, 2, 3]
+
+
+def test_a_method_continues_before_the_public_call_that_wakes_it_returns():
+    class Gate(Base):
+        async def wait(self):
+            self.opened = Operation("opened")
+            await self.opened
+            self.seen = self.reason
+
+        def open(self):
+            self.opened.finish(None)
+            self.reason = "asked"
+
+    with started(Gate) as cluster:
+        cluster.begin(0, "wait")
+        cluster[0].open()
+
+        assert cluster[0].inspect()["seen"] == "asked"
+
+
+@pytest.mark.parametrize("collection", [list, set])
+def test_first_takes_the_call_that_ended_first(collection):
+    async def run(self):
+        delays = {self.sleep(delay): delay for delay in (3, 1, 5, 4, 2)}
+        await self.sleep(6)
+        return [delays.pop(await self.first(collection(delays))) for _ in range(5)]
+
+    assert result_of(run) == ([1, 2, 3, 4, 5], 6)
+
+
+def test_gather_lists_the_results_of_a_set_in_the_order_of_their_ends():
+    async def run(self):
+        return await self.gather({self.get(Id(key)) for key in range(8)})
+
+    assert result_of(run)[0] == list(range(8))
+
+
+def test_a_search_tells_states_apart_by_the_order_of_their_ends():
+    def digest(*order):
+        operations = [Operation("vote") for _ in order]
+        for index in order:
+            operations[index].finish(None)
+        return Fingerprinter().digest(operations)
+
+    assert digest(0, 1) == digest(0, 1) != digest(1, 0)
+
+
+class Peers(Reply, frozen=True):
+    best: Contact | None
+    others: tuple[Contact, ...]
+    key: Id = BIG_KEY
+
+
+@pytest.mark.parametrize("node_id", [5, Id(5), BIG_KEY, int(BIG_KEY), 2**255])
+def test_a_message_carries_contacts(node_id):
+    codec = MsgpackCodec(Peers, Note)
+    contact = Contact(node_id, ("127.0.0.1", 1))
+
+    data = codec.encode(Peers(contact, [contact]))
+
+    assert codec.decode(data) == Peers(contact, (contact,))
+    with pytest.raises(RemoteProtocolError):
+        codec.decode(data.replace(b"address", b"unknown"))
