@@ -23,6 +23,7 @@ import msgspec
 from msgspec.structs import replace
 
 from p2pkit.cluster import cells
+from p2pkit.cluster._completion import offer_methods
 from p2pkit.cluster.backends import converged_start
 from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.class_warnings import warn_of_mistakes
@@ -185,7 +186,7 @@ class Cluster:
     peer_sampling : bool or CyclonConfig
         Run Cyclon beneath a gossip protocol, in place of a topology. Each node's
         `contacts` are then its changing partial view, so new nodes can join.
-    converged : bool, optional
+    converged : bool or "inherited", optional
         In virtual time, compute the first nodes' routing tables instead of simulating
         their joins. The DHTs can, and any class with ``start_converged``; see
         `core.Protocol`. Default: nodes join, and a large cluster suggests this option.
@@ -234,7 +235,7 @@ class Cluster:
         bootstrap: Sequence[str | Address] = (),
         topology: Topology | None = None,
         peer_sampling: bool | CyclonConfig = False,
-        converged: bool | None = None,
+        converged: bool | str | None = None,
         run_folder: str | os.PathLike[str] | None = None,
         progress: ProgressMode = "auto",
         timeout_s: float | None = None,
@@ -278,6 +279,7 @@ class Cluster:
         _warn_of_hidden_methods(protocol_class)
         wrap_async_methods(protocol_class)
         warn_of_mistakes(protocol_class, is_virtual=carrier == "virtual")
+        offer_methods()
         self._task = task
         self._options = options
         if routers is not None and not getattr(protocol_class, "supports_nat", True):

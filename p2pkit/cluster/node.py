@@ -1,6 +1,7 @@
 """`Node`, the handle that ``cluster[i]`` returns."""
 
 from collections.abc import Callable
+from types import FunctionType, MethodType
 from typing import Any, Protocol
 
 from p2pkit.cluster.control.calls import require_method
@@ -120,7 +121,10 @@ class Node:
             return self._cluster.call(self._index, verb, args, kwargs, timeout_s)
 
         call.__name__ = call.__qualname__ = verb
-        call.__doc__ = getattr(protocol_class, verb).__doc__
+        method = getattr(protocol_class, verb)
+        call.__doc__ = method.__doc__
+        if isinstance(method, FunctionType):
+            vars(call)["__wrapped__"] = MethodType(method, self)  # shows its signature
         return call
 
     def __dir__(self) -> list[str]:
