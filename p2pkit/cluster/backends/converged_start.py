@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from itertools import pairwise
 from typing import Any
 
+from p2pkit.cluster.backends._edits import edited_names
 from p2pkit.core import ClusterError, Crashed, Node, validate
 from p2pkit.core.state import state_of
+from p2pkit.protocols.registry import listing_of
 
 MIN_NODES_FOR_ADVICE = 500
 """Number of nodes from which joining a DHT takes several seconds."""
@@ -30,10 +33,11 @@ def hook_of(protocol_class: type[Any]) -> Callable[[Sequence[Any]], None] | None
 def is_requested(given: dict[str, Any], nodes: int, config: Any) -> bool:
     """Validate ``converged`` among a cluster's arguments, or suggest it."""
     value = given["converged"]
-    is_valid = value in (None, True, False)
-    validate(is_valid, "converged is True or False", value, ClusterError)
+    is_valid = value in (None, True, False, "inherited")
+    wanted = 'converged is True or False, or "inherited"'
+    validate(is_valid, wanted, value, ClusterError)
     if value is None and _asks_for_quick_join(given["protocol_class"], config):
-        return not _obstacle(given)
+        value = not _obstacle(given)
     if value is None and nodes >= MIN_NODES_FOR_ADVICE and not _obstacle(given):
         logging.getLogger("p2pkit").warning(
             "simulating the joins of %d nodes is slow: pass converged=True to compute "
@@ -43,7 +47,35 @@ def is_requested(given: dict[str, Any], nodes: int, config: Any) -> bool:
     if value and (obstacle := _obstacle(given)):
         reason = f"cannot start converged: {obstacle}; or leave out converged="
         raise ClusterError(reason)
+    if value and value != "inherited":
+        _warn_if_edited(given["protocol_class"])
     return bool(value)
+
+
+@lru_cache(maxsize=64)  # a sweep creates a cluster for every seed
+def _warn_if_edited(kind: type[Any]) -> None:
+    """Warn once if a class is not the one that its tables were written for."""
+    original = _owner_of_tables(kind)
+    names = list(edited_names(kind, original)) if original else ["its code"]
+    if names:
+        logging.getLogger("p2pkit").warning(
+            "%s differs in %s from the class that its computed tables were written "
+            "for, so results may be those of the unedited protocol. Pass "
+            'converged=False to let it build its tables, or converged="inherited" if '
+            "it would build the same ones; or give it a static method "
+            "start_converged(nodes)",
+            kind.__name__,
+            ", ".join(names),
+        )
+
+
+def _owner_of_tables(kind: type[Any]) -> type[Any] | None:
+    """Return the class that defines the hook, or the listing that it belongs to."""
+    for base in kind.__mro__:
+        if "start_converged" in vars(base):
+            return base if hasattr(base, "codec") else kind  # a mixin supplies it
+    listing = listing_of(kind)
+    return listing.protocol_class if listing else None
 
 
 def _asks_for_quick_join(kind: type[Any], config: Any) -> bool:

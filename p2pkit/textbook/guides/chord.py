@@ -389,7 +389,12 @@ GUIDE = Guide(
     {ASKER: "orange", OWNER: "green", KNOWS: "blue", REQUEST: "red", REPLY: "purple"},
     nodes=13,
     # The paper's period, in which the guide ends before any node maintains by itself
-    options={"successors": 2, "stabilize_s": 30, "port": PORT, "converged": True},
+    options={
+        "successors": 2,
+        "stabilize_s": 30,
+        "port": PORT,
+        "converged": "inherited",
+    },
     action=look_up,
     _listing=_Listing(
         Chord,

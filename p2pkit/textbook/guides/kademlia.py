@@ -360,7 +360,7 @@ GUIDE = Guide(
     _script,
     {ASKER: "orange", KNOWN: "blue", HOLDS: "green", REQUEST: "red", REPLY: "purple"},
     nodes=14,
-    options={"k": 2, "alpha": 1, "port": PORT, "converged": True},
+    options={"k": 2, "alpha": 1, "port": PORT, "converged": "inherited"},
     action=look_up,
     _listing=_Listing(
         Kademlia,

@@ -91,12 +91,57 @@ def test_nodes_with_one_id_are_refused():
 
 
 @pytest.mark.parametrize("name", ["Kademlia", "Chord"])
-def test_a_pasted_listing_starts_converged(name):
+def test_a_pasted_listing_starts_converged(name, caplog):
     pasted = {"__name__": __name__}
     exec(listing(f"textbook.{name.lower()}").source, pasted)
 
     with converged(pasted[name], 20) as cluster:
         require_exact(cluster)
+    assert not caplog.text
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+@pytest.mark.parametrize(
+    ("old", "new", "name"),
+    [
+        ("self.next_finger = 0", "self.next_finger = 1", "__init__"),
+        ("(end - start)", "(start - end)", "distance"),
+        ("replicas: int = 3", "replicas: int = 2", "Config"),
+        ("class Chord(", "# A comment.\nclass Chord(", ""),
+    ],
+)
+def test_an_edit_of_a_pasted_listing_is_named(
+    old, new, name, has_file, tmp_path, caplog
+):
+    source = listing("textbook.chord").source.replace(old, new)
+    file = tmp_path / "pasted.py"
+    if has_file:
+        file.write_text(source, encoding="utf-8")
+    pasted = {"__name__": "pasted"}
+    exec(compile(source, file, "exec"), pasted)
+
+    converged(pasted["Chord"], 4)
+
+    assert f"differs in {name} from" in caplog.text if name else not caplog.text
+
+
+@every_dht
+def test_an_edited_subclass_must_confirm_or_supply_its_tables(protocol, caplog):
+    class Edited(protocol):
+        def maintain(self):
+            pass
+
+    class Supplied(Edited):
+        start_converged = staticmethod(Circle.start_converged)
+
+    converged(type("Renamed", (protocol,), {}), 4)
+    converged(Supplied, 4)
+    with Cluster(Edited, 4, carrier="virtual", converged="inherited") as cluster:
+        assert not cluster.counters.sent
+    assert not caplog.text
+
+    converged(Edited, 4)
+    assert "Edited differs in maintain" in caplog.text
 
 
 def test_a_run_can_be_rewound():
