@@ -11,6 +11,7 @@ import gc
 import re
 import sys
 import threading
+from asyncio import AbstractEventLoop
 from collections import deque
 from collections.abc import Iterable, Iterator
 from types import FrameType, FunctionType, ModuleType
@@ -110,7 +111,10 @@ def _referents(value: Any) -> Iterable[Any]:
         home = vars(value).get("__module__" if issubclass(kind, type) else "__name__")
         if not (isinstance(home, str) and (home == "__main__" or is_user_module(home))):
             return ()
-    return () if kind is FrameType else gc.get_referents(value)
+    # All views share an event loop, which leads to the cluster of each.
+    if issubclass(kind, (FrameType, AbstractEventLoop)):
+        return ()
+    return gc.get_referents(value)
 
 
 _notebooks: dict[Any, ClusterTracker] = {}

@@ -599,6 +599,7 @@ class Cluster:
             replica._finalizer.detach()
             replica._options = options
             replica._run.results = old.results
+            replica._run.watching.operations.viewers = old.watching.operations.viewers
             replica._finalizer = weakref.finalize(
                 self, shut_down, replica._run, None, os.getpid()
             )
@@ -963,11 +964,19 @@ class Cluster:
 
     # Observation.
 
-    def graph(self) -> nx.DiGraph[str]:
-        """Return the current overlay graph, see `observe.overlay_graph`."""
-        from p2pkit.observe import overlay_graph
+    def graph(self, *, plain: bool = False) -> nx.DiGraph[str]:
+        """Return the current overlay graph, see `observe.overlay_graph`.
 
-        return overlay_graph(self.run.snapshot(details=False))
+        Parameters
+        ----------
+        plain : bool
+            Whether to use only attributes that GraphML and GEXF can hold: `kinds` is
+            then joined by commas, and the text `hex_id` replaces `id`.
+        """
+        from p2pkit.observe.graph import _with_plain_attributes, overlay_graph
+
+        graph = overlay_graph(self.run.snapshot(details=False))
+        return _with_plain_attributes(graph) if plain else graph
 
     def snapshot(self, details: bool = False) -> Snapshot:
         """Return each node's neighbors and counters; `details` adds its state."""
@@ -1442,6 +1451,7 @@ class Cluster:
             with run.carrier.lock:
                 if record.state != unless:
                     do(run, record)
+        run.watching.operations.loops.note_fault()
         return records
 
     def _timeout_s(self, timeout_s: float | None) -> float:

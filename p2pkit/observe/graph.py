@@ -22,9 +22,7 @@ FOREIGN = "foreign"
 """The state of a known peer outside the cluster, such as a third-party client."""
 
 
-def overlay_graph(
-    snapshot: Snapshot, *, foreign: bool = True, plain: bool = False
-) -> Overlay:
+def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
     """Return the directed graph of the nodes and their neighbors.
 
     Parameters
@@ -34,9 +32,6 @@ def overlay_graph(
     foreign : bool
         Whether to include peers outside the cluster; they are named by address, and
         their state is ``foreign``.
-    plain : bool
-        Whether to use only attributes that GraphML and GEXF can hold: `kinds` is then
-        joined by commas, and the text `hex_id` replaces `id`.
 
     Returns
     -------
@@ -73,7 +68,7 @@ def overlay_graph(
                         graph.add_node(name, id=edge.to.id, address=name, state=FOREIGN)
                 if name is not None and name != node.name:
                     _add_edge(graph, node.name, name, edge.kind)
-    return _with_plain_attributes(graph) if plain else graph
+    return graph
 
 
 def _with_plain_attributes(graph: Overlay) -> Overlay:

@@ -424,6 +424,8 @@ class _Operation:
             "before the cluster closed" if self._run.watching.is_closed else "so far"
         )
         story.sentence = sentence_of(story, outcome, until if may_grow else "")
+        if followed.is_repeated:
+            story.sentence += " Later calls of this loop are not drawn."
 
     def _has_returned(self, payload: bytes) -> bool:
         """Return whether the call returned bytes that are in this payload."""

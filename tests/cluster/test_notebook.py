@@ -437,6 +437,21 @@ def test_rerunning_a_notebook_cell_closes_its_previous_cluster(fresh, carrier):
     fresh.run("c.close()")
 
 
+@pytest.mark.slow
+def test_a_page_does_not_keep_the_cluster_of_another_page_open(fresh):
+    fresh.run("from unittest.mock import patch\nOut['views'] = []")
+    cell = """
+        with patch("p2pkit.view.frontends.live_view.open_browser"):
+            view = watch(new(), where="browser")
+        Out["views"].append(view)
+    """
+    for _ in range(2):
+        fresh.run(cell, cell_id="page")
+
+    assert fresh.value(STATES) == [False, True]
+    fresh.run("for view in Out.pop('views'): view.close()\nview.cluster.close()")
+
+
 def test_cells_without_ids_are_identified_by_their_source(fresh):
     for cell in ("c = new()", "c = new()", "c = new()  # another cell"):
         fresh.run(cell)

@@ -68,6 +68,30 @@ def test_a_loop_shows_one_of_its_calls_and_stops_the_log(is_batch):
     assert [message.role for message in story.messages] == ["useful"] * 10
 
 
+@pytest.mark.parametrize("calls", [4, 5])
+def test_the_sentence_says_when_later_calls_are_left_out(calls):
+    with watched(Kademlia, 6) as cluster:
+        for node in cluster[:calls]:
+            node.lookup(1)
+        story = final_report(cluster).story
+
+    assert story.origin == "n03"
+    assert ("Later calls" in story.sentence) == (calls == 5)
+
+
+@pytest.mark.parametrize(("fault", "args"), [("kill", [0]), ("cut_link", [0, 5])])
+def test_the_call_after_a_fault_replaces_a_loop(fault, args):
+    with watched(Kademlia, 6) as cluster:
+        for node in cluster:
+            node.lookup(1)
+        getattr(cluster, fault)(*args)
+        cluster[5].lookup(1)
+        story = final_report(cluster).story
+
+    assert story.origin == "n05"
+    assert story.sentence.endswith("1 of 5 requests got no reply.")
+
+
 def test_the_log_ends_although_nobody_reads_it():
     with watched(Chord, 4) as cluster:
         cluster[1].put(b"tea")

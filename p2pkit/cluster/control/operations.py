@@ -72,6 +72,7 @@ class FollowedOperation:
     has_sent: bool = False
     is_silent: bool = False  # it returned, and is known to have sent nothing
     is_broadcast: bool = False
+    is_repeated: bool = False  # later calls of its method were not followed
     is_cut: bool = False  # a host's log was full
     is_open: bool = True  # it still gets entries
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
@@ -105,6 +106,11 @@ class LoopDetector:
     def note_busy(self, _: object = None) -> None:
         """Note that the time until now was no pause."""
         self._busy_s = time.monotonic()
+
+    def note_fault(self) -> None:
+        """Have one more call of each method followed, to show the fault's effect."""
+        for verb, count in list(self._calls.items()):
+            self._calls[verb] = min(count, CALLS_PER_LOOP - 1)
 
     def reset(self) -> None:
         """Take the next call for the first of its loop."""
@@ -187,6 +193,9 @@ class FollowedOperations:
             reply = start(SKIPPED)
             reply.add_done_callback(self.loops.note_busy)
             self._skipped += 1
+            if number == CALLS_PER_LOOP + 1:
+                for operation in self._open():
+                    operation.is_repeated |= operation.title == verb
             # Looking at every power of two keeps a long loop cheap.
             if self._skipped.bit_count() == 1 and not self._is_crowded and self._open():
                 self._request("causes", False)

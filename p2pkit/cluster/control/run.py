@@ -260,6 +260,7 @@ class ClusterRun:
     def apply_fault_plan(self) -> None:
         """Apply `rules` and `link` to every node."""
         self.warn_of_missed_programs()
+        self.watching.operations.loops.note_fault()
         replies = self.hosts.broadcast("plan", self._current_rules(), self.link)
         self.hosts.wait_for(replies)
 

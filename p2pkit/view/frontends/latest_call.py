@@ -75,6 +75,8 @@ class LatestCall:
             self.close()
 
     def _redraw_if_changed(self) -> None:
-        if (report := self.report()) is not None and report.story != self._drawn:
-            self._drawn = report.story
+        report = self.report()
+        story = report.story if report else None  # a rewind removes it
+        if story != self._drawn and (story or not self.is_cluster_closed):
+            self._drawn = story
             self._redraw()

@@ -5,7 +5,6 @@ import pytest
 from pyvis.network import Network
 
 from p2pkit import Cluster, watch
-from p2pkit.observe import overlay_graph
 from p2pkit.protocols import Chord
 
 
@@ -38,7 +37,7 @@ def test_a_restyled_pyvis_page_works_offline(overlay, lookup, visitor, tmp_path)
 def test_a_plain_graph_is_written_and_read_back(form, tmp_path):
     with Cluster(Chord, 6, carrier="virtual", seed=1) as cluster:
         graph = cluster.wait_ready().graph()
-        plain = overlay_graph(cluster.snapshot(), plain=True)
+        plain = cluster.graph(plain=True)
 
     getattr(nx, f"write_{form}")(plain, tmp_path / "overlay")
     read = getattr(nx, f"read_{form}")(tmp_path / "overlay")

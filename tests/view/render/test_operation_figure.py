@@ -107,3 +107,15 @@ def test_the_latest_call_outlives_the_cluster(where, tmp_path):
 
     assert f"{reader.name}'s get returned “<tea>”" in svg.get("aria-label")
     assert f"{reader.name}'s get returned" in page
+
+
+def test_a_still_view_follows_calls_after_a_rewind():
+    with start(Kademlia, 6) as cluster, watch(cluster, where="still") as view:
+        cluster.advance(1)
+        moment_s = cluster.now()
+        cluster[1].lookup(1)
+        cluster.rewind(moment_s)
+        assert "lookup returned" not in view.still().svg()
+        cluster[2].get(1)
+
+        assert "get returned None" in view.still().svg()
