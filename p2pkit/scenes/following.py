@@ -36,7 +36,7 @@ from p2pkit.scenes.packets import Carried, costs_of, total_cost
 from p2pkit.scenes.steps import Change, mentions
 from p2pkit.scenes.story import Story
 from p2pkit.scenes.story_builder import Facts, StoryBuilder
-from p2pkit.scenes.story_text import result_text, sentence_of
+from p2pkit.scenes.story_text import error_text, result_text, sentence_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
@@ -55,6 +55,7 @@ NOTES = {
     "late": f"Incomplete: it was still active {MAX_TAIL_S:g} s after its result.",
     "unmarked": "Incomplete: periodic rounds carry it without its id, so {:,} similar "
     "messages are not counted.",
+    "periodic": "Periodic timers may carry it further; their messages are not counted.",
     "carried": "Sent later, as in periodic rounds, possibly with other data: {:,}.",
     "timed": "Sent by its timers, which may also serve other work: {:,}.",
     "ambiguous": "Matched by order, perhaps wrongly, among equal messages: {:,}.",
@@ -63,7 +64,7 @@ NOTES = {
 }
 """What a view says about the ways in which a count of messages may be inexact."""
 
-INCOMPLETE = ("full", "late", "unmarked")
+INCOMPLETE = ("full", "late", "unmarked", "periodic")
 """The notes that make a count of messages a lower bound."""
 
 
@@ -251,6 +252,7 @@ class _Operation:
         first_copy_at = {origin.node: self._cause_of(origin) for origin in origins}
         self._ours: list[LoggedMessage] = []
         self._by_receipt = {}
+        self._received = set[tuple[str, str]]()  # node, and class of message
         self._counts = Counter[str]()  # for `NOTES`
         self._end_s = ended_s + QUIET_S
         self._active_until_s = -inf  # its messages so far may cause more until then
@@ -296,6 +298,7 @@ class _Operation:
             delay_s = message.sent.at_s - min(self._since_s.values())
             self._round_s = max(self._round_s, delay_s)
         self._ours.append(message)
+        self._received.add((message.target, message.sent.kind))
         message.descend_from(parent, is_copy=message.sent.kind in self._carriers)
         # The answer to a periodic round may concern anything that it carried.
         if is_caused or message in self._firsts or message in self._copies.confirmed:
@@ -313,6 +316,8 @@ class _Operation:
         is_informed = self._since_s.get(sent.node, inf) <= sent.at_s
         may_be_ours = is_informed and self._copies.may_be_copy(sent)
         self._counts["unmarked" if may_be_ours else "other"] += 1
+        if sent.cause & VIA_TIMER and (sent.node, sent.kind) in self._received:
+            self._counts["periodic"] += 1
 
     def _count_doubts(self, message: LoggedMessage, is_caused: bool) -> None:
         """Count the ways in which including a message makes the total inexact."""
@@ -329,8 +334,11 @@ class _Operation:
             return True
         return now_s < self._active_until_s if self._ours else now_s < self._end_s
 
-    def _count_gaps(self, has_ended: bool) -> None:
+    def _count_gaps(self, has_ended: bool, ends: list[LogEntry]) -> None:
         """Count the ways in which the log may lack some of its messages."""
+        is_lookup = any(end.what.target for end in ends)
+        if is_lookup or self._items:  # its class says which messages belong to it
+            del self._counts["periodic"]
         self._counts["full"] = self._full_s < self._end_s
         if not self._counts["carried"]:  # no chain of causes is broken
             self._counts["other"] += self._counts.pop("unmarked", 0)
@@ -344,7 +352,6 @@ class _Operation:
         has_ended = now_s >= self._end_s or followed.is_over(now_s)
         is_cut = followed.ended_s is not None and now_s > self._full_s + MAX_SKEW_S
         is_complete = has_ended or is_closed or is_cut
-        self._count_gaps(has_ended)
         log = [entry for entry in self._log if entry.at_s <= self._end_s]
         self._counts["looks"] = sum(one.way == "no more looks" for one in log)
         ends = [
@@ -352,6 +359,7 @@ class _Operation:
             for entry in log
             if isinstance(entry.what, Finished) and self._is_caused(entry)
         ]
+        self._count_gaps(has_ended, ends)
         lookups = [
             Record(end.at_s, end.node, end.what) for end in ends if end.what.steps
         ]
@@ -363,7 +371,7 @@ class _Operation:
             shape="other",
             messages=[],
             others=len(followed.alive) - 1,
-            error=followed.error,
+            error=error_text(followed.error, self._run.frame_builder.names.of_address),
             packets=cost.packets,
             wire_bytes=cost.wire_bytes,
             notes=self._notes(),
@@ -424,6 +432,8 @@ class _Operation:
             "before the cluster closed" if self._run.watching.is_closed else "so far"
         )
         story.sentence = sentence_of(story, outcome, until if may_grow else "")
+        if self._counts["periodic"]:
+            story.sentence += f" {NOTES['periodic']}"
         if followed.is_repeated:
             story.sentence += " Later calls of this loop are not drawn."
 
@@ -493,10 +503,12 @@ class _Operation:
         role = ""
         text = ""
         depth = len(message.chain) - 1
+        # Sockets log no loss at a dead node; virtual time does, when it arrives.
+        is_undeliverable = target in self._dead and not self._run.is_virtual
         if message.lost:
             role = "lost"
             text = f"; it is lost ({message.lost})"
-        elif message.heard is None and is_complete:
+        elif message.heard is None and (is_complete or is_undeliverable):
             role = "lost"
             text = "; it was not seen to arrive"
         elif message in self._firsts:

@@ -1,5 +1,6 @@
 """The words of a story: its sentence, and a call's result."""
 
+import re
 from collections import Counter
 from collections.abc import Callable
 from typing import Any
@@ -11,6 +12,8 @@ from p2pkit.scenes.story import Story
 MAX_RESULT_CHARS = 40
 MAX_ERROR_CHARS = 90
 MAX_NAMED = 3
+
+_ADDRESS = re.compile(r"(\d+\.\d+\.\d+\.\d+):(\d+)")
 
 
 def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> str:
@@ -31,6 +34,11 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
         case list() if len(brief(value)) > MAX_RESULT_CHARS:
             return counted(len(value), "result")
     return _cut(brief(value), MAX_RESULT_CHARS)
+
+
+def error_text(error: str, name_of: Callable[[Address], str]) -> str:
+    """Return an error message with names for addresses, as the picture has them."""
+    return _ADDRESS.sub(lambda found: name_of((found[1], int(found[2]))), error)
 
 
 def sentence_of(story: Story, outcome: str = "", until: str = "") -> str:
@@ -92,7 +100,7 @@ def _waste(story: Story) -> str:
     roles = Counter(message.role for message in forward)
     if story.shape == "lookup":
         noun = "request"
-        fates = {"wasted": "proved unneeded", "lost": "got no reply"}
+        fates = {"wasted": "proved unneeded", "lost": _no_reply(story)}
     else:
         noun = "message"
         fates = {
@@ -110,6 +118,15 @@ def _waste(story: Story) -> str:
             parts.append(f"{count:,}{whole} {fate}")
             whole = ""
     return listed(parts) if parts else ""
+
+
+def _no_reply(story: Story) -> str:
+    """Name the silent peers if they were asked again, since each has only one cross."""
+    targets = [message.target for message in story.forward if message.role == "lost"]
+    peers = list(dict.fromkeys(targets))
+    if len(peers) == len(targets):
+        return "got no reply"
+    return f"got no reply from {_some(peers)}"
 
 
 def _some(names: list[str]) -> str:

@@ -161,6 +161,67 @@ def test_nothing_is_wasted_unless_the_class_says_so():
     )
 
 
+class PeriodicShouter(Shouter):
+    """Passes a shout on in its next round."""
+
+    has_heard = False
+
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self._round()
+
+    def _round(self):
+        if self.has_heard:
+            self.shout()
+        self.ctx.after(0.2, self._round)
+
+    def receive(self, sender, message):
+        self.has_heard = True
+
+
+def test_the_reach_of_periodic_gossip_without_events_is_a_lower_bound():
+    with watched(PeriodicShouter, 5, topology="ring") as cluster:
+        cluster[0].shout()
+        story = final_report(cluster).story
+
+    assert story.sentence.startswith(
+        "n00's shout reached at least 2 of 4 others in 1 hop. Periodic timers"
+    )
+
+
+@pytest.mark.sockets
+def test_a_copy_to_a_dead_node_is_lost_although_the_cluster_closes_at_once():
+    with watched(Shouter, 3, topology="ring", processes=1) as cluster:
+        cluster.kill([1, 2])
+        cluster[0].shout()
+
+    story = director(cluster).latest_report().story
+    assert [(part.role, part.messages) for part in story.bar] == [("lost", 2)]
+
+
+def test_an_error_names_nodes_and_keeps_foreign_addresses():
+    class Complainer(Shouter):
+        async def complain(self):
+            self.shout()
+            host, port = self.contacts[0]
+            raise P2PError(f"{host}:{port} and 127.0.0.1:9 are silent")
+
+    with watched(Complainer, 2) as cluster:
+        with pytest.raises(P2PError):
+            cluster[0].complain()
+        story = final_report(cluster).story
+
+    assert "failed (n01 and 127.0.0.1:9 are silent)" in story.sentence
+
+
+def test_a_peer_that_was_asked_again_in_vain_is_named():
+    with watched(protocols.Kademlia, 4) as cluster:
+        cluster.kill(2)
+        cluster[1].get(5)
+
+        assert final_report(cluster).story.sentence.endswith("got no reply from n02.")
+
+
 def story_from_trace(cluster, path):
     hops = hops_of(path, cluster.trace, labels(cluster.snapshot()))
     return story_of_path(path, hops, len(cluster))

@@ -61,7 +61,7 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
         _draw_bars(sheet)
     reached = {message.target for message in forward if message.is_first}
     reached |= {message.source for message in forward}
-    idle = [name for name in names if name not in reached]
+    idle = sorted(name for name in names if name not in reached)
     _draw_idle(sheet, idle, story.others - len(reached - {story.origin}))
 
 

@@ -87,7 +87,7 @@ export class Figure {
   onFrame({ notes }) {
     const { view } = this;
     const later = this.isShown && notes.findLast(({ at_s }) => at_s > view.player.hops.at(-1).at_s);
-    if (later) view.say(`After this call: ${later.text}. Overlay shows the cluster as it is now.`);
+    if (later) view.say(`Latest change after this call: ${later.text}. Overlay shows the cluster as it is now.`);
   }
 
   keepPanel(isKept) {
