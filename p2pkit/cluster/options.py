@@ -198,8 +198,11 @@ def make_task(
         links = options.overlay.degree if options.overlay is not None else 0
         shared = options.addresses == "shared"
         config = config or kind().scaled(options.nodes)
+        chosen = _address_defenses(config)  # `fitted` may switch them off
         config = kind.of(config).fitted(links=links, one_host=shared)
         config = kind.of(config, **bare_settings(protocol_class, settings))
+        if shared and options.nodes > 1:
+            _warn_of_shared_address(chosen | _address_defenses(config))
     elif settings:
         reason = f"{kind.__name__} is no Settings, so {min(settings)!r} is unknown"
         raise ClusterError(reason)
@@ -207,6 +210,21 @@ def make_task(
         config = kind()
     seed = secrets.randbits(32) if seed is None else seed
     return HostConfig(protocol_class, config, seed, require_rules(rules), link)
+
+
+def _address_defenses(config: Any) -> set[str]:
+    """Return the chosen settings that tell peers apart by IP address, as text."""
+    return set(getattr(config, "_address_defenses", ()))
+
+
+def _warn_of_shared_address(defenses: set[str]) -> None:
+    if defenses:
+        reason = (
+            f"{' and '.join(sorted(defenses))} cannot be measured here: the nodes "
+            "share an IP address, so honest peers look like one attacker. Use virtual "
+            'time, where each has its own: carrier="virtual", without addresses='
+        )
+        warnings.warn(reason, stacklevel=5)
 
 
 def peer_sampling_config(given: dict[str, Any]) -> CyclonConfig | None:

@@ -10,6 +10,9 @@ Seconds = Annotated[float, Meta(gt=0)]
 Count = Annotated[int, Meta(ge=0, le=65_536)]
 Slots = Annotated[int, Meta(ge=1, le=65_536)]
 
+_USUAL_PER_HOST = 32
+_UNLIMITED_PER_HOST = 65_536  # one for every port
+
 
 class GnutellaConfig(Settings, frozen=True, kw_only=True):
     """Settings of a Gnutella node (a servent).
@@ -61,7 +64,7 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
 
     degree: Annotated[int, Meta(ge=1, le=1024)] = 4
     max_links: Slots = 16
-    max_per_host: Slots = 32
+    max_per_host: Slots = _USUAL_PER_HOST
     grow: bool = True
     rejoin: bool = True
     ttl: Annotated[int, Meta(ge=1, le=255)] = 7
@@ -79,13 +82,20 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
     max_hits: Annotated[int, Meta(ge=1, le=200)] = 64
     speed_kbit: Count = 1000
 
+    @property
+    def _address_defenses(self) -> list[str]:
+        """The chosen settings that need one IP address per node."""
+        if self.max_per_host in (_USUAL_PER_HOST, _UNLIMITED_PER_HOST):
+            return []
+        return [f"max_per_host={self.max_per_host}"]
+
     def fitted(self, *, links: int, one_host: bool) -> Self:
         """Return these settings adjusted for a fixed topology or a shared host."""
         return self.of(
             self,
             grow=self.grow and not links,
             max_links=max(self.max_links, links),
-            max_per_host=65_536 if one_host else self.max_per_host,
+            max_per_host=_UNLIMITED_PER_HOST if one_host else self.max_per_host,
         )
 
 

@@ -144,6 +144,15 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     min_timeout_s: Seconds = 0.75
     rejoin: bool = True
 
+    @property
+    def _address_defenses(self) -> list[str]:
+        """The chosen settings that need one IP address per node."""
+        names = ["max_per_net", "max_peers_per_net"]
+        if self.bep42 == "enforce":
+            names.append("bep42")
+        values = {name: getattr(self, name) for name in names}
+        return [f"{name}={value!r}" for name, value in values.items() if value]
+
 
 SEQ_ONLY = 2**63 - 1
 """The `seq` of a get that asks only whether a signed item is held. None is newer, so

@@ -27,8 +27,17 @@ class SwitchableKademlia(Kademlia):
         if unknown := sorted(set(defenses) - {"max_per_net", "bep42", "paths"}):
             reason = f"cannot change {unknown[0]}: only max_per_net, bep42 and paths"
             raise LocalProtocolError(reason)
-        self.config = self.peers.config = self.Config.of(self.config, **defenses)
+        config = self.Config.of(self.config, **defenses)
         table = self._table
+        added = set(config._address_defenses) - set(self.config._address_defenses)
+        hosts = {entry.contact.address[0] for entry in table}
+        if added and hosts == {self.ctx.me.address[0]}:
+            reason = (
+                f"{min(added)} cannot be measured here, since all peers share this "
+                'node\'s IP address: use virtual time, with carrier="virtual"'
+            )
+            raise LocalProtocolError(reason)
+        self.config = self.peers.config = config
         table.max_per_net = self.config.max_per_net or sys.maxsize
         known = list(table)
         for bucket in table.buckets:

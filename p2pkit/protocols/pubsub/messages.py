@@ -223,6 +223,12 @@ class GossipsubConfig(PubSubConfig, frozen=True, kw_only=True):
     scoring: bool = False
     weights: Weights = Weights()
 
+    @property
+    def _address_defenses(self) -> list[str]:
+        """The chosen settings that need one IP address per node."""
+        crowd = self.weights.crowd
+        return [f"weights.crowd={crowd:g}"] if self.scoring and crowd else []
+
     def fitted(self, *, links: int, one_host: bool) -> Self:
         """Return fitted settings that do not penalize peers for sharing a host."""
         weights = Weights.of(self.weights, crowd=0.0) if one_host else self.weights
