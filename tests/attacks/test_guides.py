@@ -127,7 +127,17 @@ def action_after(name, *changes):
 def test_a_node_without_the_defense_reflects_again():
     told = action_after("reflection", ("kill", "n01"), ("restart", "n01"))
 
-    assert numbers_in(told)[-1] > 3
+    assert 3 < numbers_in(told)[-1] < 3.5  # one reply and two pings, for three requests
+
+
+def test_a_value_that_returns_is_explained_by_its_renewal():
+    with GuidedRun("eclipse", 7).cluster as cluster:
+        for holder in ("n01", "n02"):
+            cluster.kill(holder)
+            director(cluster).run_guide("picture")
+        told = " ".join(slide.text for slide in director(cluster).run_guide("action"))
+
+    assert re.search(r"at no node.*a renewal stores.*the read succeeds", told)
 
 
 def test_an_action_says_so_if_the_reader_has_killed_all_holders():

@@ -105,6 +105,15 @@ class _EclipseStory:
         held = yield [one.apply(_holds) for one in alive]
         self.holders = [x.name for x, holds in zip(alive, held, strict=True) if holds]
 
+    def tell_renewal(self) -> Script:
+        """Find the holders again, and tell of new ones: renewals run all the time."""
+        before = self.holders
+        yield from self.find_holders()
+        if added := [name for name in self.holders if name not in before]:
+            yield self.slide(
+                f"Meanwhile, a renewal stores the value at {_names(added)}."
+            )
+
     def find_accepted(self) -> Script:
         """Let the reader look up the key, and note the nodes that it ends with."""
         contacts = yield self.reader.lookup(KEY)
@@ -139,7 +148,7 @@ class _EclipseStory:
         closest = yield self.reader.apply(_closest_contact)
         start = len(self.sent)
         is_found = (yield self.reader.get(KEY)) == PAGE
-        yield from self.find_holders()
+        yield from self.tell_renewal()
         requests, replies = self.exchange(self.reader, m.Get, start)
         reader = self.reader
         if not requests:
@@ -283,7 +292,7 @@ def read_the_value(stage: Stage, sent: list[Sent]) -> Script:
     yield from scene.set_defenses(stage, one_per_subnet=True)  # at restarted nodes too
     try:
         yield from story.find_accepted()
-        yield from story.find_holders()
+        yield from story.tell_renewal()
         yield story.slide(
             f"{story.reader} accepts {_names(story.accepted)} as the closest."
         )

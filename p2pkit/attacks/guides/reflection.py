@@ -59,6 +59,16 @@ def _total(messages: Sequence[Sent]) -> int:
     return sum(one.wire_bytes for one in messages)
 
 
+def _is_reflected(sent: Sent, requests: Sequence[Sent]) -> bool:
+    """Return whether a message answers a request, or checks its source address."""
+    tids = [
+        request.message.tid for request in requests if request.target == sent.source
+    ]
+    if isinstance(sent.message, m.Query):
+        return bool(tids) and isinstance(sent.message, m.Ping)
+    return sent.message.tid in tids
+
+
 class _ReflectionStory:
     """The roles that the slides draw, and the parts of the guide."""
 
@@ -108,14 +118,17 @@ class _ReflectionStory:
         return m.Get(self.stage.rng.randbytes(4), known.id, False, KEY)
 
     def forge(self, servers: Sequence[Actor]) -> Script:
-        """Ask in the victim's name; return the requests, and all that it is sent."""
+        """Ask in the victim's name; return the requests, and what they caused."""
         start = len(self.sent)
         source = self.victim.address
         queries = [(one, self.query(one)) for one in servers]
         yield [_Spoof(source, one.address, query) for one, query in queries]
         requests = [self.as_sent(one, query) for one, query in queries]
         yield SETTLE_S
-        return requests, [x for x in self.sent[start:] if x.target == self.victim.name]
+        arrived = [
+            sent for sent in self.sent[start:] if sent.target == self.victim.name
+        ]
+        return requests, [sent for sent in arrived if _is_reflected(sent, requests)]
 
     def as_sent(self, server: Actor, query: m.Get) -> Sent:
         """Return a forged query, which no node's driver has sent, with its sizes."""
