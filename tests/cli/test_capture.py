@@ -44,7 +44,7 @@ def test_captures_a_new_cluster_during_join_and_a_call(out):
     assert run.returncode == 0
     assert begun == f"capturing 6 kademlia nodes to {out}; Ctrl-C ends it"
     assert len(json.loads(result)) == 40
-    assert balance.endswith("; sent - kept = 0, kept - received - drops - waiting = 0")
+    assert balance.startswith(f"tap: captured {len(packets):,} packets, and lost none")
     note = out.with_suffix(".json")
     assert told == f"{len(packets):,} packets in {out}, their balance in {note}"
     assert note.is_file()
@@ -81,7 +81,7 @@ def test_captures_a_running_node_by_port(out):
 
     packets = Packets.open(out)
     assert capturing.returncode == 0
-    assert balance.startswith("ring (this user may capture the host's loopback): seen")
+    assert balance.startswith("ring: captured")
     assert len(packets) == packets.balance.kept >= 4
     assert told.startswith(f"{len(packets)} packets in ")
 

@@ -197,6 +197,8 @@ def forge(run: ClusterRun, options: Options, forged: Iterable[Any]) -> Level:
     if options.network != "private":
         _inject(run, datagrams)
         return "messages"
+    if crafted:
+        import_layers("workbench")._warn_of_wrong_checksums(crafted)
     raw = run.carrier.open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
     with closing(ring.CheckedSender(raw, targets)) as outlet:
         for data in crafted or [packet(*datagram) for datagram in datagrams]:
@@ -224,7 +226,8 @@ def _extract_datagram(data: bytes, targets: Targets) -> Datagram:
     is_udp = carried == UDP and len(rest) >= UDP_HEADER.size
     if not is_udp or UDP_HEADER.unpack_from(rest)[2] != len(rest):
         reason = (
-            "forge takes whole UDP datagrams with the right length, unlike this one"
+            "forge takes whole UDP datagrams with the right length, unlike this one: "
+            "after editing a captured packet, del its len and chksum in IP and UDP"
         )
         raise ring.ForbiddenPacket(reason)
     return source, to, rest[UDP_HEADER.size :]
@@ -289,19 +292,25 @@ def require_private(network: str) -> None:
         reason = (
             "packets with headers of their own are sent in a private network only, "
             'which has no way out: make the cluster with network="private", or '
-            "send the message alone, without IP and UDP"
+            "send the message alone, without IP and UDP, or spoof a node's datagram "
+            "with cluster.forge(packet)"
         )
         raise ClusterError(reason)
 
 
-def address_of(run: ClusterRun, node: int | None) -> Address:
+def address_of(run: ClusterRun, node: Any) -> Address:
     """Return a node's address; raise `ClusterError` if `node` is None."""
     if node is None:
         reason = "name the destination node: cluster.sr1(message, node=3)"
         raise ClusterError(reason)
+    if hasattr(node, "_cluster"):  # a `Node`, whose module is in a higher layer
+        if node._cluster.run is not run:
+            reason = f"{node.name} belongs to another cluster: give a node of this one"
+            raise ClusterError(reason)
+        node = node.name
     return run.record_of(node).address
 
 
-def optional_address(run: ClusterRun, node: int | None) -> Address | None:
+def optional_address(run: ClusterRun, node: Any) -> Address | None:
     """Return a node's address, or None if `node` is None."""
     return None if node is None else address_of(run, node)

@@ -12,6 +12,8 @@ import msgspec
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture.recording import Report
 
+_NO_COUNTS = "no node was asked what it sent and received"
+
 
 class Balance(msgspec.Struct, frozen=True, kw_only=True):
     """The packet counts of one capture, from the kernel, the file and the nodes."""
@@ -88,7 +90,36 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
             and (self.lost > 0 or self.broken > 0 or streams_match)
         )
 
+    @property
+    def _went_well(self) -> bool:
+        """Whether nothing was lost, and only forged datagrams disturb the counts."""
+        if self.lost or self.trouble or self.unasked:
+            return False
+        if not self.asked:
+            return self.seen == self.kept
+        genuine = min(self.from_nodes, self.sent)
+        return msgspec.structs.replace(self, from_nodes=genuine).closes
+
     def __str__(self) -> str:
+        return self._summary() if self._went_well else self._all_counts()
+
+    def _summary(self) -> str:
+        parts = [f"captured {_counted(self.kept, 'packet')}, and lost none"]
+        for count, unit, template in (
+            (self.sent, "datagram", "nodes sent {}"),
+            (self.stream_sent, "byte", "nodes sent {} on streams"),
+            (-self.missing, "datagram", "{} had a forged source"),
+            (self.socket_drops, "datagram", "the nodes' sockets dropped {}"),
+            (self.to_absent, "datagram", "{} went to absent nodes"),
+            (self.broken, "stream", "{} broke off"),
+        ):
+            if count:
+                parts.append(template.format(_counted(count, unit)))
+        if not self.asked:
+            parts.append(_NO_COUNTS)
+        return "; ".join(parts)
+
+    def _all_counts(self) -> str:
         parts = [
             f"seen {self.seen:,}, dropped {self.dropped:,}, freezes {self.freezes:,}, "
             f"kept {self.kept:,}"
@@ -110,14 +141,23 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
                 f"kept; {self.stream_received:,} received, {self.stream_to_nodes:,} "
                 f"kept{broken}"
             )
+        if self.unheard < 0 and not self.lost:
+            parts.append(
+                'outside a private network, only source="tap" records what '
+                "cluster.forge delivers"
+            )
         if self.unasked:
             names = ", ".join(self.unasked[:3]) + ", ..." * (len(self.unasked) > 3)
             parts.append(f"not asked: {names}")
         if not self.asked:
-            parts.append("no node was asked what it sent and received")
+            parts.append(_NO_COUNTS)
         if self.trouble:
             parts.append(self.trouble)
         return "; ".join(parts)
+
+
+def _counted(count: int, unit: str) -> str:
+    return f"1 {unit}" if count == 1 else f"{count:,} {unit}s"
 
 
 def compute_balance(

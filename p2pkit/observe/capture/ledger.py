@@ -2,8 +2,8 @@
 
 It starts from the nodes' own counters and ends at the total size of the packets; each
 line in between explains part of the difference. The two totals are independent, so a
-residue is significant: for datagrams it is exactly 0 unless packets were lost or
-spoofed. On streams a message may still be queued or only partly sent, so those cases
+residue is significant: for datagrams it is exactly 0 unless packets were lost.
+On streams a message may still be queued or only partly sent, so those cases
 have separate lines. Read first: ``messages.py``.
 """
 
@@ -162,6 +162,7 @@ def ledger(messages: Messages, note: Note | None = None) -> Ledger:
         *books.streams(),
         *books.headers(),
         *books.control(),
+        *books.forged(),
         *books.others(),
     ]
     wire = messages.reading.records.wire
@@ -309,6 +310,27 @@ class _LedgerBuilder:
             lines.append(_masked_line(CONTROL, what, mask, self.reading.records.wire))
         return lines
 
+    def forged(self) -> list[Line]:
+        """Return the lines for datagrams from a node's address that it did not send."""
+        seen = _sum(seen for _, seen in self.by_type.values())
+        surplus = _subtract(seen, self._sent())
+        if surplus.messages <= 0 or self.caveats():
+            return []
+        by_type = {
+            kind: _subtract(captured, counted)
+            for kind, (counted, captured) in self.by_type.items()
+            if captured.messages > counted.messages
+        }
+        if _sum(by_type.values()) != surplus:
+            by_type = {
+                "datagrams": surplus
+            }  # faults or restarts blur the types' counts
+        why = "from a node's address, but not sent by that node"
+        return [
+            Line(OTHERS, f"forged {kind}", tally.messages, tally.payload_bytes, why)
+            for kind, tally in by_type.items()
+        ]
+
     def others(self) -> list[Line]:
         """Return the ledger lines for traffic that no node sent."""
         messages = self.messages
@@ -397,6 +419,11 @@ def _counter_delta(before: Counters | None, after: Counters) -> Counters:
             size = tally.payload_bytes - old.payload_bytes
             found.sent[kind] = Tally(tally.messages - old.messages, size)
     return found
+
+
+def _subtract(whole: Tally, part: Tally) -> Tally:
+    size = whole.payload_bytes - part.payload_bytes
+    return Tally(whole.messages - part.messages, size)
 
 
 def _sum(tallies: Iterable[Tally]) -> Tally:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 
 import msgspec
 
-from p2pkit.core import CaptureError, Codec, Counters
+from p2pkit.core import CaptureError, Codec, Counters, validate
 from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture.balance import Balance
 
@@ -39,6 +39,14 @@ RECENT_RINGS = 4
 
 NO_PACKETS_YET = "no packet yet, as far as the file goes"
 
+_PACKET_LIST_METHODS = (
+    "afterglow", "conversations", "diffplot", "filter", "getlayer", "hexdump", "hexraw",
+    "make_lined_table", "make_table", "make_tex_table", "multiplot", "nsummary",
+    "nzpadding", "padding", "pdfdump", "plot", "psdump", "rawhexdump", "replace",
+    "sessions", "show", "sr", "summary", "svgdump",
+)  # fmt: skip
+"""The methods that scapy provides; listed, so that other names do not import it."""
+
 
 class Packets:
     """The packets of one capture, in order of arrival.
@@ -46,6 +54,9 @@ class Packets:
     They stay as they were when the file was opened or the capture ended, even if the
     file is replaced. Only a file without a note, which a program such as tcpdump may
     still be writing, is followed as it grows.
+
+    Iteration, ``packets[UDP]`` and the methods of scapy's `PacketList`, such as
+    ``summary()``, dissect the packets with scapy.
 
     Parameters
     ----------
@@ -198,14 +209,31 @@ class Packets:
     def __getitem__(self, index: int) -> Packet: ...
 
     @overload
-    def __getitem__(self, index: slice) -> PacketList: ...
+    def __getitem__(self, index: slice | type[Packet]) -> PacketList: ...
 
-    def __getitem__(self, index: int | slice) -> Packet | PacketList:
+    def __getitem__(self, index: int | slice | type[Packet]) -> Packet | PacketList:
+        wanted = (
+            "packets are selected by a number, a slice or a layer class such as UDP"
+        )
+        validate(not isinstance(index, str), wanted, index, TypeError)
+        if isinstance(index, type):
+            return cast("PacketList", self.packets()[index])
         binding = import_layers("binding")
         if isinstance(index, slice):
             some = range(len(self))[index]
             return cast("PacketList", binding.packet_list(self, some))
         return cast("Packet", binding.dissect(self, index))
+
+    def __iter__(self) -> Iterator[Packet]:
+        return (self[index] for index in range(len(self)))
+
+    def __add__(self, other: Packets | PacketList) -> PacketList:
+        return self[:] + other[:]
+
+    def __getattr__(self, name: str) -> Any:
+        if name in _PACKET_LIST_METHODS:
+            return getattr(self.packets(), name)
+        return object.__getattribute__(self, name)  # raises the usual error
 
     def __repr__(self) -> str:
         from p2pkit.observe.capture.links import unsupported_links
@@ -529,7 +557,8 @@ def read(path: Path) -> Note | None:
 
 def save_and_report(packets: Packets, note: Note) -> None:
     """End a capture: keep its packets, save its metadata, and print its counts."""
-    summary = f"{note.source} ({note.why}): {note.balance}"
+    why = "" if note.balance._went_well else f" ({note.why})"
+    summary = f"{note.source}{why}: {note.balance}"
     packets._is_running = False
     packets._records = None
     try:

@@ -31,6 +31,7 @@ from p2pkit.core.addresses import ForbiddenTarget, Targets
 
 SO_ATTACH_FILTER = 26
 
+_JUMP = 0x05
 _HAS_BITS = 0x45
 _RETURN = 0x06
 
@@ -54,6 +55,18 @@ def attach(sock: socket.socket, program: Program) -> None:
     sock.setsockopt(
         socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("@HP", len(program), where)
     )
+
+
+def _intersect(first: Program | None, second: Program) -> Program:
+    """Return a filter for the whole packets that both accept; None accepts all."""
+    steps = list(first or ())
+    for index, step in enumerate(steps):
+        if step == _ACCEPT:
+            steps[index] = (_JUMP, 0, 0, len(steps) - index - 1)
+    for step in second:
+        accepts = step[0] == _RETURN and step != _REJECT
+        steps.append(_ACCEPT if accepts else step)
+    return tuple(steps)
 
 
 # from a fixed offset
@@ -354,7 +367,8 @@ class ForbiddenPacket(ForbiddenTarget):
     def _format_message(self, target: object) -> str:
         return (
             f"{target}, so nothing was sent: crafted packets are whole IPv4 packets "
-            "without options that carry UDP or TCP; build IP(...) / UDP(...) / ..."
+            "without options that carry UDP or TCP; build IP(...) / UDP(...) / ..., "
+            "or take packet[IP] of a captured one"
         )
 
 

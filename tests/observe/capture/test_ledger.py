@@ -81,13 +81,14 @@ def test_datagram_capture_has_no_unaccounted_bytes(tmp_path: Path) -> None:
     assert found.by_type["Ping"] == (Tally(2, 2 * len(PING)), Tally(2, 2 * len(PING)))
 
 
-def test_spoofed_datagram_appears_as_unaccounted_bytes(tmp_path: Path) -> None:
+def test_spoofed_datagram_is_named_as_forged(tmp_path: Path) -> None:
     packets = [files.udp(PING, A, B), files.udp(PING, A, B)]
     after = {"n00": counted(Ping=(1, len(PING))), "n01": counted()}
 
     found = ledger_of(tmp_path, packets, note({}, after, 1, len(PING)))
 
-    assert found.residue_bytes == len(PING)
+    assert lines(found)["forged Ping"] == (1, len(PING))
+    assert found.residue_bytes == 0
 
 
 def test_packets_lost_by_the_capture_appear_as_negative_unaccounted_bytes(

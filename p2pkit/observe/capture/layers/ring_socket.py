@@ -13,7 +13,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from multiprocessing import connection
 from typing import Any, Self
 
@@ -182,6 +182,7 @@ class Sniffer(AsyncSniffer):
         self._began = threading.Event()
         self.dropped = 0
         self._kernel_drops = 0  # while sniffing; those after its end are no loss
+        self._started_callback = options.pop("started_callback", None)
         super().__init__(
             opened_socket=sock, started_callback=self._began.set, **options
         )
@@ -196,6 +197,11 @@ class Sniffer(AsyncSniffer):
             reason = f"the sniffer did not begin within {START_TIMEOUT_S:.0f} s"
             raise CaptureError(reason) from self.exception
         threading.Thread(target=self._keep_ring_empty, daemon=True).start()
+        if self._started_callback is not None:
+            with ExitStack() as on_error:
+                on_error.callback(self.stop)
+                self._started_callback()
+                on_error.pop_all()
 
     def _keep_ring_empty(self) -> None:
         while self.thread is not None and self.thread.is_alive():

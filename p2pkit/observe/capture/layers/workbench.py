@@ -5,6 +5,7 @@ A bare message is sent as any peer would send it, over an unprivileged socket. P
 with IP headers require the cluster's private network, and can reach only its nodes.
 """
 
+import logging
 import socket
 import time
 from collections.abc import Callable, Iterable
@@ -17,11 +18,19 @@ from scapy.packet import Packet
 from scapy.plist import PacketList
 from scapy.supersocket import SimpleSocket, StreamSocket
 
-from p2pkit.core import Address, LocalProtocolError, PeerUnreachable
+from p2pkit.core import (
+    Address,
+    CaptureError,
+    LocalProtocolError,
+    PeerUnreachable,
+    TransportError,
+)
 from p2pkit.core.addresses import Targets
 from p2pkit.core.errors import close_on_error
 from p2pkit.net.node import allow_long_datagrams
 from p2pkit.observe.capture import ring
+from p2pkit.observe.capture.layers._checksums import finish_checksum, has_wrong_checksum
+from p2pkit.observe.capture.layers._sniff_options import compile_bpf, require_supported
 from p2pkit.observe.capture.layers.binding import bind_for_owner, layers_of
 from p2pkit.observe.capture.layers.ring_socket import RingSocket, Sniffer
 from p2pkit.observe.capture.ring import CheckedSender
@@ -41,6 +50,11 @@ MAX_CRAFTED = 1000
 
 DIAL_TIMEOUT_S = 5.0
 """Timeout for a node to accept a stream."""
+
+_USE_CAPTURE = (
+    "write `with cluster.capture() as packets:`, which needs no privileges, and then "
+    "packets.filter(...) or packets.summary()"
+)
 
 
 class Workbench:
@@ -120,7 +134,7 @@ class Workbench:
         with ExitStack() as ends:
             own = ends.enter_context(self._reply_socket())
             outlet = ends.enter_context(closing(self._new_sender(own)))
-            receiver = self._packet_socket()
+            receiver = self._packet_socket(self._filter)
             sock = ends.enter_context(CraftedSocket(receiver, outlet))
             wanted = _with_addresses(packet, own.getsockname(), address)
             return sock.sr1(wanted, timeout=timeout_s, verbose=False, chainEX=True)
@@ -132,20 +146,33 @@ class Workbench:
         with self._reply_socket() as own, closing(self._new_sender(own)) as outlet:
             here = own.getsockname()
             expanded = _expand(packets)
-            finished = [bytes(_with_addresses(one, here, address)) for one in expanded]
+            finished = [
+                _build(_with_addresses(packet, here, address)) for packet in expanded
+            ]
             outlet.require_all(finished)
+            _warn_of_wrong_checksums(finished)
             for data in finished:
                 outlet.send(data)
             return len(finished)
 
     def sniffer(self, **options: Any) -> Sniffer:
         """Return an unstarted sniffer for the nodes' traffic."""
-        return Sniffer(RingSocket(self._packet_socket()), **options)
+        options = {name: value for name, value in options.items() if value is not None}
+        require_supported(options)
+        program = self._filter
+        if expression := options.pop("filter", None):
+            program = ring._intersect(program, compile_bpf(expression))
+        return Sniffer(RingSocket(self._packet_socket(program)), **options)
 
     def sniff(self, timeout_s: float | None, **options: Any) -> PacketList:
         """Sniff until ``count`` packets, `timeout_s`, or Ctrl-C."""
+        if timeout_s is not None and "timeout" in options:
+            reason = "timeout= and timeout_s= mean the same: give one"
+            raise CaptureError(reason)
+        timeout_s = options.pop("timeout", timeout_s)
         # As in scapy, Ctrl-C stops it and returns the packets captured so far.
-        with self.sniffer(**options) as sniffer, suppress(KeyboardInterrupt):
+        caught = () if options.pop("chainCC", False) else (KeyboardInterrupt,)
+        with self.sniffer(**options) as sniffer, suppress(*caught):
             sniffer.join(timeout_s)
         return sniffer.results or PacketList()
 
@@ -163,11 +190,21 @@ class Workbench:
         raw = self._open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
         return CheckedSender(raw, self._targets, [own.getsockname()])
 
-    def _packet_socket(self) -> socket.socket:
-        sock = self._open_socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+    def _packet_socket(self, program: ring.Program | None) -> socket.socket:
+        family = getattr(socket, "AF_PACKET", None)
+        if family is None:
+            reason = (
+                f"cannot sniff, since only Linux has packet sockets: {_USE_CAPTURE}"
+            )
+            raise TransportError(reason)
+        try:
+            sock = self._open_socket(family, socket.SOCK_RAW, 0)
+        except TransportError as error:
+            reason = f"cannot sniff ({error}): {_USE_CAPTURE}"
+            raise TransportError(reason) from error.__cause__
         with close_on_error(sock):
-            if self._filter is not None:
-                ring.attach(sock, self._filter)
+            if program is not None:
+                ring.attach(sock, program)
         return sock
 
 
@@ -193,7 +230,8 @@ class CraftedSocket(RingSocket):
 
         Raises `ForbiddenTarget` if it is not a plain packet between nodes.
         """
-        data = bytes(x)
+        data = _build(x)
+        _warn_of_wrong_checksums([data])
         x.sent_time = time.time()
         return self._sender.send(data)
 
@@ -216,7 +254,21 @@ def has_headers(packets: Packet | Iterable[Packet]) -> bool:
 
 def build_all(packets: Iterable[Packet]) -> list[bytes]:
     """Expand packet templates, and build each resulting packet once."""
-    return [bytes(one) for one in _expand(packets)]
+    return [_build(packet) for packet in _expand(packets)]
+
+
+def _build(packet: Packet) -> bytes:
+    return finish_checksum(bytes(packet))
+
+
+def _warn_of_wrong_checksums(packets: list[bytes]) -> None:
+    if wrong := sum(map(has_wrong_checksum, packets)):
+        logging.getLogger("p2pkit").warning(
+            "the kernel will drop %d of %d packets for a wrong checksum: after editing "
+            "a captured packet, write del packet[UDP].chksum (or TCP) to recompute it",
+            wrong,
+            len(packets),
+        )
 
 
 def datagram(protocol_class: Any, source: Address, to: Address, data: bytes) -> Packet:

@@ -59,10 +59,11 @@ def test_sample_is_complete_and_every_datagram_is_dissected(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", samples.names())
-def test_ledger_accounts_for_all_bytes_except_spoofed_ones(name: str) -> None:
-    residue = Packets.sample(name).ledger().residue_bytes
+def test_ledger_accounts_for_all_bytes_and_names_spoofed_ones(name: str) -> None:
+    ledger = Packets.sample(name).ledger()
 
-    assert (residue == 0) is (name != "forged")
+    assert ledger.residue_bytes == 0
+    assert ("forged" in str(ledger)) is (name == "forged")
 
 
 def test_spoofed_packets_are_not_counted_as_sent_by_nodes() -> None:
