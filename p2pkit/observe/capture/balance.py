@@ -141,11 +141,6 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
                 f"kept; {self.stream_received:,} received, {self.stream_to_nodes:,} "
                 f"kept{broken}"
             )
-        if self.unheard < 0 and not self.lost:
-            parts.append(
-                'outside a private network, only source="tap" records what '
-                "cluster.forge delivers"
-            )
         if self.unasked:
             names = ", ".join(self.unasked[:3]) + ", ..." * (len(self.unasked) > 3)
             parts.append(f"not asked: {names}")

@@ -559,6 +559,9 @@ def save_and_report(packets: Packets, note: Note) -> None:
     """End a capture: keep its packets, save its metadata, and print its counts."""
     why = "" if note.balance._went_well else f" ({note.why})"
     summary = f"{note.source}{why}: {note.balance}"
+    misses_forged = note.network == "host" and note.source != "tap"
+    if misses_forged and note.balance.unheard < -note.balance.lost:
+        summary += '; here only source="tap" records what cluster.forge delivers'
     packets._is_running = False
     packets._records = None
     try:

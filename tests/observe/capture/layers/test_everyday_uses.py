@@ -196,3 +196,13 @@ def test_reflection_amplifies_only_without_the_defense(mode, limit, low, high):
         _, reflected = capture_forged(cluster, request)
 
     assert low < sum(len(packet[IP]) for packet in reflected) / len(request) < high
+
+
+def test_a_kernel_capture_says_when_it_cannot_see_a_forgery(cluster, capsys):
+    require_sniffing(cluster)
+    with cluster.capture(source="ring") as recorded:
+        cluster[0].ping(cluster[1].address)
+    with cluster.capture(source="ring"):
+        cluster.forge(recorded[0][IP])
+
+    assert ('source="tap"' in capsys.readouterr().out) is (cluster.network == "host")
