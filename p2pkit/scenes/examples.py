@@ -160,15 +160,21 @@ class _Transcript(ChainedTap):
         self._expected = expected
 
     def rehearse(
-        self, cluster: Cluster, parts: Sequence[Part], idle_s: float = 0.0
+        self,
+        cluster: Cluster,
+        parts: Sequence[Part],
+        idle_s: float = 0.0,
+        joins: int = 0,
     ) -> None:
-        """Run parts of the guide and then let time pass; close the cluster."""
+        """Add nodes, run parts of the guide, and let time pass; close the cluster."""
         carrier: Any = cluster.run.carrier
         self._now = carrier.now
         # The first watcher replaces the tap, so one stays for the whole rehearsal.
         with cluster, cluster.run.watching.open_feed(0):
             self._next_tap = carrier.simulation.tap
             carrier.simulation.tap = self
+            if joins:
+                cluster.add(joins)
             for part in parts:
                 for drawn in director(cluster).run_guide(part):
                     self._add((drawn.text, drawn.scene.looks, set(drawn.scene.edges)))
@@ -191,6 +197,12 @@ def _rehearse(kind: type[Any], seed: int, expected: list[Any] | None) -> list[An
     assert isinstance(guide, Guide)
     assert guide._listing is not None
     transcript = _Transcript(expected)
+    if guide.options.get("converged"):  # that start would hide how the class joins
+        options = {**guide.options, **_fixed_options(seed), "converged": False}
+        founder = Cluster(kind, 1, **options)
+        with close_on_error(founder):
+            founder.start()
+        transcript.rehearse(founder, [], joins=NODES - 1)
     cluster = guide_cluster(kind, guide, seed)
     transcript.rehearse(cluster, ["script", "action"], guide._listing.idle_s)
     if changes := guide._listing.other_options:

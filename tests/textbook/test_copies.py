@@ -52,6 +52,8 @@ def test_an_unchanged_copy_gets_the_guide(paste, module):
         ("kademlia", "self.spawn(self._maintain_forever())", "pass"),  # "hourly"
         ("chord", "self.spawn(self._maintain_forever())", "pass"),  # "periodic"
         ("rumor", "< self.config.k:", "< 2:"),  # "a larger k"
+        ("chord", "await self._stabilize()\n                return", "return"),
+        ("kademlia", "await self._refresh()\n        if contacts", "if contacts"),
     ],
 )
 def test_an_edit_that_no_slide_shows_still_loses_the_reasons(paste, module, old, new):
