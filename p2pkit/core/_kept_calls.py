@@ -1,15 +1,18 @@
 """Whether a protocol has kept a call in its data, from where it may await it later."""
 
 from collections import deque
-from collections.abc import Iterable, Sequence
-from types import MethodType, ModuleType
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from inspect import getclosurevars, unwrap
+from types import FunctionType, MethodType, ModuleType
 from typing import Any
 
 from p2pkit.core.driver import NodeTimer
 from p2pkit.core.operations import Operation
 
 MAX_VALUES = 20_000
-"""Maximum values that are searched; larger data is assumed to hold the call."""
+"""Maximum values that are searched."""
 
 _COLLECTIONS = (list, tuple, set, frozenset, deque)
 _LEAVES = (int, float, str, bytes, type, ModuleType, Operation, NodeTimer)
@@ -17,27 +20,38 @@ _MACHINERY = ("ctx", "receive", "_async_tasks", "_AsyncMethods__rpc")
 """The attributes of a protocol that lead to all its calls, kept or not."""
 
 
-def holds_any(roots: Iterable[object], calls: Sequence[object]) -> bool:
-    """Return whether one of the calls is in these values, at any depth."""
+def holds_any(roots: Iterable[object], calls: Sequence[object]) -> bool | None:
+    """Return whether a call is in these values; None if there are too many to tell."""
     wanted = set(map(id, calls))
     seen: set[int] = set()
     values = list(roots)
+    is_complete = True
     for value in values:  # breadth first: the list grows
-        if id(value) in wanted or len(values) > MAX_VALUES:
+        if id(value) in wanted:
             return True
         if id(value) not in seen and not isinstance(value, _LEAVES):
             seen.add(id(value))
-            values += _parts_of(value)
-    return False
+            parts = _parts_of(value)
+            if len(values) + len(parts) <= MAX_VALUES:
+                values += parts
+            else:
+                is_complete = False
+    return False if is_complete else None
 
 
-def _parts_of(value: Any) -> Iterable[object]:
+def _parts_of(value: Any) -> Collection[object]:
     if isinstance(value, dict):
         return [*value, *value.values()]
     if isinstance(value, _COLLECTIONS):
         return value
     if isinstance(value, MethodType):
         return [value.__self__]
+    if isinstance(value, partial):
+        return [value.func, value.args, value.keywords]
+    if isinstance(value, FunctionType):
+        with suppress(TypeError, ValueError):  # wraps a builtin; has an unset variable
+            outer = getclosurevars(unwrap(value))
+            return [outer.nonlocals, outer.globals, value.__defaults__]
     attributes = dict(getattr(value, "__dict__", {}))
     for base in type(value).__mro__:
         for slot in vars(base).get("__slots__", ()):

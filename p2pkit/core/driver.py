@@ -205,25 +205,9 @@ class Node:
     """
 
     __slots__ = (
-        "_counters",
-        "_driver",
-        "_drops",
-        "_expedited",
-        "ahead_s",
-        "cause",
-        "drift_s",
-        "fault_rng",
-        "held_timers",
-        "is_on_stream",
-        "me",
-        "name",
-        "pace",
-        "protocol",
-        "received",
-        "rng",
-        "sent",
-        "sockets",
-        "state",
+        "_counters", "_driver", "_drops", "_expedited", "ahead_s", "cause", "drift_s",
+        "fault_rng", "held_timers", "is_on_stream", "me", "name", "pace", "protocol",
+        "received", "rng", "sent", "sockets", "state",
     )  # fmt: skip
     _crashes_on: ClassVar[type[BaseException]] = Exception
 

@@ -25,15 +25,14 @@ def as_task(method: Callable[..., Any]) -> Callable[..., Any]:
         tasks = self._async_tasks
         site = tasks.check_site(sys._getframe(1), wrapper.__name__)
         coroutine = wrapper.__wrapped__(self, *args, **kwargs)
-        arguments = (args, kwargs) if kwargs else args
         if tasks.current is not None:
-            task = tasks.start(coroutine, None, site, arguments)
+            task = tasks.start(coroutine, None, site)
             if site.use != AWAITED:
                 tasks.expect_use(task)
             return task
         if getattr(self.ctx, "runs_on_asyncio", False) and _is_for_asyncio(self, site):
             return coroutine
-        return tasks.start(coroutine, wrapper.target_of(args, kwargs), site, arguments)
+        return tasks.start(coroutine, wrapper.target_of(args, kwargs), site)
 
     wrapper: Any = start
     wrapper.is_task = True

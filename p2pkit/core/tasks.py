@@ -18,6 +18,7 @@ import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from functools import partial
+from inspect import getcoroutinelocals
 from types import CoroutineType, FrameType
 from typing import Any, NoReturn, Self, TypeVar, cast
 
@@ -68,6 +69,7 @@ class AsyncCall(Operation[T]):
     is_claimed = False  # whether anything has asked for its result
     is_awaited = False  # whether a task has; only those can take any exception
     is_watched = False  # whether it was canceled, or asked how it ends
+    is_tested = False  # for its truth, as by ``all(calls)``
 
     def __init__(self, tasks: Tasks, verb: str) -> None:
         Operation.__init__(self, verb)
@@ -150,6 +152,10 @@ class AsyncCall(Operation[T]):
             raise cancelled_error()
         return self.result
 
+    def __bool__(self) -> bool:
+        self.is_tested = True
+        return True
+
     def __getitem__(self, _: object) -> NoReturn:  # also for loops and unpacking
         raise TypeError(self._misuse("is not its result"))
 
@@ -168,7 +174,6 @@ class AsyncTask(AsyncCall[T]):
     is_public = False  # whether it ends with a `Finished` event
     is_kept = False  # in the background, where its caller may await it later
     is_sequence = False
-    arguments: object  # of a method, which may leave its calls in them
     cancel_requests = 0
     path: list[Step] | None = None  # the requests of the public call that it is part of
 
@@ -179,6 +184,7 @@ class AsyncTask(AsyncCall[T]):
         self._awaited: Operation[Any] | None = None
         self._must_cancel = False
         self.new_calls: list[AsyncCall[Any]] = []  # made since its last ``await``
+        self.calls_before_sleep: tuple[AsyncCall[Any], ...] = ()
         self.parent = parent = tasks.current
         if parent is not None:
             self.path = parent.path
@@ -224,7 +230,7 @@ class AsyncTask(AsyncCall[T]):
             mistake = _never_awaited(self.verb, result.verb, result.site)
             self._fail(mistake, is_first=is_first)
             return
-        if self.new_calls:
+        if self.new_calls or self.calls_before_sleep:
             self._warn_of_unused_calls(result)
         if self._end(None):
             self.parent = None
@@ -232,22 +238,31 @@ class AsyncTask(AsyncCall[T]):
 
     def _warn_of_unused_calls(self, result: object) -> None:
         """Warn if a method has awaited, spawned, returned or kept no new call."""
-        calls = self.new_calls
+        calls = self.new_calls or self.calls_before_sleep
         for call in calls:
             if call.is_claimed or call.is_spawned or call.is_watched:
                 return
-        if self.arguments is None and not self.is_public:
-            return  # a nested function may have left them in its caller's variables
+        is_tested = any(call.is_tested for call in calls)
+        if self._may_poll() and not is_tested:
+            return
         tasks = self.tasks
         site = calls[0].site
         if site in tasks.keeping_sites:
             return
-        if holds_any([result, self.arguments, tasks.protocol], calls):
+        method = getattr(type(tasks.protocol), self.verb, None)
+        variables = [getcoroutinelocals(task.coroutine) for task in tasks.running]
+        is_kept = holds_any([result, tasks.protocol, method, variables], calls)
+        if is_kept or (is_kept is None and not is_tested):
             tasks.keeping_sites.add(site)
             return
         what = f"the result of {calls[0].verb}, which {self.verb} never awaits ({site})"
         remedy = "await the call or self.gather(calls), or pass it to self.spawn(...)"
         tasks.protocol.ctx.emit(Dropped(what, remedy))
+
+    def _may_poll(self) -> bool:
+        """Return whether it may read ``call.done`` after a sleep, or in a timer."""
+        coroutine: Any = self.coroutine
+        return not self.new_calls or "after" in coroutine.cr_code.co_names
 
     def _advance(self) -> object:
         """Return what the coroutine awaits next."""
@@ -268,6 +283,10 @@ class AsyncTask(AsyncCall[T]):
                 tasks.show_loop()
 
     def _suspend(self, awaited: object) -> None:
+        if getattr(awaited, "verb", None) != "sleep":
+            self.calls_before_sleep = ()
+        elif self.new_calls:
+            self.calls_before_sleep = tuple(self.new_calls)
         self.new_calls.clear()
         if self.tasks.is_closed:  # the node was killed during this step
             self.coroutine.close()
@@ -305,7 +324,7 @@ class AsyncTask(AsyncCall[T]):
 
     def _is_held(self) -> bool:
         """Return whether it is more than a spare call in its caller's variables."""
-        return self.is_kept or holds_any([self.tasks.protocol], [self])
+        return self.is_kept or bool(holds_any([self.tasks.protocol], [self]))
 
     def _end_canceled(self) -> None:
         error = Canceled(f"{self.verb} was canceled")
@@ -317,7 +336,7 @@ class AsyncTask(AsyncCall[T]):
         tasks = self.tasks
         tasks.running.pop(self, None)
         self.new_calls.clear()
-        self.arguments = None
+        self.calls_before_sleep = ()
         if self.is_public and isinstance(error, P2PError | None):
             self.steps = tuple(self.path or ())
             self.error = error
@@ -338,13 +357,14 @@ class Tasks:
         self.hidden_loop: object = None  # asyncio's, while the code of a task runs
         self.ready: deque[AsyncTask[Any]] = deque()
         self.is_resuming = False
+        self._step_timer: Any = None  # ends a `hold` within the same step
         self._public_calls = 0
 
     def check_site(self, caller: FrameType, verb: str) -> CallSite:
         """Return where a call is made; raise `TypeError` if it lacks its ``await``."""
         site = site_of(caller)
         if site.use == AWAITED:
-            if self.current is not None:
+            if self.current is not None and verb != "sleep":
                 self.current.new_calls.clear()
             return site
         if site.callee != verb:  # as in `calls.extend(map(...))`
@@ -369,7 +389,6 @@ class Tasks:
         coroutine: Coroutine[Any, Any, T],
         target: int | None = None,
         site: CallSite | None = None,
-        arguments: object = None,
     ) -> AsyncTask[T]:
         """Start a task, and run it until it first waits.
 
@@ -377,7 +396,6 @@ class Tasks:
         """
         task = AsyncTask(self, coroutine)
         task.site = site
-        task.arguments = arguments
         if site is None:
             task.is_sequence = target is None
         elif site.use == DISCARDED:
@@ -478,10 +496,13 @@ class Tasks:
         if self.current is None and not self.is_resuming:
             self.is_resuming = True
             timer = self.protocol.ctx.after(0.0, self._end_hold)
-            if is_same_step and hasattr(timer, "_expedite"):  # only our drivers have it
-                timer._expedite()
+            if is_same_step:
+                self._step_timer = timer
+                if hasattr(timer, "_expedite"):  # other drivers call `end_step`
+                    timer._expedite()
 
     def _end_hold(self) -> None:
+        self._step_timer = None
         self.is_resuming = False
         self.run_ready()
 
@@ -566,6 +587,14 @@ class _EndedContext:
 
     def __getattr__(self, name: str) -> Callable[..., None]:
         return lambda *_args, **_kwargs: None
+
+
+def end_step(protocol: object) -> None:
+    """Continue the methods that a handler has woken, now that it has returned."""
+    tasks = getattr(protocol, "__dict__", {}).get("_async_tasks")
+    if tasks is not None and tasks._step_timer is not None:
+        tasks._step_timer.cancel()
+        tasks._end_hold()
 
 
 def forget(operation: Operation[Any], call: Callable[..., object]) -> None:

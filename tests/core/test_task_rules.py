@@ -1,8 +1,11 @@
 """The rules for ``async`` methods hold however a method is written."""
 
+from random import Random
+
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.classroom.sandbox.child import ChildContext
 from p2pkit.core import (
     Contact,
     Dropped,
@@ -11,8 +14,12 @@ from p2pkit.core import (
     Operation,
     RemoteProtocolError,
     Reply,
+    Settings,
 )
 from p2pkit.harness.exhaustive.fingerprint import Fingerprinter
+from p2pkit.harness.scenarios.mock_neighbors import OWN_ADDRESS, OneNode
+from p2pkit.harness.scenarios.scenario import ProtocolSpec
+from p2pkit.harness.scenarios.student_protocol import examined
 from tests.core.async_nodes import (
     BIG_KEY,
     Base,
@@ -20,13 +27,12 @@ from tests.core.async_nodes import (
     Note,
     result_of,
     started,
-    with_method,
 )
 
 
 def warnings_of(method):
-    with started(with_method(method)) as cluster:
-        cluster[0].run()
+    with started(type("Subject", (Base,), {method.__name__: method})) as cluster:
+        getattr(cluster[0], method.__name__)()
         cluster.advance(15)
         assert cluster[0].state == "alive"
         return [record.event.what for record in cluster.trace.of(Dropped)]
@@ -39,6 +45,22 @@ async def checks_all_calls(self):
 async def forgets_in_the_second_phase(self):
     await self.get(Id(1))
     return len([self.get(Id(2)), self.get(Id(3))])
+
+
+async def sleeps_instead(self):
+    calls = [self.ask(peer, Get()) for peer in self.contacts]
+    await self.sleep(1)
+    return all(calls)
+
+
+async def also_sets_a_timer(self):
+    self.ctx.after(1, self.tick)
+    return all(self.ask(peer, Get()) for peer in self.contacts)
+
+
+async def also_stores_much(self):
+    self.values = list(range(50_000))
+    return all(self.ask(peer, Get()) for peer in self.contacts)
 
 
 async def forgets_a_quorum(self):
@@ -55,6 +77,9 @@ async def returns_before_it_awaits(self):
     [
         checks_all_calls,
         forgets_in_the_second_phase,
+        sleeps_instead,
+        also_sets_a_timer,
+        also_stores_much,
         forgets_a_quorum,
         returns_before_it_awaits,
     ],
@@ -72,20 +97,59 @@ async def keeps_its_calls(self):
 async def returns_its_calls(self, is_inner=False):
     if is_inner:
         return [self.get(Id(1))]
-    return await self.gather(await self.run(True))
+    return await self.gather(await self.returns_its_calls(True))
 
 
 async def fills_its_argument(self, calls=None):
     if calls is not None:
         return calls.append(self.get(Id(1)))
     calls = []
-    await self.run(calls)
+    await self.fills_its_argument(calls)
     return await self.gather(calls)
 
 
 async def cancels_its_call(self):
     call = self.get(Id(1))
     call.cancel()
+
+
+async def polls_its_calls(self):
+    calls = [self.ask(peer, Get()) for peer in self.contacts]
+    await self.sleep(1)
+    return all(call.done for call in calls)
+
+
+async def leaves_it_to_a_timer(self):
+    call = self.get(Id(1))
+    self.ctx.after(1, call.cancel)
+
+
+async def keeps_it_in_a_closure(self):
+    call = self.get(Id(1))
+    self.is_ready = lambda: call.done
+
+
+CALLS = {}
+
+
+async def keeps_it_in_a_global(self):
+    CALLS["latest"] = self.get(Id(1))
+
+
+async def leaves_it_to_another_task(self):
+    call = self.get(Id(1))
+
+    async def collect():
+        await self.sleep(1)
+        await call
+
+    self.spawn(collect())
+
+
+async def stores_much_and_has_a_spare_call(self):
+    self.values = list(range(50_000))
+    calls = [self.get(Id(1)), self.wait_for(self.sleep(5), 1)]
+    await calls[0]
 
 
 async def calls_receive(self):
@@ -99,6 +163,12 @@ async def calls_receive(self):
         returns_its_calls,
         fills_its_argument,
         cancels_its_call,
+        polls_its_calls,
+        leaves_it_to_a_timer,
+        keeps_it_in_a_closure,
+        keeps_it_in_a_global,
+        leaves_it_to_another_task,
+        stores_much_and_has_a_spare_call,
         calls_receive,
     ],
 )
@@ -158,6 +228,42 @@ def test_a_method_continues_between_its_handler_and_the_next_message(carrier):
         for waits_with in ("", "first", "gather"):
             assert cluster[0].collect(waits_with, False) == [1, 2, 3]
             assert cluster[0].collect(waits_with, True) == [1, 2, 3]
+
+
+class Echo(Base):
+    async def listen(self):
+        while True:
+            self.heard = Operation("heard")
+            await self.heard
+            self.ctx.send(self.sender, Note())
+
+    def receive(self, sender, message):
+        self.heard.finish(None)
+        self.sender = sender
+
+
+LAB_ECHO = examined(Echo, ProtocolSpec(Echo.codec, Settings, ("listen",), (), (Note,)))
+
+
+@pytest.mark.parametrize("kind", [Echo, LAB_ECHO])
+def test_mock_neighbors_see_what_a_woken_method_sends(kind):
+    node = OneNode(kind, Settings())
+    node.ask("listen")
+
+    for peer in node.neighbors:
+        assert [said.to for said in node.hear(peer, Note())] == [peer]
+
+
+def test_a_sandboxed_method_continues_before_the_next_message():
+    ctx = ChildContext(Contact(0, OWN_ADDRESS), Random(1), lambda: 0.0, Echo.codec)
+    node = LAB_ECHO(ctx, Settings())
+    node.listen()
+    peers = [("127.0.0.1", 1), ("127.0.0.1", 2)]
+
+    for peer in peers:
+        node.receive(peer, Note())
+
+    assert [effect.to for effect in ctx.effects if hasattr(effect, "to")] == peers
 
 
 def test_a_method_continues_before_the_public_call_that_wakes_it_returns():

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Contact, Event, RemoteProtocolError
 from p2pkit.core.driver import NodeTimer, seeded
+from p2pkit.core.tasks import end_step
 from p2pkit.harness.scenarios.id_format import id_format_of
 from p2pkit.harness.scenarios.message_journal import shown
 from p2pkit.harness.scenarios.mock_log import LogEntry, line_of, told
@@ -143,6 +144,7 @@ class OneNode:
         self.ctx.log.append(LogEntry(self.ctx.now_s, "heard", message, who))
         try:
             self.node.receive(who, self.codec.decode(self.codec.encode(message)))
+            end_step(self.node)
         except RemoteProtocolError as error:
             self.ctx.log.append(LogEntry(self.ctx.now_s, "refused", error.reason))
         return self.take()
@@ -152,6 +154,7 @@ class OneNode:
         log = self.ctx.log
         log.append(call := LogEntry(self.ctx.now_s, "call", (verb, args)))
         result = getattr(self.node, verb)(*args)
+        end_step(self.node)
         if result is not None and log[-1] is call:
             log[-1] = call._replace(kind="query")
         return result

@@ -29,7 +29,7 @@ from p2pkit.core import (
 from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.core.context import done
 from p2pkit.core.driver import require_ran
-from p2pkit.core.tasks import AsyncCall
+from p2pkit.core.tasks import AsyncCall, end_step
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
@@ -202,7 +202,9 @@ class Examined(Protocol):
         self._checked_ctx.sends = self._checked_ctx.timers = 0
         try:
             with CALL_MONITOR:
-                return call(*args)
+                result = call(*args)
+                end_step(getattr(self, "_wrapped", None))
+                return result
         except RemoteProtocolError:
             raise  # the student's way to report an invalid message from a peer
         except (Exception, Endless) as error:
