@@ -17,12 +17,13 @@ if TYPE_CHECKING:
     from p2pkit.cluster import Cluster, DaskLauncher
     from p2pkit.observe import check
     from p2pkit.observe.capture import Packets
+    from p2pkit.scenes.cost import measure_cost
     from p2pkit.view import space_time, still, watch
 
 __version__ = "0.5.0"
 __all__ = [
-    "Cluster", "DaskLauncher", "Packets", "__version__", "check", "space_time", "still",
-    "watch",
+    "Cluster", "DaskLauncher", "Packets", "__version__", "check", "measure_cost",
+    "space_time", "still", "watch",
 ]  # fmt: skip
 
 _lazy, __dir__, _ = lazy_loader.attach(
@@ -31,6 +32,7 @@ _lazy, __dir__, _ = lazy_loader.attach(
         "cluster": ["Cluster", "DaskLauncher"],
         "observe": ["check"],
         "observe.capture": ["Packets"],
+        "scenes.cost": ["measure_cost"],
         "view": ["space_time", "still", "watch"],
     },
 )

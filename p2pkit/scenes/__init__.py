@@ -4,5 +4,6 @@
 - A guide or an example: ``examples``, ``example_scripts``, ``slides``, ``plain_story``.
 - One operation: ``joined_log``, ``following``, ``narration``, ``steps``, ``packets``.
 - What its picture says: ``story``, ``story_builder``, ``path_story``, ``story_text``.
+- What calls cost on the wire: ``cost``, ``cost_packets``.
 - The cell that repeats a run: ``as_python``.
 """

@@ -80,6 +80,9 @@ class Report(NamedTuple):
     messages: list[Carried]  # one for each hop
     cost: WireCost  # of them all
     story: Story
+    logged: list[LoggedMessage]  # one for each hop
+    doubts: Counter[str]  # the counts behind `notes`, by their keys in `NOTES`
+    periodic: list[LogEntry]  # the sends that the note "periodic" concerns
 
 
 class Follower:
@@ -91,6 +94,7 @@ class Follower:
         self.title = operation.title
         self.is_action = operation.is_action
         self._log = JoinedLog(run)
+        self._taken = 0  # entries
         self._last: Report | None = None
         self._lock = threading.Lock()  # several views may show one cluster
 
@@ -115,7 +119,8 @@ class Follower:
         with self._lock:
             if self._last is None or not self._last.is_complete:
                 followed = copy(self.operation)  # its result must not precede its log
-                entries, until_s = operations.take(self.operation)
+                entries, until_s = operations.take(self.operation, self._taken)
+                self._taken += len(entries)
                 self._log.extend(entries, until_s if followed.is_open else inf)
                 self._last = _Operation(self._run, self._log, followed).report(until_s)
                 if self._last.is_complete:
@@ -253,6 +258,7 @@ class _Operation:
         self._ours: list[LoggedMessage] = []
         self._by_receipt = {}
         self._received = set[tuple[str, str]]()  # node, and class of message
+        self._periodic: list[LogEntry] = []
         self._counts = Counter[str]()  # for `NOTES`
         self._end_s = ended_s + QUIET_S
         self._active_until_s = -inf  # its messages so far may cause more until then
@@ -318,6 +324,7 @@ class _Operation:
         self._counts["unmarked" if may_be_ours else "other"] += 1
         if sent.cause & VIA_TIMER and (sent.node, sent.kind) in self._received:
             self._counts["periodic"] += 1
+            self._periodic.append(sent)
 
     def _count_doubts(self, message: LoggedMessage, is_caused: bool) -> None:
         """Count the ways in which including a message makes the total inexact."""
@@ -390,6 +397,9 @@ class _Operation:
             messages,
             cost,
             story,
+            self._ours,
+            self._counts,
+            self._periodic,
         )
 
     def _tell(

@@ -15,6 +15,7 @@ import numpy as np
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
+from p2pkit.scenes.cost import Cost
 from p2pkit.view.model.layout import natural_key
 from p2pkit.view.plots import (
     _BAR_STYLES,
@@ -53,16 +54,29 @@ def bytes_per_second(
     return ax
 
 
-def overhead(ledgers: Mapping[str, Ledger], ax: Axes | None = None) -> Axes:
-    """Plot the wire bytes per useful byte, by layer, with a bar per capture.
+def overhead(ledgers: Mapping[str, Ledger | Cost], ax: Axes | None = None) -> Axes:
+    """Plot what the bytes on the wire were spent on, with a bar per measurement.
 
-    `ledgers` maps each bar's label to a result of ``packets.ledger()``.
+    `ledgers` maps each bar's label to a result of `measure_cost`, for its bytes by
+    purpose; or to one of ``packets.ledger()``, for the bytes per useful byte, by layer.
     """
     parts = overheads(ledgers)
     ax = axes_or_new(ax)
+    costs = [cost for cost in ledgers.values() if isinstance(cost, Cost)]
+    if costs:
+        labels = {part: part for part in costs[0].parts}
+        totals = list(map(_total_text, costs))
+        ax.set(xlabel="bytes on the wire", title="What the calls cost")
+        ax.locator_params(axis="x", nbins=3)
+        ax.xaxis.set_major_formatter("{x:,.0f}")
+    else:
+        labels = LAYERS
+        totals = [f"{sum(bar.values()):.2f}" for bar in parts.values()]
+        ax.set_xlabel("bytes on the wire for each byte that nodes said")
+        ax.set_title("What a useful byte costs")
     left = dict.fromkeys(parts, 0.0)
     for (layer, label), (color, hatch) in zip(
-        LAYERS.items(), LAYER_STYLES, strict=True
+        labels.items(), LAYER_STYLES, strict=False
     ):
         wide = [parts[name][layer] for name in parts]
         if any(wide):
@@ -79,13 +93,17 @@ def overhead(ledgers: Mapping[str, Ledger], ax: Axes | None = None) -> Axes:
             )
         left = {name: left[name] + parts[name][layer] for name in parts}
     for row, whole in enumerate(left.values()):
-        ax.annotate(f" {whole:.2f}", (whole, row), va="center", fontsize=9)
-    ax.set_xlim(0, 1.22 * max([1.0, *left.values()]))
+        ax.annotate(f" {totals[row]}", (whole, row), va="center", fontsize=9)
+    room = 1.4 if costs else 1.22  # for the totals
+    ax.set_xlim(0, room * max([1.0, *left.values()]))
     ax.invert_yaxis()
-    ax.set_xlabel("bytes on the wire for each byte that nodes said")
-    ax.set_title("What a useful byte costs")
     legend_beside(ax)
     return ax
+
+
+def _total_text(cost: Cost) -> str:
+    bound = "≥ " if cost.is_lower_bound else ""
+    return f"{bound}{cost.wire_bytes:,}"
 
 
 def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
@@ -267,14 +285,21 @@ def who_to_whom(packets: Any) -> pd.DataFrame:
     return found.astype("int64")
 
 
-def overheads(ledgers: Mapping[str, Ledger]) -> dict[str, dict[str, float]]:
+def overheads(ledgers: Mapping[str, Ledger | Cost]) -> dict[str, dict[str, float]]:
     """Return the wire bytes per useful byte, by layer, for several captures.
 
     Useful bytes are the payload according to the nodes' counters, even if it never
     reached the wire. A capture's parts add up to its wire bytes per payload byte.
+    For results of `measure_cost`, it returns their bytes by purpose.
     """
-    found = {}
+    if len({isinstance(ledger, Cost) for ledger in ledgers.values()}) > 1:
+        reason = "costs and ledgers have different units: give cost.packets.ledger()"
+        raise LocalProtocolError(reason)
+    found: dict[str, dict[str, float]] = {}
     for name, ledger in ledgers.items():
+        if isinstance(ledger, Cost):
+            found[name] = dict(ledger.parts)
+            continue
         useful = ledger.said_bytes or 1
         payload = useful + ledger.group_bytes("before the wire")
         parts = {group: ledger.group_bytes(group) / useful for group in LAYERS}

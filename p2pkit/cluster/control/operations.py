@@ -10,8 +10,9 @@ and the log ends early if the later ones fill it with their messages.
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
+from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass, field
 from functools import partial
@@ -21,6 +22,7 @@ from typing import Any
 from p2pkit.cluster.control.calls import after_callbacks
 from p2pkit.cluster.control.hosts import Hosts
 from p2pkit.cluster.telemetry.causes import LogEntry
+from p2pkit.core import CaptureError
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.core.libraries import ipython_shell
 from p2pkit.observe.epidemic import receipt_of
@@ -42,6 +44,9 @@ PAUSE_S = 0.2
 
 MAX_CANDIDATES = 16
 """Maximum calls that are followed although they have sent nothing yet."""
+
+MAX_MEASURED = 100
+"""Maximum calls of one measurement, each of which reads the log of them all."""
 
 MAX_NODES_WITH_LOOKS = 250
 """Above this size, reading every node's look would delay a call noticeably."""
@@ -74,6 +79,7 @@ class FollowedOperation:
     is_broadcast: bool = False
     is_repeated: bool = False  # later calls of its method were not followed
     is_cut: bool = False  # a host's log was full
+    is_measured: bool = False  # it keeps its entries, since it has several readers
     is_open: bool = True  # it still gets entries
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
     logged_until_s: float = -inf  # all hosts have reported up to this time
@@ -129,6 +135,7 @@ class FollowedOperations:
         self._hosts = hosts
         self._shown: FollowedOperation | None = None
         self._candidates: list[FollowedOperation] = []
+        self._measured: list[FollowedOperation] | None = None
         self._log = SKIPPED  # the hosts' log is named by the latest cause
         self._skipped = 0  # calls since that log began
         self._is_crowded = False  # they have sent messages
@@ -141,10 +148,32 @@ class FollowedOperations:
             self.collect()
         return self._shown
 
+    @contextmanager
+    def measure(self) -> Iterator[list[FollowedOperation]]:
+        """Yield the operations that begin in a block; none is skipped or replaced."""
+        if self._measured is not None:
+            reason = "this cluster's calls are already measured: end that block first"
+            raise CaptureError(reason)
+        self._measured = []
+        self.viewers.add(self)
+        try:
+            yield self._measured
+        finally:
+            self.viewers.discard(self)
+            with self._lock:
+                self._measured = None
+            self._limit_log()
+
     def begin(
         self, title: str, origin: str, *, is_action: bool, has_looks: bool = True
     ) -> FollowedOperation:
         """Have all hosts log for a new operation, whose calls must carry its cause."""
+        if len(self._measured or ()) >= MAX_MEASURED:
+            reason = (
+                f"cannot measure more than {MAX_MEASURED} calls in one block: make "
+                "fewer, or use cluster.capture() for all traffic"
+            )
+            raise CaptureError(reason)
         alive = {node.name for node in self._hosts.records if node.state != "dead"}
         now_s = self._hosts.carrier.now()
         with self._lock:
@@ -154,6 +183,9 @@ class FollowedOperations:
             operation = FollowedOperation(
                 title, origin, self._log, now_s, is_action, alive
             )
+            if self._measured is not None:
+                operation.is_measured = True
+                self._measured.append(operation)
             self._candidates.append(operation)
             del self._candidates[:-MAX_CANDIDATES]
             if is_action:
@@ -189,7 +221,8 @@ class FollowedOperations:
     ) -> Future[Any]:
         """Return ``start(cause)``. Follow that call, unless it is late in a loop."""
         number = self.loops.count(verb)
-        if number > CALLS_PER_LOOP or self._is_in_callback():
+        is_late = number > CALLS_PER_LOOP and self._measured is None
+        if is_late or self._is_in_callback():
             reply = start(SKIPPED)
             reply.add_done_callback(self.loops.note_busy)
             self._skipped += 1
@@ -218,11 +251,15 @@ class FollowedOperations:
         if self._open():
             self._fetch("causes", True)
 
-    def take(self, operation: FollowedOperation) -> tuple[list[LogEntry], float]:
-        """Return an operation's new entries, and the time up to which it has all."""
+    def take(
+        self, operation: FollowedOperation, taken: int
+    ) -> tuple[list[LogEntry], float]:
+        """Return the entries after those `taken`, and the time up to which all came."""
         if operation.is_open:
             self.collect()
         with self._lock:
+            if operation.is_measured:
+                return operation.entries[taken:], operation.logged_until_s
             entries = operation.entries
             operation.entries = []
             return entries, operation.logged_until_s
@@ -260,12 +297,12 @@ class FollowedOperations:
         self._candidates = []
 
     def _open(self) -> list[FollowedOperation]:
-        known = (self._shown, *self._candidates)
+        known = dict.fromkeys((self._shown, *self._candidates, *(self._measured or ())))
         return [operation for operation in known if operation and operation.is_open]
 
     def _show(self, operation: FollowedOperation) -> None:
         later = self._candidates[self._candidates.index(operation) + 1 :]
-        if self._shown is not None:
+        if self._shown is not None and self._shown not in (self._measured or ()):
             self._shown.is_open = False
         self._shown = operation
         self._silent_methods.discard(operation.title)
@@ -331,7 +368,7 @@ class FollowedOperations:
         ends_s = [inf if it.ended_s is None else it.ended_s for it in operations]
         until_s = max(ends_s, default=-inf) + MAX_TAIL_S + QUIET_S
         entries = None
-        if all(it.is_silent for it in operations):
+        if all(it.is_silent and not it.is_measured for it in operations):
             entries = TAIL_ENTRIES
         elif self._is_crowded:
             goes_on = until_s == inf or any(it.is_broadcast for it in operations)

@@ -1,0 +1,125 @@
+"""What calls cost: against a user's class with known traffic, and against tshark."""
+
+import pytest
+from matplotlib.figure import Figure
+
+from p2pkit import Cluster, Packets, measure_cost
+from p2pkit.core import CaptureError, Message, MsgpackCodec, Protocol
+from p2pkit.faults import Link
+from p2pkit.scenes.director import director
+from p2pkit.textbook import Rumor
+from p2pkit.view import packet_plots
+from tests.support.private_network import needs_private_network
+from tests.support.wireshark import needs_tshark, tshark
+
+pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+
+
+class Ball(Message, frozen=True):
+    left: int
+    data: bytes
+
+
+class Beat(Message, frozen=True):
+    pass
+
+
+class Rally(Protocol):
+    """Returns a ball after the call has returned, amid heartbeats."""
+
+    codec = MsgpackCodec(Ball, Beat)
+
+    def beat(self, peer):
+        self.ctx.send(tuple(peer), Beat())
+        self.ctx.after(0.05, lambda: self.beat(peer))
+
+    def serve(self, peer, strokes, data=b""):
+        self.ctx.send(tuple(peer), Ball(strokes - 1, data))
+
+    def receive(self, sender, message):
+        if isinstance(message, Ball) and message.left:
+            self.ctx.after(0.05, lambda: self.serve(sender, message.left, message.data))
+
+
+class StreamRally(Rally):
+    carrier = "stream"
+    codec = MsgpackCodec(Ball, max_bytes=60_000)
+
+    def dial(self, peer):
+        self.dialed = tuple(peer)
+        self.ctx.connect(self.dialed)
+
+    def on_connected(self, peer):
+        if peer == getattr(self, "dialed", None):
+            self.serve(peer, 3, bytes(50_000))
+
+
+def started(protocol, nodes=2, **options):
+    return Cluster(protocol, nodes, processes=1, seed=7, progress="none", **options)
+
+
+def tshark_bytes(cost):
+    return sum(map(int, tshark(cost.packets.path, "-Tfields", "-eframe.len")))
+
+
+@needs_tshark
+def test_keeps_all_that_a_loop_of_calls_caused_and_no_maintenance(tmp_path):
+    path = tmp_path / "rally.pcapng"
+    with started(Rally, addresses="shared") as cluster:
+        cluster[0].beat(cluster[1].address)
+        with measure_cost(cluster, path, "tap") as cost:
+            for number in range(20):
+                cluster[0].serve(cluster[1].address, 3, bytes(number))
+        assert not cluster.run.watching.operations.viewers
+
+    assert list(cost.packets.table().type) == ["Ball"] * 60
+    assert cost.parts["headers"] == 60 * 42
+    assert not cost.is_lower_bound
+    assert set(Packets.open(path).table().source) == set(cost.packets.note.names)
+    axes = packet_plots.overhead({"rally": cost}, Figure().subplots())
+    assert sum(bar.get_width() for bar in axes.patches) == tshark_bytes(cost)
+
+
+def test_agrees_with_the_picture_of_a_rumor():
+    with started(Rumor, 8) as cluster:
+        with measure_cost(cluster.wait_ready(), source="tap") as cost:
+            cluster[0].publish(b"news")
+            director(cluster).latest_report()  # a view reads the same log
+        story = director(cluster).latest_report().story
+
+    assert (len(cost.packets), cost.wire_bytes) == (story.packets, story.wire_bytes)
+    (wasted,) = (part for part in story.bar if part.role == "wasted")
+    assert cost.parts["waste"] == wasted.wire_bytes - 42 * wasted.messages
+
+
+@needs_tshark
+@needs_private_network
+def test_counts_the_handshake_segments_and_acknowledgments_of_a_stream():
+    with started(StreamRally, network="private") as cluster:
+        peer = cluster[1].address
+        with cluster.capture() as everything, measure_cost(cluster) as cost:
+            cluster[0].dial(peer)
+
+    assert len(cost.packets) == len(everything)
+    assert cost.wire_bytes == tshark_bytes(cost) > 150_000
+
+
+def test_counts_duplicates_as_waste():
+    with started(Rally) as cluster:
+        cluster.link(Link(duplication=1.0))
+        with measure_cost(cluster, source="tap") as cost:
+            cluster[0].serve(cluster[1].address, 1)
+
+    assert cost.parts["useful"] == cost.parts["waste"] > 0
+
+
+def test_reports_endless_activity_and_an_empty_block(tmp_path, caplog):
+    path = tmp_path / "beats.pcapng"
+    with started(Rally) as cluster:
+        with pytest.raises(CaptureError, match="no call"), measure_cost(cluster, path):
+            pass
+        with measure_cost(cluster, path, "tap", timeout_s=0.3) as cost:
+            cluster[0].beat(cluster[1].address)
+
+    assert cost.is_lower_bound
+    assert "had not ended after timeout_s=0.3" in caplog.text
