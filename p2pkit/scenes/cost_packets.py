@@ -12,6 +12,7 @@ from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture import pcapng
 from p2pkit.observe.capture.balance import Balance
 from p2pkit.observe.capture.headers import SYN
+from p2pkit.observe.capture.ledger import _TAP_REMARK
 from p2pkit.observe.capture.packets import Packets, _checksum, write
 from p2pkit.observe.capture.streams import TcpPacket, _whole_segments
 from p2pkit.scenes.following import Report
@@ -125,7 +126,7 @@ class Selection:
             yield f"Counted as overhead: {shared:,} other messages in its TCP segments."
         has_streams = self._messages.is_stream[list(self._roles)].any()
         if has_streams and self._capture.source == "tap":
-            yield "The nodes' taps lack TCP's acknowledgments; the kernel sends more."
+            yield f"Note that {_TAP_REMARK}."
 
     def save(self, packets: Packets) -> None:
         """Write the file of `packets`, and its note without the nodes' counters."""

@@ -97,11 +97,17 @@ def test_agrees_with_the_picture_of_a_rumor():
 def test_counts_the_handshake_segments_and_acknowledgments_of_a_stream():
     with started(StreamRally, network="private") as cluster:
         peer = cluster[1].address
-        with cluster.capture() as everything, measure_cost(cluster) as cost:
+        with (
+            cluster.capture() as everything,
+            cluster.capture(source="tap") as tapped,
+            measure_cost(cluster) as cost,
+        ):
             cluster[0].dial(peer)
 
     assert len(cost.packets) == len(everything)
     assert cost.wire_bytes == tshark_bytes(cost) > 150_000
+    assert "lack TCP's acknowledgments" in str(tapped.ledger())
+    assert "lack TCP's acknowledgments" not in str(everything.ledger())
 
 
 def test_counts_duplicates_as_waste():

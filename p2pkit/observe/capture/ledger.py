@@ -145,6 +145,8 @@ HEADERS = "headers"
 CONTROL = "control"
 OTHERS = "others"
 
+_TAP_REMARK = "the nodes' taps lack TCP's acknowledgments; the kernel sends more"
+
 RECEIVER_DROPS = ("receive buffer full", "receive error")
 """Drop reasons at the receiver: these datagrams did appear on the wire."""
 
@@ -293,7 +295,10 @@ class _LedgerBuilder:
             ("IP", data, columns.network_bytes),
             ("link", data, columns.link_bytes),
         ):
-            found.append(_masked_line(HEADERS, what, mask, layer))
+            line = _masked_line(HEADERS, what, mask, layer)
+            if what == "TCP" and self.note is not None and self.note.source == "tap":
+                line = msgspec.structs.replace(line, why=_TAP_REMARK)
+            found.append(line)
         return found
 
     def control(self) -> list[Line]:
