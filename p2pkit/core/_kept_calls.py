@@ -4,8 +4,8 @@ from collections import deque
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
-from inspect import getclosurevars, unwrap
-from types import FunctionType, MethodType, ModuleType
+from inspect import unwrap
+from types import CellType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 from p2pkit.core.driver import NodeTimer
@@ -49,11 +49,22 @@ def _parts_of(value: Any) -> Collection[object]:
     if isinstance(value, partial):
         return [value.func, value.args, value.keywords]
     if isinstance(value, FunctionType):
-        with suppress(TypeError, ValueError):  # wraps a builtin; has an unset variable
-            outer = getclosurevars(unwrap(value))
-            return [outer.nonlocals, outer.globals, value.__defaults__]
+        return [value.__closure__, value.__defaults__]
+    if isinstance(value, CellType):
+        with suppress(ValueError):  # the variable is not set
+            return [value.cell_contents]
     attributes = dict(getattr(value, "__dict__", {}))
     for base in type(value).__mro__:
         for slot in vars(base).get("__slots__", ()):
             attributes[slot] = getattr(value, slot, None)
     return [part for name, part in attributes.items() if name not in _MACHINERY]
+
+
+def global_calls(function: Any) -> list[object]:
+    """Return the calls in a function's global variables and small collections."""
+    variables = list(getattr(unwrap(function), "__globals__", {}).values())
+    items: list[object] = []
+    for variable in variables:
+        if isinstance(variable, (dict, *_COLLECTIONS)) and len(variable) <= MAX_VALUES:
+            items.extend(_parts_of(variable))
+    return [value for value in variables + items if isinstance(value, Operation)]

@@ -22,7 +22,7 @@ from inspect import getcoroutinelocals
 from types import CoroutineType, FrameType
 from typing import Any, NoReturn, Self, TypeVar, cast
 
-from p2pkit.core._kept_calls import holds_any
+from p2pkit.core._kept_calls import global_calls, holds_any
 from p2pkit.core.addresses import Id
 from p2pkit.core.call_sites import (
     AWAITED,
@@ -243,7 +243,8 @@ class AsyncTask(AsyncCall[T]):
             if call.is_claimed or call.is_spawned or call.is_watched:
                 return
         is_tested = any(call.is_tested for call in calls)
-        if self._may_poll() and not is_tested:
+        may_have_polled = not self.new_calls  # by ``call.done``, after its sleep
+        if may_have_polled and not is_tested:
             return
         tasks = self.tasks
         site = calls[0].site
@@ -251,18 +252,14 @@ class AsyncTask(AsyncCall[T]):
             return
         method = getattr(type(tasks.protocol), self.verb, None)
         variables = [getcoroutinelocals(task.coroutine) for task in tasks.running]
-        is_kept = holds_any([result, tasks.protocol, method, variables], calls)
+        holders = [result, tasks.protocol, method, global_calls(method), variables]
+        is_kept = holds_any(holders, calls)
         if is_kept or (is_kept is None and not is_tested):
             tasks.keeping_sites.add(site)
             return
         what = f"the result of {calls[0].verb}, which {self.verb} never awaits ({site})"
         remedy = "await the call or self.gather(calls), or pass it to self.spawn(...)"
         tasks.protocol.ctx.emit(Dropped(what, remedy))
-
-    def _may_poll(self) -> bool:
-        """Return whether it may read ``call.done`` after a sleep, or in a timer."""
-        coroutine: Any = self.coroutine
-        return not self.new_calls or "after" in coroutine.cr_code.co_names
 
     def _advance(self) -> object:
         """Return what the coroutine awaits next."""

@@ -63,6 +63,11 @@ async def also_stores_much(self):
     return all(self.ask(peer, Get()) for peer in self.contacts)
 
 
+async def leaves_it_to_a_timer(self):
+    call = self.get(Id(1))
+    self.ctx.after(1, call.cancel)
+
+
 async def forgets_a_quorum(self):
     return bool(self.quorum([self.ask(peer, Get()) for peer in self.contacts], 1))
 
@@ -80,6 +85,7 @@ async def returns_before_it_awaits(self):
         sleeps_instead,
         also_sets_a_timer,
         also_stores_much,
+        leaves_it_to_a_timer,
         forgets_a_quorum,
         returns_before_it_awaits,
     ],
@@ -117,11 +123,6 @@ async def polls_its_calls(self):
     calls = [self.ask(peer, Get()) for peer in self.contacts]
     await self.sleep(1)
     return all(call.done for call in calls)
-
-
-async def leaves_it_to_a_timer(self):
-    call = self.get(Id(1))
-    self.ctx.after(1, call.cancel)
 
 
 async def keeps_it_in_a_closure(self):
@@ -164,7 +165,6 @@ async def calls_receive(self):
         fills_its_argument,
         cancels_its_call,
         polls_its_calls,
-        leaves_it_to_a_timer,
         keeps_it_in_a_closure,
         keeps_it_in_a_global,
         leaves_it_to_another_task,
