@@ -1,4 +1,4 @@
-"""Limits the processor time that a real cluster's controller spends on frames."""
+"""Limits the processor time that a cluster's controller spends on its views."""
 
 import threading
 import time
@@ -12,6 +12,22 @@ BURST_S = 0.25
 
 MAX_DELAY_S = 0.5
 """The longest that a frame is put off, however costly the last one was."""
+
+
+class Throttle:
+    """Admits one event in each period of wall-clock time."""
+
+    def __init__(self, period_s: float) -> None:
+        self._period_s = period_s
+        self._due_s = 0.0
+
+    def admit(self) -> bool:
+        """Return whether the period is over, and if so begin the next."""
+        now_s = time.monotonic()
+        if now_s < self._due_s:
+            return False
+        self._due_s = now_s + self._period_s
+        return True
 
 
 class FramePacer:

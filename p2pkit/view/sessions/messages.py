@@ -89,6 +89,9 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
     began_s = follower.began_s
     if len(hops) > MAX_DRAWN_HOPS:
         notes = [f"Only the first {MAX_DRAWN_HOPS:,} have a step.", *notes]
+    last_s = max((hop.at_s + hop.took_s for hop in hops), default=began_s)
+    if report.story.shape == "lookup" or report.story.error:  # it may end on a timeout
+        last_s = max(last_s, follower.ended_s or began_s)
     cost = {
         "messages": len(hops),
         "is_lower_bound": report.is_lower_bound,
@@ -97,7 +100,7 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
         "header_bytes": report.cost.header_bytes,
         "has_streams": "TCP" in report.cost.layers,
         "hops": max((x.depth for x in hops if x.role in ("", "edge")), default=0),
-        "last_s": max((x.at_s + x.took_s for x in hops), default=began_s) - began_s,
+        "last_s": last_s - began_s,
         "result_s": None if follower.ended_s is None else follower.ended_s - began_s,
     }
     return {

@@ -11,6 +11,7 @@ from itertools import chain
 from math import inf
 from typing import Any, NamedTuple, Protocol
 
+from p2pkit.cluster.telemetry.pacing import Throttle
 from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
 from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
@@ -45,6 +46,9 @@ MAX_IN_FLIGHT_SPEED = 0.1
 
 MAX_NODES_IN_FLIGHT = 2_000
 """Maximum cluster size for drawing in-flight messages, which are slow to list."""
+
+MIN_SHOWN_S = 0.3
+"""Wall-clock seconds before another call is drawn, since drawing slows a loop."""
 
 FOLLOW_S = 0.3
 """Seconds of the run between two updates of the action that a view follows."""
@@ -101,6 +105,7 @@ class Session:
         self._playing = NO_PATH
         self._scene = 0
         self._operations = 0  # followed so far; tells a new one from an update
+        self._new_calls = Throttle(MIN_SHOWN_S)
         self._dismissed: Follower | None = None
         self._lock = threading.RLock()  # guards the frames and the ports
         self._feed_lock = threading.RLock()  # guards feed and controller; taken first
@@ -248,12 +253,14 @@ class Session:
 
     def end(self) -> None:
         """Close the feed, and tell the views that no more frames will come."""
-        self._follow_now()
-        self._feed.close()
-        with self._lock:
-            if not self.has_ended:
-                self.has_ended = True
-                self.broadcast({"type": "ended", "text": ENDED_TEXT})
+        try:
+            self._follow_now()
+        finally:
+            self._feed.close()
+            with self._lock:
+                if not self.has_ended:
+                    self.has_ended = True
+                    self.broadcast({"type": "ended", "text": ENDED_TEXT})
 
     def catch_up(self) -> None:
         """Return when all frames produced so far have been stored."""
@@ -480,6 +487,9 @@ class Session:
         is_stepping = desk.clock and not desk.clock.is_running
         if follower is before and now_s <= polled_s + (0 if is_stepping else FOLLOW_S):
             return
+        is_new_call = follower is not before and not follower.is_action
+        if is_new_call and self._threads and not self._new_calls.admit():
+            return  # until a later pump
         self._show_report(follower, follower.report(), now_s)
 
     def _follow_now(self) -> None:
