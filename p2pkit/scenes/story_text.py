@@ -88,8 +88,6 @@ def _reach(story: Story) -> str:
         forward = [message for message in forward if message.is_first]
     nodes = {message.target for message in forward} - {story.origin}
     reach = f"{verb} {len(nodes):,} of {counted(story.others, 'other')}"
-    if story.shape == "passed":
-        forward = [message for message in story.forward if message.role != "lost"]
     if hops := max((message.hop for message in forward), default=0):
         reach += f" in {counted(hops, 'hop')}"
     return reach

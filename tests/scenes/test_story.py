@@ -161,6 +161,18 @@ def test_nothing_is_wasted_unless_the_class_says_so():
     )
 
 
+def test_echoes_add_no_hop_to_the_reach():
+    class Echo(Shouter):
+        def receive(self, sender, message):
+            if not self.has_shouted:
+                self.ctx.send(sender, message)
+
+    with watched(Echo, 3, topology="ring") as cluster:
+        cluster[0].shout()
+
+        assert "reached 2 of 2 others in 1 hop;" in final_report(cluster).story.sentence
+
+
 class PeriodicShouter(Shouter):
     """Passes a shout on in its next round."""
 

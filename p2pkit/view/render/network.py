@@ -18,6 +18,7 @@ from p2pkit.view.model.picture import (
     NodeMarker,
     Picture,
 )
+from p2pkit.view.render.svg import MAX_NUMBERED_HOPS
 
 SCALE = 400
 """Distance from the center of the drawing to its edge, in vis-network units."""
@@ -75,7 +76,8 @@ def _edges(picture: Picture) -> list[dict[str, Any]]:
     for a, b in picture.edges:
         color = ATTACKER_COLOR if (a, b) in poisoned else EDGE_COLOR
         edges.append({"id": f"{a}\n{b}", "from": a, "to": b, "color": color})
-    return [*edges, *map(_step_options, picture.path)]
+    is_numbered = len(picture.path) <= MAX_NUMBERED_HOPS
+    return edges + [_step_options(line, is_numbered) for line in picture.path]
 
 
 def _scaled(place: Position) -> dict[str, float]:
@@ -96,12 +98,12 @@ def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
     }
 
 
-def _step_options(line: Line) -> dict[str, Any]:
+def _step_options(line: Line, is_numbered: bool) -> dict[str, Any]:
     return {
         "id": f"step-{line.number}",
         "from": line.source,
         "to": line.target,
-        "label": str(line.number),
+        "label": str(line.number) if is_numbered else "",
         "title": line.title,
         "color": line.color,
         "width": line.width,

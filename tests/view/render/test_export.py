@@ -6,6 +6,7 @@ from pyvis.network import Network
 
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Chord
+from p2pkit.textbook import Flooding
 
 
 def test_a_pyvis_network_has_the_overlay_and_the_route(overlay, lookup):
@@ -16,6 +17,16 @@ def test_a_pyvis_network_has_the_overlay_and_the_route(overlay, lookup):
     assert set(network.get_nodes()) == {*overlay, "the key"}
     assert [edge["to"] for edge in route] == ["n04", "n03", "n08"]
     assert len(network.edges) - len(route) == overlay.number_of_edges()
+
+
+@pytest.mark.parametrize(("ttl", "is_numbered"), [(1, True), (7, False)])
+def test_only_a_short_route_is_numbered(ttl, is_numbered):
+    cluster = Cluster(Flooding, 32, carrier="virtual", seed=1)
+    with cluster, watch(cluster.wait_ready(), where="still") as view:
+        cluster[3].search("song", ttl=ttl)
+        route = [edge for edge in view.to_pyvis().edges if "arrows" in edge]
+
+    assert {bool(edge["label"]) for edge in route} == {is_numbered}
 
 
 @pytest.mark.browser

@@ -68,6 +68,26 @@ def test_each_walker_has_a_lane():
     assert len(visits) == sum(flight.kind == "Query" for flight in flights)
 
 
+def test_a_long_lane_names_its_last_node():
+    with start(RandomWalk, 16) as cluster:
+        svg, flights = draw(cluster, lambda: cluster[3].search("x", walkers=1, ttl=60))
+
+    steps = [flight for flight in flights if flight.kind == "Query"]
+    names = svg.findall(".//*[@data-node][@data-step]/{*}text")
+    assert [name.text for name in names] == [steps[-1].target]
+
+
+def test_a_copy_in_flight_is_not_counted_as_a_repeat():
+    cluster = start(Flooding, 2)
+    with cluster, watch(cluster, where="still") as view:
+        cluster.link(latency=0.1)
+        cluster.begin(0, "search", "song")
+        cluster.advance(0.05)
+        svg = ElementTree.fromstring(view.still().svg())
+
+    assert "1 in flight" in svg.itertext()
+
+
 def test_a_chord_lookup_keeps_the_order_of_the_ring():
     with start(Chord, 12) as cluster:
         svg, _ = draw(cluster, lambda: cluster[3].put(b"tea"))

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from math import ceil, inf, sqrt
 
-from p2pkit.scenes.story import HopSummary, StoryMessage
+from p2pkit.scenes.story import HopSummary, Story, StoryMessage
 from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
@@ -59,10 +59,14 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
     layouts = [_draw_lanes, _draw_tree] if story.shape == "passed" else [_draw_tree]
     if len(forward) > MAX_MESSAGES or not any(draw(sheet) for draw in layouts):
         _draw_bars(sheet)
-    reached = {message.target for message in forward if message.is_first}
-    reached |= {message.source for message in forward}
+    reached = _reached(forward)
     idle = sorted(name for name in names if name not in reached)
     _draw_idle(sheet, idle, story.others - len(reached - {story.origin}))
+
+
+def _reached(forward: Sequence[StoryMessage]) -> set[str]:
+    senders = {message.source for message in forward}
+    return senders | {message.target for message in forward if message.is_first}
 
 
 def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
@@ -88,7 +92,7 @@ def _draw_tree(sheet: Sheet) -> bool:
         return False
     branches = _pack(top)[1:]
     step = (BOTTOM - TOP) / (depth + 0.4)
-    labels, left = _row_labels(sheet.story.by_hop, TOP, step)
+    labels, left = _row_labels(sheet.story, TOP, step)
     first = min(branch.x - branch.half_width for branch in branches)
     last = max(branch.x + branch.half_width for branch in branches)
     pitch = (WIDTH - MARGIN - left) / (last - first)
@@ -188,20 +192,25 @@ def _middle(row: Sequence[HopSummary]) -> float:
     return (row[0].hop + row[-1].hop) / 2
 
 
-def _row_labels(
-    by_hop: Sequence[HopSummary], top: float, step: float
-) -> tuple[list[str], float]:
+def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float]:
     """Return the counts of each hop, and the x at which the free room begins."""
+    forward = story.forward
+    reached = _reached(forward)
+    in_flight = Counter(
+        copy.hop
+        for copy in forward
+        if copy.role == "useful" and copy.target not in reached
+    )
     labels = []
     right = 0.0
-    for row in _rows(by_hop):
+    for row in _rows(story.by_hop):
         title = f"hop {row[0].hop}"
         if len(row) > 1:
             title = f"hops {row[0].hop}-{row[-1].hop}"
-        counts = _counts(row)
+        counts = _counts(row, in_flight)
         x: float = MARGIN
         y = top + _middle(row) * step
-        if len(by_hop) <= MAX_TALL_ROWS:
+        if len(story.by_hop) <= MAX_TALL_ROWS:
             labels.append(heading(x, y - 7, title))
             y += 7
         else:
@@ -212,11 +221,12 @@ def _row_labels(
     return labels, right
 
 
-def _counts(row: Sequence[HopSummary]) -> str:
+def _counts(row: Sequence[HopSummary], in_flight: Counter[int]) -> str:
     counts = Counter[str]()
     for hop in row:
-        repeated = hop.messages - hop.new - hop.wasted - hop.lost
+        repeated = hop.messages - hop.new - hop.wasted - hop.lost - in_flight[hop.hop]
         counts.update(new=hop.new, wasted=hop.wasted, again=repeated, lost=hop.lost)
+        counts["in flight"] += in_flight[hop.hop]
     return ", ".join(f"{count:,} {fate}" for fate, count in (+counts).items())
 
 
@@ -224,7 +234,7 @@ def _draw_bars(sheet: Sheet) -> None:
     story = sheet.story
     rows = _rows(story.by_hop)
     step = (BOTTOM - TOP) / (story.by_hop[-1].hop + 0.5)
-    labels, left = _row_labels(story.by_hop, TOP, step)
+    labels, left = _row_labels(story, TOP, step)
     note = "Too many messages to draw each: a bar shows those of a hop."
     sheet.ground += [*labels, text(left, 12, note, anchor="start")]
     longest = max(sum(hop.messages for hop in row) for row in rows)
@@ -269,8 +279,12 @@ def _draw_lanes(sheet: Sheet) -> bool:
         sheet.link(message, (before, spot), curve, has_tip=step > 20)
         if message.role == "lost":
             sheet.mark(message, symbol(x - step / 2, y, 6, "lost"))
-    for spot in spots.values():
-        sheet.node(spot, room=step - 2 * radius - 12 if lane >= 11 else 0)
+    passed_on = {message.parent for message in forward}
+    for number, spot in spots.items():
+        room = step - 2 * radius - 12
+        if number not in passed_on and not sheet.is_prominent(spot):
+            room = WIDTH - spot.x - radius
+        sheet.node(spot, room=room if lane >= 11 else 0)
     labels_y = top + lane / 2 - radius - 14
     for hop in range(depth, 0, -ceil(60 / step)):
         sheet.ground.append(text(left + hop * step, labels_y, f"hop {hop}"))

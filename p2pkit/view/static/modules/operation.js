@@ -35,7 +35,7 @@ export function costDetails({ bytes, hops, result_s, has_streams }, notes) {
     `${counted(bytes, "byte")} of payload; the longest chain of causes has ${counted(hops, "hop")}.`,
     ...(has_streams ? ["TCP's handshakes and acknowledgments are not counted."] : []),
     ...(result_s === null ? [] : [`Its result came after ${duration(result_s)}.`]),
-    "Followed until a pause of 1.5 s.", // `QUIET_S` in following.py
+    "Followed until a pause of at least 1.5 s.", // `QUIET_S` in operations.py
     ...notes,
   ].join("\n");
 }
