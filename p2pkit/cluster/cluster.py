@@ -1087,7 +1087,7 @@ class Cluster:
         """Return a context manager that captures the nodes' packets.
 
         It yields `Packets`, complete when the block ends. One line then reports the
-        capture method, why it was chosen, and packets sent versus captured. All nodes
+        capture method, and how many packets were sent, captured and lost. All nodes
         pause for a few milliseconds at both ends so that the counts agree.
 
         Parameters
@@ -1130,7 +1130,7 @@ class Cluster:
         """
         return self.run.captured()
 
-    def dial(self, node: int, *, stream: bool | None = None) -> SimpleSocket:
+    def dial(self, node: int | Node, *, stream: bool | None = None) -> SimpleSocket:
         """Return a scapy socket to a node: ``sr1``, ``send``, ``sniff``, ``close``.
 
         No privileges are needed: the node sees an ordinary peer.
@@ -1147,10 +1147,12 @@ class Cluster:
     def sr1(
         self,
         packet: Packet,
-        node: int | None = None,
+        node: int | Node | None = None,
         *,
         timeout_s: float = REPLY_TIMEOUT_S,
         stream: bool | None = None,
+        timeout: float | None = None,
+        verbose: int = False,
     ) -> Packet | None:
         """Send one packet and return the response, or None on timeout.
 
@@ -1165,7 +1167,15 @@ class Cluster:
             How long to wait.
         stream : bool, optional
             As for `dial`.
+        timeout : float, optional
+            Scapy's name for `timeout_s`, which it overrides.
+        verbose : False
+            Accepted as in scapy; nothing is printed.
         """
+        if verbose:
+            reason = "sr1 prints no progress: leave out verbose=, and show() its result"
+            raise ClusterError(reason)
+        timeout_s = timeout_s if timeout is None else timeout
         bench = self._workbench()
         if attackers.has_headers(packet):
             attackers.require_private(self.network)
@@ -1184,7 +1194,7 @@ class Cluster:
     def send_packet(
         self,
         packet: Packet | Iterable[Packet],
-        node: int | None = None,
+        node: int | Node | None = None,
         *,
         stream: bool | None = None,
     ) -> int:

@@ -206,3 +206,12 @@ def test_a_kernel_capture_says_when_it_cannot_see_a_forgery(cluster, capsys):
         cluster.forge(recorded[0][IP])
 
     assert ('source="tap"' in capsys.readouterr().out) is (cluster.network == "host")
+
+
+def test_sr1_takes_the_keywords_of_scapy(cluster):
+    ignored = KRPC(t="no", y="r", r={"id": 7})
+
+    assert cluster.sr1(PING, node=2, timeout=20, verbose=0).answers(PING)
+    assert cluster.sr1(ignored, node=2, timeout_s=3600, timeout=0.01) is None
+    with pytest.raises(ClusterError, match="verbose="):
+        cluster.sr1(PING, node=2, verbose=1)
