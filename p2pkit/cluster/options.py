@@ -18,6 +18,7 @@ from contextlib import contextmanager
 from functools import lru_cache
 from importlib.metadata import PackageNotFoundError, version
 from math import inf, nan
+from operator import attrgetter
 from pathlib import Path
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn
@@ -198,11 +199,12 @@ def make_task(
         links = options.overlay.degree if options.overlay is not None else 0
         shared = options.addresses == "shared"
         config = config or kind().scaled(options.nodes)
-        chosen = _address_defenses(config)  # `fitted` may switch them off
-        config = kind.of(config).fitted(links=links, one_host=shared)
-        config = kind.of(config, **bare_settings(protocol_class, settings))
+        named = bare_settings(protocol_class, settings)
+        fitted = kind.of(config).fitted(links=links, one_host=shared)
+        final = kind.of(fitted, **named)
         if shared and options.nodes > 1:
-            _warn_of_shared_address(chosen | _address_defenses(config))
+            _warn_of_shared_address(_chosen_defenses(config, final, named))
+        config = final
     elif settings:
         reason = f"{kind.__name__} is no Settings, so {min(settings)!r} is unknown"
         raise ClusterError(reason)
@@ -212,9 +214,24 @@ def make_task(
     return HostConfig(protocol_class, config, seed, require_rules(rules), link)
 
 
-def _address_defenses(config: Any) -> set[str]:
-    """Return the chosen settings that tell peers apart by IP address, as text."""
-    return set(getattr(config, "_address_defenses", ()))
+def _chosen_defenses(given: Any, final: Any, named: dict[str, Any]) -> set[str]:
+    """Return the user's settings that tell peers apart by IP address, as text.
+
+    They were `named` as keywords, or differ from the defaults in the `given` config.
+    `final` may lack the latter, since `fitted` switches some off.
+    """
+    owners = [kind for kind in type(final).mro() if "_address_defenses" in vars(kind)]
+    if not owners:
+        return set()
+    defaults = owners[-1]()  # those of a user's subclass are the user's choice
+    chosen = set()
+    for path, off in final._address_defenses.items():
+        read = attrgetter(path)
+        is_named = path.partition(".")[0] in named
+        value = read(final if is_named else given)
+        if value not in off and (is_named or value != read(defaults)):
+            chosen.add(f"{path}={value!r}")
+    return chosen
 
 
 def _warn_of_shared_address(defenses: set[str]) -> None:

@@ -3,7 +3,6 @@
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.core import P2PError
 from p2pkit.protocols import Gnutella, Gossipsub, Kademlia
 from p2pkit.protocols.kademlia.switchable import SwitchableKademlia
 from p2pkit.protocols.pubsub.messages import Weights
@@ -31,11 +30,35 @@ def test_a_defense_warns_only_on_a_shared_address(protocol, settings, name):
         ).close()  # warnings are errors
 
 
-def test_a_running_node_refuses_the_defense_and_keeps_its_contacts():
-    options = {"carrier": "virtual", "addresses": "shared", "seed": 1}
-    with Cluster(SwitchableKademlia, 6, **options) as cluster:
-        before = cluster.wait_ready()[1].lookup(42)
-        with pytest.raises(P2PError, match=r"max_per_net=1.*virtual time"):
-            cluster[1].configure(max_per_net=1)
+@pytest.mark.parametrize(
+    ("protocol", "settings"),
+    [
+        (Kademlia, {"check_tokens": True}),
+        (Gnutella, {"max_per_host": 32}),
+        (Gossipsub, {"scoring": True, "weights": Weights()}),
+    ],
+)
+def test_a_default_warns_only_if_it_is_asked_for(protocol, settings):
+    options = {"carrier": "virtual", "addresses": "shared"}
+    with pytest.warns(UserWarning, match="virtual time"):
+        Cluster(protocol, 2, **options, **settings).close()
+    Cluster(protocol, 2, config=protocol.Config(**settings), **options).close()
 
-        assert cluster[1].lookup(42) == before
+
+@pytest.mark.parametrize(("addresses", "warnings"), [("shared", 1), ("own", 0)])
+def test_switching_a_defense_on_warns_once(addresses, warnings, caplog):
+    options = {"carrier": "virtual", "addresses": addresses, "seed": 1}
+    with Cluster(SwitchableKademlia, 6, **options) as cluster:
+        for node in cluster.wait_ready():
+            node.configure(max_per_net=1)
+
+    assert caplog.text.count("cannot be measured here") == warnings
+
+
+def test_the_default_of_a_users_subclass_warns():
+    class Strict(Kademlia):
+        class Config(Kademlia.Config, frozen=True, kw_only=True):
+            max_per_net: int = 1
+
+    with pytest.warns(UserWarning, match="max_per_net=1"):
+        Cluster(Strict, 2, carrier="virtual", addresses="shared").close()

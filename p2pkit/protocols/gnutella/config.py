@@ -10,7 +10,6 @@ Seconds = Annotated[float, Meta(gt=0)]
 Count = Annotated[int, Meta(ge=0, le=65_536)]
 Slots = Annotated[int, Meta(ge=1, le=65_536)]
 
-_USUAL_PER_HOST = 32
 _UNLIMITED_PER_HOST = 65_536  # one for every port
 
 
@@ -64,7 +63,7 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
 
     degree: Annotated[int, Meta(ge=1, le=1024)] = 4
     max_links: Slots = 16
-    max_per_host: Slots = _USUAL_PER_HOST
+    max_per_host: Slots = 32
     grow: bool = True
     rejoin: bool = True
     ttl: Annotated[int, Meta(ge=1, le=255)] = 7
@@ -83,11 +82,9 @@ class GnutellaConfig(Settings, frozen=True, kw_only=True):
     speed_kbit: Count = 1000
 
     @property
-    def _address_defenses(self) -> list[str]:
-        """The chosen settings that need one IP address per node."""
-        if self.max_per_host in (_USUAL_PER_HOST, _UNLIMITED_PER_HOST):
-            return []
-        return [f"max_per_host={self.max_per_host}"]
+    def _address_defenses(self) -> dict[str, tuple[object, ...]]:
+        """The settings that need an IP address per node, and their values for "off"."""
+        return {"max_per_host": (_UNLIMITED_PER_HOST,)}
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
         """Return these settings adjusted for a fixed topology or a shared host."""

@@ -145,13 +145,14 @@ class KademliaConfig(Settings, frozen=True, kw_only=True):
     rejoin: bool = True
 
     @property
-    def _address_defenses(self) -> list[str]:
-        """The chosen settings that need one IP address per node."""
-        names = ["max_per_net", "max_peers_per_net"]
-        if self.bep42 == "enforce":
-            names.append("bep42")
-        values = {name: getattr(self, name) for name in names}
-        return [f"{name}={value!r}" for name, value in values.items() if value]
+    def _address_defenses(self) -> dict[str, tuple[object, ...]]:
+        """The settings that need an IP address per node, and their values for "off"."""
+        return {
+            "max_per_net": (0,),
+            "max_peers_per_net": (0,),
+            "bep42": (False, True),  # only "enforce" checks local addresses
+            "check_tokens": (False,),
+        }
 
 
 SEQ_ONLY = 2**63 - 1

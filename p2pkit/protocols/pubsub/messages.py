@@ -224,10 +224,9 @@ class GossipsubConfig(PubSubConfig, frozen=True, kw_only=True):
     weights: Weights = Weights()
 
     @property
-    def _address_defenses(self) -> list[str]:
-        """The chosen settings that need one IP address per node."""
-        crowd = self.weights.crowd
-        return [f"weights.crowd={crowd:g}"] if self.scoring and crowd else []
+    def _address_defenses(self) -> dict[str, tuple[object, ...]]:
+        """The settings that need an IP address per node, and their values for "off"."""
+        return {"weights.crowd": (0,)} if self.scoring else {}
 
     def fitted(self, *, links: int, one_host: bool) -> Self:
         """Return fitted settings that do not penalize peers for sharing a host."""
