@@ -17,7 +17,7 @@ from contextlib import closing
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, cast, overload
+from typing import TYPE_CHECKING, Any, Never, Self, cast, overload
 
 import msgspec
 from msgspec.structs import replace
@@ -452,6 +452,12 @@ class Cluster:
     def config(self) -> Any:
         """The protocol's settings."""
         return self._task.config
+
+    if not TYPE_CHECKING:  # or a type checker would accept every name
+
+        def __getattr__(self, name: str) -> Any:
+            attackers._refuse_scapy_function(name)
+            return object.__getattribute__(self, name)  # raises the usual error
 
     def __repr__(self) -> str:
         name = self._task.protocol_class.__name__
@@ -1197,6 +1203,7 @@ class Cluster:
         node: int | Node | None = None,
         *,
         stream: bool | None = None,
+        **unsupported: Never,
     ) -> int:
         """Send packets to nodes without waiting for responses; return the number sent.
 
@@ -1209,6 +1216,13 @@ class Cluster:
         stream : bool, optional
             As for `dial`.
         """
+        if unsupported:
+            reason = (
+                f"send_packet takes node= and stream=, not {min(unsupported)}=: "
+                "to repeat a packet, give [packet] * 5; to pace packets, call "
+                "cluster.advance(seconds) between them"
+            )
+            raise TypeError(reason)
         bench = self._workbench()
         if not hasattr(packet, "haslayer"):
             packet = list(packet)  # it is iterated twice

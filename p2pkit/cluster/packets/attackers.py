@@ -314,3 +314,15 @@ def address_of(run: ClusterRun, node: Any) -> Address:
 def optional_address(run: ClusterRun, node: Any) -> Address | None:
     """Return a node's address, or None if `node` is None."""
     return None if node is None else address_of(run, node)
+
+
+def _refuse_scapy_function(name: str) -> None:
+    """Raise `AttributeError` with advice if `name` is one of scapy's ways to send."""
+    if name in ("send", "sendp"):
+        advice = "cluster.send_packet(packet, node=3)"
+    elif name in ("sr", "srp", "srp1", "srloop"):
+        advice = "cluster.sr1(packet, node=3) for each packet"
+    else:
+        return
+    reason = f"a Cluster has no attribute {name!r}: for scapy's {name}, write {advice}"
+    raise AttributeError(reason)

@@ -327,9 +327,8 @@ class _LedgerBuilder:
             if captured.messages > counted.messages
         }
         if _sum(by_type.values()) != surplus:
-            by_type = {
-                "datagrams": surplus
-            }  # faults or restarts blur the types' counts
+            # Faults or restarts blur the types' counts.
+            by_type = {"datagrams": surplus}
         why = "from a node's address, but not sent by that node"
         return [
             Line(OTHERS, f"forged {kind}", tally.messages, tally.payload_bytes, why)

@@ -233,6 +233,12 @@ class Packets:
     def __getattr__(self, name: str) -> Any:
         if name in _PACKET_LIST_METHODS:
             return getattr(self.packets(), name)
+        if name == "read":  # scapy takes what is not a `PacketList` for an open file
+            reason = (
+                "a capture is not an open file, and has no attribute 'read': write "
+                "sniff(offline=packets.packets()), or give str(packets.path)"
+            )
+            raise AttributeError(reason)
         return object.__getattribute__(self, name)  # raises the usual error
 
     def __repr__(self) -> str:

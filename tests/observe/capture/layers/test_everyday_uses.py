@@ -14,6 +14,7 @@ from p2pkit.protocols import Kademlia
 pytest.importorskip("scapy", reason="scapy is not installed: pip install scapy")
 
 from scapy.layers.inet import IP, TCP, UDP, in4_pseudoheader
+from scapy.sendrecv import sniff
 from scapy.utils import checksum, rdpcap, wrpcap
 
 from p2pkit.classroom.lectures.testbed import add_victim
@@ -215,3 +216,18 @@ def test_sr1_takes_the_keywords_of_scapy(cluster):
     assert cluster.sr1(ignored, node=2, timeout_s=3600, timeout=0.01) is None
     with pytest.raises(ClusterError, match="verbose="):
         cluster.sr1(PING, node=2, verbose=1)
+
+
+def test_other_habits_are_told_what_to_write(cluster):
+    packets = Packets.sample("forged")
+    with pytest.raises(AttributeError, match=r"cluster\.send_packet\("):
+        cluster.send(PING)
+    with pytest.raises(AttributeError, match=r"cluster\.sr1\("):
+        cluster.sr(PING)
+    with pytest.raises(TypeError, match=r"count=.*\[packet\] \* 5"):
+        cluster.send_packet(PING, node=2, count=5)
+    with pytest.raises(AttributeError, match=r"offline=packets\.packets\(\)"):
+        sniff(offline=packets)
+
+    assert cluster.send_packet([PING] * 5, node=2) == 5
+    assert len(sniff(offline=packets.packets())) == 8
