@@ -28,7 +28,7 @@ from p2pkit.cluster.backends import converged_start
 from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.class_warnings import warn_of_mistakes
 from p2pkit.cluster.control import in_flight, journal
-from p2pkit.cluster.control.calls import Call, CallBatch
+from p2pkit.cluster.control.calls import Call, CallBatch, _MeasuredBatch
 from p2pkit.cluster.control.convergence import settle
 from p2pkit.cluster.control.joining import (
     join,
@@ -536,7 +536,8 @@ class Cluster:
         limit_s = self._timeout_s(timeout_s)
         run = self.run
         start = partial(run.call_for_user, is_batch=True)
-        done = CallBatch(start, calls).run(run.carrier, in_flight, limit_s)
+        batch = _MeasuredBatch if run.watching.operations.is_measuring else CallBatch
+        done = batch(start, calls).run(run.carrier, in_flight, limit_s)
         if return_errors:
             return [one.exception() or one.result() for one in done]
         return [one.result() for one in done]

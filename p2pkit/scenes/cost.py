@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from p2pkit.cluster.control.operations import QUIET_S
 from p2pkit.cluster.options import require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, validate
@@ -25,6 +26,11 @@ if TYPE_CHECKING:
 
 POLL_S = 0.25
 """Seconds between two looks at whether a call's activity has ended."""
+
+_LATE_TIMERS = (
+    f"What a timer sends after {QUIET_S:g} s of silence may be missed; "
+    "cluster.capture() records all traffic."
+)
 
 
 class Cost:
@@ -114,16 +120,22 @@ def measure_cost(
             deadline_s = cluster.now() + timeout_s
             followers = [Follower(run, call) for call in calls]
             reports = [_wait(cluster, follower, deadline_s) for follower in followers]
+            unmeasured = run.watching.operations.unmeasured
         selection = Selection(everything, reports)
     selection.save(cost.packets)
     cost.parts = selection.parts()
     gaps = list(selection.gaps())
     if not all(report.is_complete for report in reports):
         gaps.append(f"Incomplete: it had not ended after timeout_s={timeout_s:g}.")
+    if unmeasured:
+        gaps.append(
+            f"Incomplete: calls from callbacks are not counted ({unmeasured:,}); "
+            "make them in the block itself."
+        )
     doubts = _doubts(reports)
     cost.is_lower_bound = bool(gaps) or any(doubts[key] for key in INCOMPLETE)
     notes = [NOTES[key].format(count) for key, count in doubts.items()]
-    cost.notes = [*gaps, *notes, *selection.remarks()]
+    cost.notes = [*gaps, *notes, *selection.remarks(), _LATE_TIMERS]
     if cost.is_lower_bound:
         logging.getLogger("p2pkit").warning("%s", cost)
     else:

@@ -7,7 +7,7 @@ from p2pkit import Cluster, Packets, measure_cost
 from p2pkit.core import CaptureError, Message, MsgpackCodec, Protocol
 from p2pkit.faults import Link
 from p2pkit.scenes.director import director
-from p2pkit.textbook import Rumor
+from p2pkit.textbook import Kademlia, Rumor
 from p2pkit.view import packet_plots
 from tests.support.private_network import needs_private_network
 from tests.support.wireshark import needs_tshark, tshark
@@ -129,3 +129,24 @@ def test_reports_endless_activity_and_an_empty_block(tmp_path, caplog):
 
     assert cost.is_lower_bound
     assert "had not ended after timeout_s=0.3" in caplog.text
+
+
+def test_says_what_it_cannot_follow():
+    with started(Kademlia, 3) as cluster:
+        cluster.wait_ready().link(latency=0.3)
+        with measure_cost(cluster, source="tap") as cost:
+            first = cluster.begin(0, "lookup", 1)
+            first.add_done_callback(lambda _: cluster.begin(1, "lookup", 1))
+
+    assert cost.is_lower_bound
+    assert "calls from callbacks" in str(cost)
+    assert "after 1.5 s of silence" in str(cost)
+
+
+def test_counts_every_call_of_a_batch():
+    with started(Rally) as cluster, measure_cost(cluster, source="tap") as cost:
+        calls = [(0, "serve", (cluster[1].address, 1, bytes(n))) for n in range(12)]
+        assert cluster.call_many(calls, in_flight=2) == [None] * 12
+
+    assert len(cost.packets) == 12
+    assert not cost.is_lower_bound

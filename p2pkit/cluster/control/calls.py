@@ -96,9 +96,7 @@ class CallBatch:
         if not self._pending:
             self._all_done.set_result(None)
         try:
-            for _ in range(min(in_flight, len(self._pending))):
-                self._start_next()
-            has_ended = carrier.wait([self._all_done], timeout_s)
+            has_ended = self._make_calls(carrier, in_flight, timeout_s)
         finally:
             self._pending.clear()  # after a timeout or an interrupt, start no more
         if not has_ended:
@@ -108,6 +106,14 @@ class CallBatch:
             )
             raise timeout_error(carrier, reason, "allow more with timeout_s")
         return self._futures
+
+    def _make_calls(
+        self, carrier: HostRunner, in_flight: int, timeout_s: float
+    ) -> bool:
+        """Return whether all calls have ended in time."""
+        for _ in range(min(in_flight, len(self._pending))):
+            self._start_next()
+        return carrier.wait([self._all_done], timeout_s)
 
     def _start_next(self) -> None:
         while self._pending:
@@ -140,3 +146,25 @@ class CallBatch:
             is_last = self._remaining == 0
         if is_last:
             self._all_done.set_result(None)
+
+
+class _MeasuredBatch(CallBatch):
+    """Starts all calls in the caller's thread: slower, but they can be followed."""
+
+    def _make_calls(
+        self, carrier: HostRunner, in_flight: int, timeout_s: float
+    ) -> bool:
+        deadline_s = carrier.now() + timeout_s
+        endings = [Future[None]() for _ in self._pending]  # in the order of time
+        unused = deque(endings)
+
+        def wait(future: Future[None]) -> bool:
+            return carrier.wait([future], max(0.0, deadline_s - carrier.now()))
+
+        for position, call in self._pending:
+            if position >= in_flight and not wait(endings[position - in_flight]):
+                return False
+            reply = self._try_start(*call)
+            reply.add_done_callback(partial(self._store, position))
+            reply.add_done_callback(lambda _: unused.popleft().set_result(None))
+        return wait(self._all_done)

@@ -127,10 +127,12 @@ class FollowedOperations:
     """The operation that a run's views show, and the calls that may replace it.
 
     `viewers` holds the views that have no feed, but want calls to be followed.
+    `unmeasured` counts the calls that were not followed since a measurement began.
     """
 
     def __init__(self, hosts: Hosts) -> None:
         self.viewers: set[object] = set()
+        self.unmeasured = 0
         self.loops = LoopDetector()
         self._hosts = hosts
         self._shown: FollowedOperation | None = None
@@ -148,6 +150,11 @@ class FollowedOperations:
             self.collect()
         return self._shown
 
+    @property
+    def is_measuring(self) -> bool:
+        """Whether a block of `measure` is open."""
+        return self._measured is not None
+
     @contextmanager
     def measure(self) -> Iterator[list[FollowedOperation]]:
         """Yield the operations that begin in a block; none is skipped or replaced."""
@@ -155,6 +162,7 @@ class FollowedOperations:
             reason = "this cluster's calls are already measured: end that block first"
             raise CaptureError(reason)
         self._measured = []
+        self.unmeasured = 0
         self.viewers.add(self)
         try:
             yield self._measured
@@ -226,6 +234,7 @@ class FollowedOperations:
             reply = start(SKIPPED)
             reply.add_done_callback(self.loops.note_busy)
             self._skipped += 1
+            self.unmeasured += 1
             if number == CALLS_PER_LOOP + 1:
                 for operation in self._open():
                     operation.is_repeated |= operation.title == verb
