@@ -147,6 +147,7 @@ print(*{x.split(".")[2] for x in sys.modules if x.startswith("p2pkit.protocols."
         "scripts",
         "sequences",
         "sorted_ids",
+        "wording",
     }
     assert set(loaded.split()) == {"kademlia", *shared}
 

@@ -87,7 +87,8 @@ def test_a_badge_and_its_fill_are_painted_in_the_same_frame(visitor):
     ):
         director(cluster).pause()
         visitor.open(view.url).evaluate(spy)
-        cluster[3].publish("news", b"fresh")
+        # The picture of a direct call could cover the overlay before any badge.
+        cluster.at(0.1, "call", 3, "publish", "news", b"fresh")
         cluster.advance(2)
         visitor.until("(view) => view.seen.badges >= 8")
         assert visitor.evaluate("(view) => view.seen.early") == 0

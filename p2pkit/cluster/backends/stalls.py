@@ -1,7 +1,7 @@
 """Detecting a node whose code does not return, and so blocks its host process.
 
 An endless loop cannot be told from a slow handler, so it is reported, never ended.
-`faulthandler` would not do: it cannot name the node, and it may crash the process whose
+``faulthandler`` would not do: it cannot name the node, and may crash the process whose
 running thread it reads.
 """
 

@@ -108,7 +108,7 @@ class Player {
     view.figure.load(figure ?? null, isNew, Boolean((is_action || this.isPending) && !is_complete && view.timeline.hasClock));
     if (!view.figure.isShown && is_complete && !this.isStepping) this.begin();
     this.openDiagram(hops.length > 0 && !isNew && !this.diagram.element.hidden);
-    this.view.labels.paint();
+    view.drawing.isUnpainted = true; // painted in the next frame, after the fills
     this.view.wake();
   }
 
