@@ -18,7 +18,8 @@ def one(recorders):
 
 def fix(one):
     ended = []
-    one.node.spawn(one.position.fixer.fix_next()).then(lambda _: ended.append(True))
+    task = one.node._async_tasks.spawn(one.position.fixer.fix_next())  # as Chord does
+    task.then(lambda _: ended.append(True))
     return ended
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from p2pkit.core import Address, Contact
+from p2pkit.core.tasks import end_step
 from p2pkit.protocols import Kademlia, KademliaConfig
 from p2pkit.protocols.kademlia import messages as m
 from tests.support.recorder import Recorder
@@ -44,6 +45,7 @@ class OneNode:
     def hear(self, sender: Address, message: Any) -> None:
         """Deliver a message to the node after a round trip through the codec."""
         self.node.receive(sender, CODEC.decode(CODEC.encode(message)))
+        end_step(self.node)  # as a driver does
 
     def ask(self, sender: Contact, kind: type, *fields: Any, **named: Any) -> Any:
         """Send the node a query as a read-only peer; return its response."""
