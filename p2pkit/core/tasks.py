@@ -251,7 +251,7 @@ class AsyncTask(AsyncCall[T]):
         if site in tasks.keeping_sites:
             return
         method = getattr(type(tasks.protocol), self.verb, None)
-        variables = [getcoroutinelocals(task.coroutine) for task in tasks.running]
+        variables = [dict(getcoroutinelocals(task.coroutine)) for task in tasks.running]
         holders = [result, tasks.protocol, method, global_calls(method), variables]
         is_kept = holds_any(holders, calls)
         if is_kept or (is_kept is None and not is_tested):
