@@ -41,6 +41,21 @@ OPEN_CALL = re.compile(r"\.open\(globals\(\)[^)]*\)")
 POINTS_CALL = re.compile(r"\.with_points\([^)]*\)")
 """What follows that call in a lab whose checks or points are not its package's."""
 
+_VERSION_GUARD = """\
+import p2pkit
+
+if [int(number) for number in p2pkit.__version__.split(".")[:2]] < [{0}, {1}]:
+    raise ImportError(
+        f"this lab needs p2pkit {0}.{1} or later, and you have {{p2pkit.__version__}}: "
+        "upgrade it (docs/install.md, Upgrading), then restart the kernel"
+    )
+
+"""
+"""The start of a handout. It runs under earlier releases, so it can call no helper."""
+
+_CELL_HEADER = re.compile(r"(?ms)(.*^(%%|from __future__ )[^\n]*\n)?")
+"""The lines that must stay at the start of a cell."""
+
 
 def released(source: Any, student: str = "", secret: str = "") -> Any:
     """Return the student's version of a source notebook.
@@ -48,6 +63,7 @@ def released(source: Any, student: str = "", secret: str = "") -> Any:
     The same source, student and secret give a byte-identical notebook. Solutions become
     stubs, hidden tests and outputs are removed, and fixed cells get a checksum and are
     locked against accidental edits. The code of a `Predict` is hidden, as in lectures.
+    The first setup cell refuses a p2pkit of an earlier minor version than this one.
 
     Parameters
     ----------
@@ -66,6 +82,7 @@ def released(source: Any, student: str = "", secret: str = "") -> Any:
     _require_id(student)
     notebook = deepcopy(source)
     notebook.metadata.pop("widgets", None)  # saved widget state holds outputs too
+    _insert_version_guard(notebook)
     for cell in notebook.cells:
         _release(cell, student, ticket_of(student, secret))
         for name in [*cell.get("attachments", ())]:
@@ -179,6 +196,19 @@ def _require_id(student: str) -> None:
     if student and not STUDENT.fullmatch(student):
         reason = f"{student!r} is not a valid student id: {ID_RULE}"
         raise LabError(reason)
+
+
+def _insert_version_guard(notebook: Any) -> None:
+    guard = _VERSION_GUARD.format(*origin()["p2pkit"].split("."))
+    for cell, mark in marked(notebook):
+        if _is_setup(cell, mark):
+            cell.source = _CELL_HEADER.sub(rf"\g<0>{guard}", cell.source, count=1)
+            return
+
+
+def _is_setup(cell: Any, mark: Mark) -> bool:
+    is_tagged = SETUP_TAG in cell.metadata.get("tags", ())
+    return is_tagged and mark.locked and cell.cell_type == "code"
 
 
 def _release(cell: Any, student: str, ticket: str) -> None:
@@ -527,8 +557,7 @@ def export(notebook: Any) -> list[Piece]:
     """
     pieces: dict[str, Piece] = {}
     for cell, mark in marked(notebook):
-        is_setup = mark.locked and SETUP_TAG in cell.metadata.get("tags", ())
-        if cell.cell_type == "code" and (mark.solution or is_setup):
+        if cell.cell_type == "code" and (mark.solution or _is_setup(cell, mark)):
             pieces.setdefault(mark.grade_id, code_cell_of(mark.grade_id, cell.source))
     return list(pieces.values())
 

@@ -69,6 +69,29 @@ def test_solution_cell_without_markers_is_cleared(
     assert released(source).cells[0].source == left
 
 
+@pytest.mark.parametrize("header", ["", "# Hi\nfrom __future__ import annotations\n"])
+@pytest.mark.parametrize(
+    ("installed", "runs"),
+    [("0.9.3", False), ("0.10.0", True), ("0.11.0.dev1", True), ("1.0.0", True)],
+)
+def test_handout_tells_a_student_with_an_older_p2pkit_to_upgrade(
+    header: str, installed: str, runs: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source = notebook(f"{header}import math")
+    source.cells[0].metadata.tags = ["setup"]
+    source.cells[0].metadata.nbgrader.update(locked=True, solution=False)
+    monkeypatch.setattr("p2pkit.__version__", "0.10.2")
+    handout = released(source)
+    monkeypatch.setattr("p2pkit.__version__", installed)
+    namespace: dict[str, Any] = {}
+
+    problems = run_in_process(export(handout), namespace)
+
+    advice = f"needs p2pkit 0.10 or later, and you have {installed}: upgrade"
+    assert ("math" in namespace) == runs
+    assert (advice in "".join(problems)) != runs
+
+
 def test_hidden_cases_are_read_without_being_run() -> None:
     (case,) = hidden_cases(CHECK)
 
