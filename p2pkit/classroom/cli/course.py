@@ -48,9 +48,16 @@ Column = Annotated[
 
 def settings_of(path: Path | None, **options: Any) -> Settings:
     """Return the course's settings, with the command-line options taking precedence."""
-    from p2pkit.classroom.grading.settings import settings_in
+    from msgspec import structs
 
-    return settings_in(path).overridden(**options)
+    from p2pkit.classroom.grading.settings import settings_in
+    from p2pkit.classroom.lab_files.rosters import is_list_without
+
+    settings = settings_in(path)
+    roster = options.get("roster")
+    if roster and settings.column and is_list_without(roster, settings.column):
+        settings = structs.replace(settings, column="")  # it is the stored roster's
+    return settings.overridden(**options)
 
 
 class Classroom:

@@ -55,7 +55,12 @@ def paper(
     from p2pkit.classroom.grading.results import replace_file
     from p2pkit.classroom.lab_files.rosters import roster_in
     from p2pkit.classroom.labs.wording import pluralize
-    from p2pkit.classroom.paper.sheets import key_html, make_sheet, sheets_html
+    from p2pkit.classroom.paper.sheets import (
+        keeps_answers,
+        key_html,
+        make_sheet,
+        sheets_html,
+    )
     from p2pkit.classroom.paper.topics import TOPICS, require_topic
 
     if not TEST_NAME.fullmatch(test):
@@ -90,7 +95,15 @@ def paper(
             advance(one.id)
     sheets_file = settings.out / "paper" / f"{test}-sheets.html"
     key_file = settings.out / "paper" / f"{test}-key.html"
-    replace_file(key_file, key_html(test, sheets, chosen).encode())
+    key = key_html(test, sheets, chosen).encode()
+    if key_file.exists() and not keeps_answers(key, key_file.read_bytes()):
+        fail(
+            f"nothing was written: {key_file} has answers that the new key would lack, "
+            "since the students, topics, secret or version of p2pkit differ. Choose "
+            f"another name, such as {test}-late, or delete that file if none of its "
+            "sheets is printed"
+        )
+    replace_file(key_file, key)
     replace_file(sheets_file, sheets_html(test, sheets).encode())
     say(f"{pluralize(len(sheets), 'sheet')} on {', '.join(chosen)}: {sheets_file}")
     say(f"the key, for you alone: {key_file}")

@@ -144,6 +144,13 @@ def roster_in(path: Path, column: str = "") -> Roster:
     return roster._replace(notes=(*roster.notes, note), encoding=encoding)
 
 
+def is_list_without(path: Path, heading: str) -> bool:
+    """Return whether a file has a single column, which lacks this heading."""
+    readings, _ = read_tables(path)
+    is_list = all(sum(map(bool, row)) <= 1 for rows in readings for row in rows)
+    return is_list and not any(_table(rows, heading) for rows in readings)
+
+
 def participant_in(roster: Roster, student: Student) -> str:
     """Return a student's number in Moodle's worksheet; empty for any other table."""
     cells = enumerate(zip(roster.headings, student.row, strict=False))

@@ -2,6 +2,6 @@
 
 Each topic's module runs a textbook protocol on a small random overlay (``runs.py``),
 and describes the run as a `Problem`. ``topics.py`` repeats that until a run takes the
-topic's number of steps. ``sheets.py`` prints problems, and ``practice.py`` asks them in
-a notebook.
+topic's number of steps, and its classic mistake gives a wrong answer. ``sheets.py``
+prints problems, and ``practice.py`` asks them in a notebook.
 """

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from p2pkit.classroom.paper.problem import Part, Problem
+from p2pkit.classroom.paper.problem import OpenQuestion, Part, Problem
 from p2pkit.classroom.paper.runs import Run, address_with_id, by_id
 from p2pkit.classroom.pictures import diagrams
 from p2pkit.core import Id, Rng
@@ -19,7 +19,7 @@ NODES = 10
 REQUESTS = 3
 CHANGES = 5
 
-USUAL_KEPT = 1 / 15
+USUAL_KEPT = 1 / 40
 """The share that is kept of lookups that end with the two nodes before the key. Those
 are over nine in ten, so a student could guess them."""
 
@@ -38,6 +38,21 @@ RULES = (
     f"{listed(f'n+{one}' for one in OFFSETS)}. The first is its successor.",
 )
 
+LOOKUP_WHY = OpenQuestion(
+    "What if the owner crashes? What must nodes keep, so that its values are found?",
+    [
+        "A list of several successors, so that its predecessor can close the ring.",
+        "Copies of each value on the owner's successors: the first becomes the owner.",
+    ],
+)
+JOIN_WHY = OpenQuestion(
+    "What happens to lookups while only the successors are up to date, and why?",
+    [
+        "They find the right owner, at worst with a few more requests.",
+        "Only a successor is ever named as the owner; other fingers are shortcuts.",
+    ],
+)
+
 
 def lookup(rng: Rng) -> Problem | None:
     """Return the problem of a random lookup, if it takes `REQUESTS` requests."""
@@ -50,6 +65,12 @@ def lookup(rng: Rng) -> Problem | None:
     clockwise = sorted(ids, key=lambda one: (one - key) % SIZE)
     route = _route(clockwise, asker)
     if key in ids or len(route) != REQUESTS:
+        return None
+    # The classic mistakes name the asker, or the nearest node, as the owner.
+    nearest = min(reversed(clockwise), key=lambda node: _gap(node, key))
+    if clockwise[0] in (asker, nearest):
+        return None
+    if [asker, *route] == clockwise[-REQUESTS - 1 :]:  # successors alone find it
         return None
     if route[-2:] == clockwise[-2:] and rng.random() > USUAL_KEPT:
         return None
@@ -75,11 +96,17 @@ def lookup(rng: Rng) -> Problem | None:
             Part(f"Which nodes does {asker} ask, in order? Leave out {asker}.", asked),
             Part("Which node owns the key?", [found]),
         ],
+        LOOKUP_WHY,
         [
             *_explain_lookup(run, [asker, *asked]),
             f"Key {key} lies between {asked[-1]} and its successor {found}, the owner.",
         ],
     )
+
+
+def _gap(node: int, key: int) -> int:
+    """Return the length of the shorter way around the ring."""
+    return min((node - key) % SIZE, (key - node) % SIZE)
 
 
 def _route(clockwise: Sequence[int], node: int) -> list[int]:
@@ -110,6 +137,8 @@ def join(rng: Rng) -> Problem | None:
     fingers = [(node, offset) for node in sorted(old) for offset in OFFSETS]
     moving = [(node, x) for node, x in fingers if (node + x) % SIZE in taken]
     if len(old) + 1 < NODES or len(moving) != CHANGES:
+        return None
+    if all(node == before for node, _ in moving):  # as the classic mistake assumes
         return None
     run = _start(old, rng)
     earlier = _finger_owners(run, old)
@@ -143,6 +172,7 @@ def join(rng: Rng) -> Problem | None:
                 is_ordered=False,
             ),
         ],
+        JOIN_WHY,
         [
             f"The fingers of {new} are the owners of the keys {listed(starts)}.",
             f"{new} follows {before}, so it takes the keys {taken[0]} to {new} from "

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from p2pkit.classroom.paper.problem import Part, Problem
+from p2pkit.classroom.paper.problem import OpenQuestion, Part, Problem
 from p2pkit.classroom.paper.runs import Run, shuffled_names
 from p2pkit.classroom.pictures import diagrams
 from p2pkit.core import Rng, Settings
@@ -21,6 +21,14 @@ SENDERS = 6
 MISSED = 2
 
 EFFORT = f"{SENDERS} nodes send and {MISSED} are missed, on {LINKS} links"
+
+WHY = OpenQuestion(
+    "If the file is popular, which search is cheaper, and at what price?",
+    [
+        "Random walks, or floods with a growing TTL: both stop soon after a hit.",
+        "The answer takes longer, and a rare file may be missed or cost more.",
+    ],
+)
 
 
 def flood(rng: Rng) -> Problem | None:
@@ -43,6 +51,10 @@ def flood(rng: Rng) -> Problem | None:
     queries = run.of_type(Query)
     missed = sorted(name for name, node in run.nodes.items() if not node.came_from)
     if len({one.source for one in queries}) != SENDERS or len(missed) != MISSED:
+        return None
+    # The classic mistake forwards duplicates too, so one must arrive in time for that.
+    receivers = [query.target for query in queries if query.message.hops < TTL]
+    if len(set(receivers)) == len(receivers):
         return None
     by_hop = Counter(one.message.hops for one in queries)
     return Problem(
@@ -72,6 +84,7 @@ def flood(rng: Rng) -> Problem | None:
             ),
             Part("Which nodes does the query never reach?", missed, is_ordered=False),
         ],
+        WHY,
         [
             *_explain(searcher, queries),
             f"The TTL has run out after {len(queries)} messages, before "

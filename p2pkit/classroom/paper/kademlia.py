@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from p2pkit.classroom.paper.problem import Part, Problem
+from p2pkit.classroom.paper.problem import OpenQuestion, Part, Problem
 from p2pkit.classroom.paper.runs import Run, address_with_id, shuffled_names
 from p2pkit.classroom.pictures.diagrams import Diagram
 from p2pkit.core import Id, Rng
@@ -30,6 +30,14 @@ USUAL_KEPT = 1 / 3
 """The share that is kept of runs whose last two requests go to the result. Those are
 three in four, so a student could guess it."""
 
+WHY = OpenQuestion(
+    "How does a lookup's cost change with 1,000 times the nodes, and why?",
+    [
+        "It grows with the logarithm of the size: by about ten requests at most.",
+        "A node has a bucket for each distance, so each step gains a bit of the key.",
+    ],
+)
+
 # Pixels of the id tree: between two leaves, and between two levels
 LEAF_STEP = 38
 LEVEL_STEP = 26
@@ -55,6 +63,11 @@ def lookup(rng: Rng) -> Problem | None:
     result = [run.name_of(one.address) for one in found]
     if set(result) == set(asked[-K:]) and rng.random() > USUAL_KEPT:
         return None
+    for tie in (1, -1):  # the classic mistake: subtracting in place of XOR
+        by_difference = sorted(ids, key=lambda x: (abs(ids[x] - key), tie * ids[x]))
+        route, closest = _work_out(asker, tables, by_difference)
+        if route == asked or closest == set(result):
+            return None
     return Problem(
         "A lookup in Kademlia",
         f"Node {asker} looks up the key {key:0{BITS}b}, with k = {K} and alpha = 1. "
@@ -73,12 +86,28 @@ def lookup(rng: Rng) -> Problem | None:
             Part(f"Which nodes does {asker} ask, in order? Leave out {asker}.", asked),
             Part("Which nodes are the result?", result, is_ordered=False),
         ],
+        WHY,
         list(_explain(run, asker, tables[asker], distances)),
         [
             ("node", "id", "contacts"),
             *((x, f"{ids[x]:0{BITS}b}", " ".join(tables[x])) for x in tables),
         ],
     )
+
+
+def _work_out(
+    asker: str, tables: Mapping[str, list[str]], closest_first: list[str]
+) -> tuple[list[str], set[str]]:
+    """Return the route and the result of a reader who ranks the nodes in this order."""
+    known = set(tables[asker])
+    route: list[str] = []
+    while True:
+        closest = sorted(known - {asker}, key=closest_first.index)[:K]
+        waiting = [name for name in closest if name not in route]
+        if not waiting:
+            return route, set(closest)
+        route.append(waiting[0])
+        known.update(sorted(tables[waiting[0]], key=closest_first.index)[:K])
 
 
 def _fill_tables(run: Run, rng: Rng) -> None:

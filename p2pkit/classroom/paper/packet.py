@@ -1,6 +1,6 @@
 """A problem on encapsulation: what some packets cost on the wire."""
 
-from p2pkit.classroom.paper.problem import Part, Problem
+from p2pkit.classroom.paper.problem import OpenQuestion, Part, Problem
 from p2pkit.classroom.paper.runs import LETTERS, Run, by_id
 from p2pkit.classroom.pictures import diagrams
 from p2pkit.core import Rng
@@ -13,6 +13,14 @@ COPIES = range(3, 8)
 VALUE_BYTES = range(100, 900)
 
 EFFORT = "packets of 2 sizes, each with 3 headers"
+
+WHY = OpenQuestion(
+    "Why does UDP suit these requests better than TCP, and what must the DHT then do?",
+    [
+        "TCP would open and close a connection to each peer, for a single exchange.",
+        "It must handle loss itself: match replies, time out, retry or ask another.",
+    ],
+)
 
 
 def store(rng: Rng) -> Problem | None:
@@ -59,6 +67,7 @@ def store(rng: Rng) -> Problem | None:
                 [sum(sizes)],
             ),
         ],
+        WHY,
         [
             _explain("request", request, request_header),
             _explain("reply", reply, reply_header),

@@ -60,6 +60,14 @@ class Part:
 
 
 @dataclass(frozen=True)
+class OpenQuestion:
+    """A question that the topic's lecture answers, and the printed rules do not."""
+
+    question: str
+    model_answer: Sequence[str]  # each statement earns a point
+
+
+@dataclass(frozen=True)
 class Problem:
     """A run of a protocol, told so that a reader can work out how it went."""
 
@@ -68,6 +76,7 @@ class Problem:
     rules: Sequence[str]  # all that the answers depend on
     picture: Diagram
     parts: Sequence[Part]
+    open_question: OpenQuestion
     reasoning: Sequence[str]
     table: Sequence[Sequence[str]] = ()  # its first row has the headings
 

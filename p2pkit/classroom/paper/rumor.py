@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from p2pkit.classroom.paper.problem import Part, Problem
+from p2pkit.classroom.paper.problem import OpenQuestion, Part, Problem
 from p2pkit.classroom.paper.runs import LETTERS, Run
 from p2pkit.classroom.pictures import diagrams
 from p2pkit.core import Rng
@@ -19,6 +19,14 @@ EFFORT = f"{CALLS} calls in {ROUNDS} rounds among {len(NAMES)} nodes"
 
 SHOWN_ROUNDS = range(1, ROUNDS + 2)
 """One more than the rumor lives, so that the table does not give away its end."""
+
+WHY = OpenQuestion(
+    "What if every node must get the update? Is a larger k enough, and what would be?",
+    [
+        "No: fewer nodes are missed, but the spreaders can still all stop too early.",
+        "Anti-entropy: each node keeps comparing its data with random peers.",
+    ],
+)
 
 
 def spread(rng: Rng) -> Problem | None:
@@ -49,6 +57,14 @@ def spread(rng: Rng) -> Problem | None:
             return call.target
         return rng.choice([peer for peer in NAMES if peer != name])
 
+    callees = {
+        name: [callee(number, name) for number in SHOWN_ROUNDS] for name in NAMES
+    }
+    informed = {origin}
+    for index in range(ROUNDS):  # the classic mistake: no spreader ever stops
+        informed |= {callees[name][index] for name in informed}
+    if informed.isdisjoint(missed):
+        return None
     return Problem(
         "A rumor",
         f"Node {origin} starts a rumor, and spreads it from round 1 on. The table says "
@@ -69,13 +85,14 @@ def spread(rng: Rng) -> Problem | None:
             Part("Of the nodes that hear the rumor, which hears it last?", last),
             Part("Which nodes never hear it?", missed, is_ordered=False),
         ],
+        WHY,
         [
             *_explain(run, calls),
             f"All spreaders have stopped, and the rumor has missed {listed(missed)}.",
         ],
         [
             ("caller", *(f"round {number}" for number in SHOWN_ROUNDS)),
-            *((x, *(callee(number, x) for number in SHOWN_ROUNDS)) for x in NAMES),
+            *((name, *callees[name]) for name in NAMES),
         ],
     )
 

@@ -1,6 +1,7 @@
 """A test on paper: each student's sheet and the teacher's key, as printable HTML."""
 
 import hmac
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from hashlib import sha256
 from string import ascii_lowercase
@@ -14,6 +15,11 @@ PROBLEMS_PER_PAGE = 2
 """Any two fit on A4 and on Letter, so that every page can bear its student's name."""
 
 CODE_DIGITS = 6
+
+PART_POINTS = 2
+
+KEY_ENTRY = re.compile(rb"code \w+</span></header>.*?</article>", re.DOTALL)
+"""A sheet's code and answers in a key, without the student's name."""
 
 STYLE = """
 @page { margin: 12mm 15mm }
@@ -32,8 +38,8 @@ th, td { border: 1px solid #777; padding: 1px 6px; text-align: left;
 section, .key article { break-inside: avoid }
 .page + .page { break-before: page }
 .page section + section { margin-top: 7mm }
-.part { display: flex; gap: 1em; align-items: end; min-height: 8mm; margin: 5px 0 0 }
-.part::after { content: ""; flex: 1 1 0; min-width: 65mm; border-bottom: 1px solid }
+.part { display: flex; gap: 1em; align-items: end; min-height: 7mm; margin: 3px 0 0 }
+.part::after { content: ""; flex: 1 1 0; min-width: 50mm; border-bottom: 1px solid }
 .key { font-size: 9pt }
 .key article { margin-top: 6mm }
 .key h2 { font-size: 9.5pt; margin-top: 6px }
@@ -83,21 +89,34 @@ def _pages(test: str, sheet: Sheet) -> Iterator[str]:
 
 def _asked(number: int, problem: Problem) -> str:
     parts = "".join(
-        f'<p class="part">({letter}) {escape(part.question)}</p>'
+        f'<p class="part">({letter}) {escape(part.question)} '
+        f"[{PART_POINTS}&nbsp;points]</p>"
         for letter, part in zip(ascii_lowercase, problem.parts, strict=False)
     )
-    heading = f"<h2>{number}. {escape(problem.title)}</h2>"
+    parts += _open_question(problem)
+    heading = _heading(number, problem)
     return f"<section>{heading}{problem.given_html()}{parts}</section>"
 
 
-def key_html(test: str, sheets: Iterable[Sheet], topics: Iterable[str]) -> str:
+def _open_question(problem: Problem) -> str:
+    letter = ascii_lowercase[len(problem.parts)]
+    points = len(problem.open_question.model_answer)
+    question = escape(problem.open_question.question)
+    return f"<p>({letter}) On the back: {question} [{points}&nbsp;points]</p>"
+
+
+def key_html(test: str, sheets: Sequence[Sheet], topics: Iterable[str]) -> str:
     """Return the document with the answers to all sheets, and their reasons."""
     efforts = "".join(f"<li>{one}: {TOPICS[one].effort}</li>" for one in topics)
     opening = (
         f"<h1>Key to {escape(test)}: not for students</h1>"
         "<p>Check that a sheet has the same code as its key. The sheets are equally "
         f"hard in that each problem takes the same steps on all:</p><ul>{efforts}</ul>"
+        f"<p>Each computed answer is worth {PART_POINTS} points. The last part of a "
+        "problem is the same on all sheets. These are its model answers:</p>"
     )
+    for number, problem in enumerate(sheets[0].problems, 1):
+        opening += _model_answer(number, problem)
     entries = "\n".join(
         f"<article>{_header(sheet, f'key to {test}')}"
         f"{''.join(_answered(*one) for one in enumerate(sheet.problems, 1))}</article>"
@@ -106,12 +125,28 @@ def key_html(test: str, sheets: Iterable[Sheet], topics: Iterable[str]) -> str:
     return _document(f"Key to {test}", f'<div class="key">{opening}{entries}</div>')
 
 
+def keeps_answers(new_key: bytes, stored_key: bytes) -> bool:
+    """Return whether a new key fits every sheet that a stored key fits."""
+    stored = set(KEY_ENTRY.findall(stored_key))
+    return bool(stored) and stored <= set(KEY_ENTRY.findall(new_key))
+
+
+def _model_answer(number: int, problem: Problem) -> str:
+    statements = problem.open_question.model_answer
+    items = "".join(f"<li>1 point: {escape(text)}</li>" for text in statements)
+    return f"{_heading(number, problem)}{_open_question(problem)}<ul>{items}</ul>"
+
+
+def _heading(number: int, problem: Problem) -> str:
+    return f"<h2>{number}. {escape(problem.title)}</h2>"
+
+
 def _answered(number: int, problem: Problem) -> str:
     answers = " &emsp; ".join(
         f"({letter}) <b>{escape(part.solution)}</b>"
         for letter, part in zip(ascii_lowercase, problem.parts, strict=False)
     )
-    heading = f"<h2>{number}. {escape(problem.title)}</h2>"
+    heading = _heading(number, problem)
     return f"<section>{heading}<p>{answers}</p>{problem.reasoning_html()}</section>"
 
 

@@ -8,14 +8,14 @@ from p2pkit.classroom.paper.problem import Problem
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
 
-MAX_RUNS = 5000
-"""Tries for one problem. In every topic, more than one run in a hundred is suitable."""
+MAX_RUNS = 50_000
+"""Tries for one problem. In every topic, over one run in 2,000 is suitable."""
 
 
 class Topic(NamedTuple):
     """A kind of problem. All problems of a topic take the same number of steps."""
 
-    attempt: Callable[[Rng], Problem | None]  # None for a run of another difficulty
+    attempt: Callable[[Rng], Problem | None]  # None for an unsuitable run
     effort: str  # those steps
 
 

@@ -45,7 +45,7 @@ def test_warns_of_a_secret_that_could_be_guessed():
     Path("random.txt").write_text("3f9a1c07be5d48e2a6c1907f5b2ed834")
 
     assert "secret is short" in paper("quiz", "packet").output
-    assert "short" not in paper("quiz", "packet", "--secret-file", "random.txt").output
+    assert "short" not in paper("exam", "packet", "--secret-file", "random.txt").output
 
 
 def test_a_new_student_changes_no_other_sheet():
@@ -58,6 +58,38 @@ def test_a_new_student_changes_no_other_sheet():
     after = sections_by_student(written("sheets"))
     assert after.pop("Ada Byron (a0)")
     assert after == before
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["flooding"],
+        ["packet", "--roster", "x.txt"],
+        ["packet", "--secret-file", "x.txt"],
+    ],
+)
+def test_never_replaces_a_key_with_one_that_lacks_its_answers(words):
+    paper("quiz", "packet")
+    before = written("sheets"), written("key")
+    Path("x.txt").write_text("z1")
+
+    run = paper("quiz", *words)
+
+    assert run.exit_code != 0
+    assert "nothing was written" in run.output
+    assert (written("sheets"), written("key")) == before
+
+
+@pytest.mark.parametrize(
+    "text", ["late\n", "id\nlate\n", "Code\nlate\n", "id,Code\n1,late"]
+)
+def test_another_roster_needs_the_stored_column_only_if_it_has_several(text):
+    Path("course.toml").write_text('column = "Code"\nsecret_file = "secret.txt"')
+    Path("late.txt").write_text(text)
+
+    paper("quiz", "packet", "--roster", "late.txt")
+
+    assert list(sections_by_student(written("sheets"))) == ["late"]
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 import re
 from base64 import b64decode
 from html import unescape
+from operator import xor
 
 
 def plain(html):
@@ -59,7 +60,7 @@ def packets(text, _):
     return [[str(request)], [str(total)]], len(lengths)
 
 
-def kademlia(text, rows):
+def kademlia(text, rows, distance=xor):
     asker = find(r"Node (\w) looks up", text)
     key = int(find(r"the key ([01]+)", text), 2)
     k = int(find(r"k = (\d+)", text))
@@ -67,14 +68,15 @@ def kademlia(text, rows):
     contacts = {name: set(peers.split()) for name, _, peers in rows}
 
     def closest(names):
-        return sorted(names, key=lambda name: ids[name] ^ key)[:k]
+        return sorted(names, key=lambda name: distance(ids[name], key))[:k]
 
     known = contacts[asker]
     asked = []
     while waiting := [name for name in closest(known) if name not in asked]:
         asked.append(waiting[0])
-        known = known | set(closest(contacts[waiting[0]]))
-    assert asker not in closest(known)  # the sheet does not say what would happen
+        known = known | set(closest(contacts[waiting[0]])) - {asker}
+    if distance is xor:  # the sheet does not say what would happen otherwise
+        assert asker not in closest(known | {asker})
     return [asked, set(closest(known))], len(asked)
 
 

@@ -63,6 +63,39 @@ def test_no_pattern_replaces_the_work(topic, pattern):
     assert 3 <= sum(map(pattern, problems)) <= 13
 
 
+@pytest.mark.parametrize("seed", "abcdefgh")
+def test_subtracting_in_place_of_xor_gets_both_parts_wrong(seed):
+    problem = make_problem("kademlia", seed)
+
+    (route, result), _ = by_hand.kademlia(
+        problem.situation, problem.table[1:], lambda node, key: (abs(node - key), node)
+    )
+
+    assert route != problem.parts[0].answer
+    assert result != set(problem.parts[1].answer)
+
+
+@pytest.mark.parametrize("seed", "abcdefgh")
+def test_neither_the_asker_nor_the_nearest_node_owns_the_key(seed):
+    problem = make_problem("chord", seed)
+    *ring, asker, key = by_hand.numbers(problem.situation)
+    nearest = min(ring, key=lambda node: abs((node - key + 32) % 64 - 32))
+
+    assert int(problem.parts[1].answer[0]) not in (asker, nearest)
+
+
+def test_only_the_key_has_the_model_answers():
+    sheet = make_sheet("quiz", "ada", "", TOPICS, "words")
+    asked = by_hand.plain(sheets_html("quiz", [sheet]))
+    key = by_hand.plain(key_html("quiz", [sheet], TOPICS))
+
+    for problem in sheet.problems:
+        assert f"{problem.open_question.question} [2 points]" in asked
+        for statement in problem.open_question.model_answer:
+            assert f"1 point: {statement}" in key
+            assert statement not in asked
+
+
 @pytest.mark.slow
 def test_a_sheet_shows_no_answer_or_reason():
     sheet = make_sheet("quiz", "ada", "", TOPICS, "words")
