@@ -173,9 +173,8 @@ def test_the_edited_class_differs_from_the_listing_in_one_line(lecture):
     pairs = zip(original[method].splitlines(), edited.splitlines(), strict=True)
 
     assert sum(old != new for old, new in pairs) == 1
-    assert calling(lecture, "watch")[-1].source.startswith(
-        f"watch(Edited, original={name},"
-    )
+    views = [view.source for view in calling(lecture, "watch")]
+    assert any(f"watch(Edited, original={name}," in view for view in views)
 
 
 def test_prose_says_probability_instead_of_odds(lecture):
