@@ -46,6 +46,7 @@ def _trace_node(original: OneNode, part: slice, playback: Playback) -> CodeRun:
     node = OneNode(*original._arguments)
     kind = _class_inside(type(node.node))
     tracer = LineTracer(kind, node.ctx.now, contexts=[MockContext])
+    tracer.only_node = node.node
     for entry in original.ctx.log[: part.start]:
         _repeat(node, entry)
     for entry in original.ctx.log[part]:

@@ -145,6 +145,8 @@ class LineTracer:
         The number of messages and timers that were traced.
     simulation : Simulation or None
         The one that it follows: by default, that to which a traced block adds a node.
+    only_node : object
+        The protocol object that all timers belong to, if the driver has no other.
     """
 
     def __init__(
@@ -163,6 +165,7 @@ class LineTracer:
         self.functions: dict[int, CodeType] = {}
         self.inputs = 0
         self.simulation: Simulation | None = None
+        self.only_node: object = None
         self._now = now or self._simulated_s
         self._limits = limits
         self._on_step = on_step
@@ -259,8 +262,10 @@ class LineTracer:
     def _on_receive(self, frame: FrameType) -> Any:
         if self._entry is not None or self._depth:
             return None
-        _, sender, message = _arguments(frame)
-        return self._enter(frame, Cause("message", plain_copy(message), sender))
+        receiver, sender, message = _arguments(frame)
+        trace = self._enter(frame, Cause("message", plain_copy(message), sender))
+        self._meet(receiver)
+        return trace
 
     def _on_fire(self, frame: FrameType) -> Any:
         [timer] = _arguments(frame)
@@ -269,8 +274,7 @@ class LineTracer:
         if timer.node is None and self._is_simulated:
             return None  # the simulation's own, which may call several nodes
         trace = self._enter(frame, Cause("timer"))
-        if timer.node is not None:
-            self._meet(timer.node.protocol)
+        self._meet(self.only_node if timer.node is None else timer.node.protocol)
         return trace
 
     def _on_fail(self, frame: FrameType) -> None:
@@ -411,6 +415,8 @@ class LineTracer:
 
     def _meet(self, instance: object) -> None:
         """Take an object as the open step's node, if it is one, before it changes."""
+        if getattr(type(instance), "inside", None) is self.kind:  # a check's wrapper
+            instance = getattr(instance, "_wrapped", None)
         if self._step is not None and isinstance(instance, self.kind):
             self._instance = instance
             if id(instance) not in self._copies:

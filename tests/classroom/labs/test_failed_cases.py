@@ -98,6 +98,16 @@ def test_a_replay_ends_with_the_step_that_failed() -> None:
     assert "pass" in lines
 
 
+def test_a_replay_has_the_steps_that_run_only_a_helper_class() -> None:
+    lab = edited("lab4_kademlia", "lookup", " - self.silent", "")
+
+    steps = steps_of(lab.replay("3.1"))
+
+    timeouts = [effects for _, lines, effects in steps if "self.silent.add" in lines]
+    assert len(timeouts) == 3
+    assert "emits Ended(" in timeouts[-1]
+
+
 def test_a_replay_of_an_error_ends_at_the_line_that_raised() -> None:
     lab = edited("lab0_wire", "pinger", "Pong(ping.number,", "Pong(ping.numbr,")
 
