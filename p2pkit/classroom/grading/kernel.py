@@ -1,9 +1,11 @@
 """Run the checks of a student's notebook on the code that the grader would load."""
 
+from collections.abc import Iterator
 from typing import Any
 
 from p2pkit.classroom.grading.loading import CellChooser, Code, code_of_history
 from p2pkit.classroom.grading.slicing import imported
+from p2pkit.classroom.lab_files.release import names_in
 from p2pkit.classroom.labs.check import Case, Check
 from p2pkit.classroom.labs.lab import LABS_PACKAGE, Lab, skip_verdict
 from p2pkit.classroom.sandbox.child import Cell
@@ -14,7 +16,8 @@ from p2pkit.harness import Verdict
 class KernelLoader:
     """Examines the cells that a kernel has run; `history` is IPython's record of them.
 
-    `note` holds the errors that the cells raised when the last check loaded them.
+    `note` names the cells of the last check that must run again, and, if it failed,
+    the errors that they raised when it loaded them.
     """
 
     def __init__(self, lab: Lab, history: Any) -> None:
@@ -36,7 +39,10 @@ class KernelLoader:
             reply = self._run(check, case, code)
         print(reply.printed, end="")  # noqa: T201
         errors = "; ".join([*syntax_errors, *reply.load_errors])
-        self.note = errors and f"when the check loaded your cells, {errors}"
+        notes = [*_outdated_notes(check, code)]
+        if errors and reply.verdict.share < 1:
+            notes.append(f"when the check loaded your cells, {errors}")
+        self.note = "; ".join(notes)
         return reply.verdict
 
     def _unmet_prerequisite(
@@ -63,6 +69,19 @@ class KernelLoader:
         if not case.hidden:
             self._last[check.id] = cells, reply.verdict.share
         return reply
+
+
+def _outdated_notes(check: Check, code: Code) -> Iterator[str]:
+    """Yield which cells to run again, so that a check sees the student's last edit."""
+    if not code.outdated:
+        return
+    used = {name for cell in _cells_for(check, code) for name in names_in(cell.source)}
+    for name, cause in code.outdated.items():
+        if name in used:
+            yield (
+                f"`{name}` still uses an old version of `{cause}`: run the cell that "
+                f"defines `{name}` again"
+            )
 
 
 def _cells_for(check: Check, code: Code) -> list[Cell]:

@@ -32,6 +32,7 @@ class Code(msgspec.Struct, frozen=True):
     before: Mapping[str, frozenset[int]] = {}  # by check, the cells above its own
     added: frozenset[int] = frozenset()  # the cells that the student added
     unwritten: frozenset[str] = frozenset()  # names left as stubs in exercise cells
+    outdated: Mapping[str, str] = {}  # in a kernel: see `Program.outdated_classes`
 
 
 def without_experiments(code: Code, lab: Lab) -> Code:
@@ -61,7 +62,8 @@ def code_of_history(history: Sequence[str], lab: Lab) -> tuple[Code, list[str]]:
     """
     pieces = {n: code_cell_of(f"In [{n}]", text) for n, text in enumerate(history)}
     cells = [Cell(n, one.grade_id, one.source) for n, one in pieces.items()]
-    last = {name: one.cell for one in _program(cells).statements for name in one.binds}
+    program = _program(cells)
+    last = {name: one.cell for one in program.statements for name in one.binds}
     broken = {
         name: number
         for number, piece in pieces.items()
@@ -71,7 +73,9 @@ def code_of_history(history: Sequence[str], lab: Lab) -> tuple[Code, list[str]]:
     }
     cells = _without_definitions(cells, broken)
     exercises = {last[name] for name in _examined(lab) if name in last}
-    code = without_experiments(Code(cells, added=frozenset(pieces) - exercises), lab)
+    added = frozenset(pieces) - exercises
+    whole = Code(cells, added=added, outdated=program.outdated_classes())
+    code = without_experiments(whole, lab)
     return code, [pieces[number].problem for number in sorted({*broken.values()})]
 
 

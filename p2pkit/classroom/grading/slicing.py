@@ -139,6 +139,30 @@ class Program:
         writers = (self.statements[index] for index in self._writers.get(name, ()))
         return any(one.cell in within and not _is_stub(one.node) for one in writers)
 
+    def outdated_classes(self) -> dict[str, str]:
+        r"""Return the classes that were built on an old definition, with its name.
+
+        Examples
+        --------
+        >>> cells = {1: "class A: x = 1", 2: "class B(A): pass", 3: "class A: x = 2"}
+        >>> Program(cells).outdated_classes()
+        {'B': 'A'}
+        """
+        last = {name: it for it in self.statements for name in it.binds}
+        bound: dict[str, Statement] = {}
+        causes: dict[Statement, str] = {}
+        for statement in self.statements:
+            is_class = isinstance(statement.node, ast.ClassDef)
+            for name in sorted(statement.reads & bound.keys()) if is_class else ():
+                if bound[name] in causes:
+                    causes[statement] = causes[bound[name]]
+                elif name not in statement.binds and _is_edited(
+                    bound[name], last[name]
+                ):
+                    causes[statement] = name
+            bound |= dict.fromkeys(statement.binds, statement)
+        return {name: causes[it] for name, it in last.items() if it in causes}
+
     def text(self, cell: int, statements: Iterable[Statement]) -> str:
         """Return a cell with only some of its statements, each on its own lines."""
         left = [b""] * len(self._lines[cell])
@@ -344,6 +368,13 @@ def _bound_names(node: ast.AST) -> set[str]:
         case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
             return {node.name}
     return set()
+
+
+def _is_edited(old: Statement, new: Statement) -> bool:
+    """Return whether a name's new definition differs from an old one of the student."""
+    if old is new or isinstance(old.node, IMPORTS):
+        return False
+    return ast.dump(old.node) != ast.dump(new.node)
 
 
 def _is_stub(node: ast.stmt) -> bool:

@@ -74,6 +74,23 @@ def test_exercise_cell_may_run_its_own_check(checked):
     assert (report.points, report.note) == (7, "")
 
 
+def test_check_names_each_class_that_builds_on_an_old_cell(checked):
+    base = "class Base:\n    step = 0"
+    middle = "class Middle(Base): pass"
+    top = "class Top(Middle): pass"
+    tick = TICK.replace("STEP", "Top.step")
+    unused = "class Unused(Base): pass"
+    assert checked(base, middle, top, unused, tick, base).note == ""
+
+    assert checked(base.replace("0", "1")).note.startswith("`Middle` still uses")
+    assert checked(middle).note == (
+        "`Top` still uses an old version of `Base`: run the cell that defines `Top` "
+        "again"
+    )
+    report = checked(top)
+    assert (report.points, report.note) == (7, "")
+
+
 def test_check_sees_a_corrected_cell(checked):
     assert checked("STEP = 0", TICK).points == 0
     assert checked("STEP = 1").points == 7
