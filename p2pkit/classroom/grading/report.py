@@ -13,7 +13,7 @@ from p2pkit.classroom.grading.folder import INTERRUPTED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.grader import WRONG_TICKET
 from p2pkit.classroom.grading.overrides import Override
-from p2pkit.classroom.grading.restoring import OTHER_POINTS
+from p2pkit.classroom.grading.restoring import LOST_CUT, OTHER_POINTS
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.spreadsheets import UNREAD
 from p2pkit.classroom.grading.times import Interval
@@ -288,6 +288,9 @@ def _failures(results: Sequence[Result]) -> _Lists:
         "of the class, check the secret and the roster column": _with_note(
             results, WRONG_TICKET
         ),
+        "the notebooks of {} are of a shortened or reweighted lab, but were graded "
+        "without that edit; grade them again with the --course that you released "
+        "from, or enter their final points": _with_note(results, LOST_CUT),
         "a check itself raised an error for {}; see their feedback pages": [
             one.student
             for one in results

@@ -45,6 +45,9 @@ FORBIDDEN_NAMES = re.compile(
 OTHER_POINTS = "this notebook shows other checks or points than the lab has now"
 """The start of the note for one that was released before its lab was cut, or edited."""
 
+LOST_CUT = "this notebook is of an edited lab, but was graded without that edit"
+"""The note for one whose grader probably lacks the teacher's edit of the source."""
+
 SUSPICIOUS_TAGS = {"raises-exception", "nbval-skip", "nbval-ignore-output"}
 
 
@@ -98,8 +101,13 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     _restore_types(places, originals, notes)
     _require_lab(places, originals, slug)
     _note_suspicious(places, notes)
-    if _stated_points(submitted) == _stated_points(released):
+    their_cut = _stated_points(submitted)
+    our_cut = _stated_points(released)
+    missing = originals.keys() - {place.name for place in places}
+    if their_cut == our_cut:
         _note_unknown(places, notes)
+    elif their_cut and (missing or not our_cut):
+        notes.append(LOST_CUT)
     else:
         notes.append(f"{OTHER_POINTS}; the lab's count")
     order = [list(originals).index(one.name) for one in places if one.name]

@@ -8,6 +8,7 @@ import nbformat
 import pytest
 
 from tests.classroom.own_lab import rows, run
+from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
 
 pytestmark = [pytest.mark.slow, needs_sandbox]
@@ -21,7 +22,7 @@ NO_POINTS = "nobody earned points for the checks"
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     """Return a course with one lab, which Ada and Ben have solved."""
-    run(tmp_path, "labs", "new", LAB)
+    write_ring_lab(tmp_path / "labs", LAB)
     for student in "ada", "ben":
         notebook = nbformat.read(tmp_path / SOURCE, 4)
         notebook.metadata["author"] = student
@@ -67,3 +68,17 @@ def test_reports_a_notebook_from_before_an_exercise_was_added(folder: Path) -> N
     assert points == ["50", "100"]
     assert "an exercise cell is missing for ada;" in report
     assert NO_POINTS not in report
+
+
+def test_a_cut_that_the_course_lacks_needs_a_decision(folder: Path) -> None:
+    path = folder / f"in/ada/{LAB}.ipynb"
+    notebook = nbformat.read(path, 4)
+    del notebook.cells[6:]
+    opening = notebook.cells[2]
+    opening.source = opening.source.replace('")', '").with_points({"1.1": 50})')
+    nbformat.write(notebook, path)
+
+    printed = run(folder, "grade", "in", "--no-nbval")
+
+    _, decisions = printed.split("Needs your decision")
+    assert "the notebooks of ada are of a shortened" in decisions

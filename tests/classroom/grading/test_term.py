@@ -22,6 +22,7 @@ from tests.classroom.grading.platforms import (
     roster,
 )
 from tests.classroom.own_lab import NOTEBOOK, SLUG, rows, run
+from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import large
 
@@ -88,7 +89,7 @@ def test_a_lab_from_release_to_feedback(
         "course.toml": SETTINGS.format(column=column, slug=SLUG, pairs=pairs),
     }.items():  # fmt: skip
         (tmp_path / name).write_text(content, "utf-8")
-    run(tmp_path, "labs", "new", SLUG)
+    write_ring_lab(tmp_path / "labs", SLUG)
     run(tmp_path, "labs", "release", "--into", "handout", "--zip", "handout.zip")
     assert (
         len({one.split("/")[0] for one in names_in(tmp_path / "handout.zip")}) == size

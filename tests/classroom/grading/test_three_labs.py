@@ -19,6 +19,7 @@ from tests.classroom.grading.platforms import (
     roster,
 )
 from tests.classroom.own_lab import rows, run
+from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import large
 
@@ -66,7 +67,7 @@ def test_three_labs_with_a_written_answer(
     )
     classes, files = {}, {"class.csv": text, "secret.txt": "a phrase"}
     for at, slug in enumerate(SLUGS):
-        run(tmp_path, "labs", "new", slug)
+        write_ring_lab(tmp_path / "labs", slug)
         shift = 100 * at * (platform == "moodle")  # numbers differ by assignment
         classes[slug] = [one._replace(number=one.number + shift) for one in people]
         files[f"{slug}.csv"] = roster(platform, classes[slug])[0]
