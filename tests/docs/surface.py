@@ -178,7 +178,7 @@ def names_in(prose: str, code: list[str]) -> tuple[set[str], set[str]]:
     nodes = nodes_of(code)
     bound = {"p2pkit": "p2pkit"}
     for node in nodes:
-        if isinstance(node, ast.ImportFrom) and node.module.startswith("p2pkit"):
+        if isinstance(node, ast.ImportFrom) and str(node.module).startswith("p2pkit"):
             taken = {n.asname or n.name: n.name for n in node.names}
             if taken.pop("*", None):
                 used = {one.id for one in nodes if isinstance(one, ast.Name)}

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from textwrap import indent
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -59,14 +60,15 @@ def new(
     course: CourseFolder = None,
     settings_file: SettingsFile = None,
 ) -> None:
-    """Write a small working lab to start from: notebook, checks, a wrong answer."""
+    """Write a small working lab to start from: a notebook, messages and a check."""
     from p2pkit.classroom.lab_files import Course
     from p2pkit.classroom.lab_files.new import new_lab
 
     course = settings_of(settings_file, course=course).course
     folder = new_lab(Course(course), name)
     say(f"wrote {folder}")
-    say(f"edit it, then run: p2pkit labs verify {folder.name} --course {course}")
+    command = f"p2pkit labs verify {folder.name} --course {course} --no-mutants"
+    say(f"edit it, then run: {command}")
 
 
 @labs.command()
@@ -245,11 +247,15 @@ def verify(
     _report_cuts(found, chosen, "; so its wrong answers and mutants are not tried")
     trials = trials_of(found, chosen, students, mutants=mutants)
     wrong = 0
+    explained: set[tuple[str, str, str]] = set()  # once, not for each student
     for proof in proofs_of(trials, jobs):
         result = proof.summary or f"{sum(proof.points.values()):g} points"
         say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")
         for problem in proof.problems:
-            say(f"      {problem}")
+            first_line = problem.partition("\n")[0]
+            key = proof.trial.slug, proof.trial.what, first_line
+            say(indent(first_line if key in explained else problem, "      "))
+            explained.add(key)
         wrong += bool(proof.problems)
     if wrong:
         fail(f"{wrong} of {len(trials)} trials failed")

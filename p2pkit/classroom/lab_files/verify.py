@@ -10,6 +10,7 @@ from __future__ import annotations
 import ast
 import re
 import tomllib
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import closing
@@ -47,6 +48,7 @@ from p2pkit.classroom.lab_files.release import (
 )
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
+from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.classroom.labs.lab import (
     GENERIC_TICKET,
     MAX_GUESSES,
@@ -169,7 +171,8 @@ def require_unsolved(course: Course, chosen: Iterable[str]) -> None:
                 ". Its stub earns points: move the answer into ### BEGIN SOLUTION, or "
                 f'delete the checks of an exercise with the tag "{GIVEN_TAG}"'
             )
-            reason = f"cannot release {slug}: {'; '.join(result.problems)}"
+            problems = (text.partition("\n")[0] for text in result.problems)
+            reason = f"cannot release {slug}: {'; '.join(problems)}"
             raise LabError(reason + (advice if result.points else ""))
         with as_lab_error(f"cannot release {slug}"), watched():
             _require_no_solved_cell(course.source(slug), course.lab(slug))
@@ -212,17 +215,27 @@ def _run_unguarded(trial: Trial) -> TrialResult:
         return _test_mutants(trial, source, lab, hidden)
     notebook, affected, should_lose = _plan(course, source, trial, lab)
     namespace, problems = _run(notebook)
+    problems += _repeated_names(source)
     if trial.what != SOLUTION:
         problems = []  # a stub or wrong answer may raise; only its points matter
     subject = LocalSubject(namespace, lab.all_closed)
-    points = {
-        check.id: points_of(lab, check, subject, trial.student, hidden[check.id])
-        if check in affected
-        else check.points
-        for check in lab
-    }
-    problems += _compare_points(lab, points, should_lose)
+    points = {check.id: check.points for check in lab}
+    findings: dict[str, list[str]] = {}
+    for check in affected:
+        case, verdict = _weakest(lab, check, subject, trial.student, hidden[check.id])
+        points[check.id] = earned(check.points, verdict)
+        _, *lines = CheckReport(check, verdict, points[check.id]).lines()
+        which = [f"  in the hidden case {dict(case.given)}"] if case.hidden else []
+        findings[check.id] = [*which, *lines]
+    problems += _compare_points(lab, points, should_lose, findings)
     return TrialResult(trial, points, tuple(problems))
+
+
+def _repeated_names(source: Any) -> Iterator[str]:
+    """Yield a message for each cell that was copied together with its name."""
+    for name, count in Counter(mark.grade_id for _, mark in marked(source)).items():
+        if count > 1:
+            yield f"{count} cells have the grade_id {name!r}: give each its own"
 
 
 def _compare_students(trial: Trial) -> TrialResult:
@@ -298,13 +311,22 @@ def points_of(
     lab: Lab, check: Check, subject: Subject, student: str, hidden: list[HiddenCase]
 ) -> float:
     """Return the points that tested code earns in a check, with hidden cases too."""
-    verdicts: list[Verdict] = []
+    _, verdict = _weakest(lab, check, subject, student, hidden)
+    return earned(check.points, verdict)
+
+
+def _weakest(
+    lab: Lab, check: Check, subject: Subject, student: str, hidden: list[HiddenCase]
+) -> tuple[Case, Verdict]:
+    """Return the case that decides a check's points, with its verdict."""
+    results = []
     with watched():
         for case in _cases(lab, check, student, hidden):
-            verdicts.append(lab.examine(check.id, subject, case))
-            if verdicts[-1].share == 0:
-                break  # the weakest case counts
-    return earned(check.points, *verdicts)
+            verdict = lab.examine(check.id, subject, case)
+            results.append((case, verdict))
+            if verdict.share == 0:
+                break
+    return min(results, key=lambda result: result[1].share)
 
 
 def _cases(
@@ -339,15 +361,20 @@ def _plan(
 
 
 def _compare_points(
-    lab: Lab, points: dict[str, float], should_lose: dict[str, float]
+    lab: Lab,
+    points: dict[str, float],
+    should_lose: dict[str, float],
+    findings: dict[str, list[str]],
 ) -> Iterator[str]:
     for check in lab:
         should = check.points - should_lose.get(check.id, 0.0)
         if abs(points[check.id] - should) > 0.005:
-            yield (
+            problem = (
                 f"check {check.id} gives {points[check.id]:g} of {check.points:g} "
                 f"points, and should give {should:g}"
             )
+            skipped = ["  not examined: no edited cell defines one of its `names`"]
+            yield "\n".join([problem, *findings.get(check.id, skipped)])
 
 
 # Without work: inheriting, importing or guessing must earn no points.

@@ -9,10 +9,21 @@ notebook, whose folder is on ``sys.path`` as "", finds them in that folder.
 
 import sys
 
+from p2pkit.classroom.labs._define import define_lab
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import Desk, Lab, LabSession, find, slugs
 
 if "" in sys.path:
     __path__.append("")
 
-__all__ = ["Case", "Check", "Desk", "Lab", "LabSession", "earned", "find", "slugs"]
+__all__ = [
+    "Case",
+    "Check",
+    "Desk",
+    "Lab",
+    "LabSession",
+    "define_lab",
+    "earned",
+    "find",
+    "slugs",
+]

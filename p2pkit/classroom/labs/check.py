@@ -1,6 +1,6 @@
 """Checks: the graded tests of a lab, each a group of properties worth some points."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from numbers import Real
 from types import ModuleType
@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs.evidence import with_evidence
+from p2pkit.classroom.labs.evidence import with_evidence, witnessed
 from p2pkit.core import LabError, Settings
 from p2pkit.harness import Finding, StudentError, Subject, Verdict, ask
 from p2pkit.harness.scenarios.findings import told_once
@@ -49,6 +49,7 @@ class Case:
 
 
 Judge = Callable[[Subject, Case], Verdict]
+_YieldingJudge = Callable[[Subject, Case], Iterator[Finding]]
 
 
 @dataclass(frozen=True)
@@ -59,9 +60,9 @@ class Check:
     sentence: str  # a statement that is true of a correct solution
     points: float  # its maximum points
     kind: Kind  # the kind of test, see `Kind`
-    # Takes a `Subject` and a `Case`, returns a `Verdict`. A `LabError` that it raises
-    # is shown to the student.
-    judge: Judge
+    # Takes a `Subject` and a `Case`, and returns a `Verdict` or yields its findings. A
+    # `LabError` that it raises is shown to the student.
+    judge: Judge | _YieldingJudge
     # Sizes and faults of the visible case, such as ``{"runs": 10}``
     given: Mapping[str, Any] = field(default_factory=dict)
     # Prerequisite checks: this one is skipped while any of them earns nothing
@@ -72,7 +73,16 @@ class Check:
 
     def __call__(self, subject: Subject, case: Case) -> Verdict:
         """Run the check without catching errors."""
-        return self.judge(subject, case)
+        result: object = self.judge(subject, case)
+        if isinstance(result, Iterator):
+            return Verdict(witnessed(result), case.seed)
+        if not isinstance(result, Verdict):
+            reason = (
+                f"check {self.id} must yield its findings or return a Verdict, not "
+                f"{result!r:.60}"
+            )
+            raise TypeError(reason)
+        return result
 
     @property
     def group(self) -> str:
@@ -90,11 +100,7 @@ class Check:
         try:
             if self.names and self.kind != "question":  # questions are about runs
                 subject.require_own(self.names)
-            verdict: object = self.judge(subject, case)
-            if not isinstance(verdict, Verdict):
-                reason = f"check {self.id} must return a Verdict, not {verdict!r:.60}"
-                raise TypeError(reason)
-            return with_evidence(told_once(verdict))
+            return with_evidence(told_once(self(subject, case)))
         except StudentError as error:
             lines = error.own_lines
             return Verdict(seed=case.seed, stopped=str(error), own_lines=lines)
@@ -107,11 +113,11 @@ def check(
     sentence: str,
     *,
     points: float,
-    kind: Kind,
-    names: tuple[str, ...],
-    needs: tuple[str, ...] = (),
+    kind: Kind = "one peer",
+    names: str | tuple[str, ...],
+    needs: str | tuple[str, ...] = (),
     **given: Any,
-) -> Callable[[Judge], Check]:
+) -> Callable[[Judge | _YieldingJudge], Check]:
     """Turn the decorated function into a `Check` whose visible case is `given`.
 
     Examples
@@ -123,6 +129,8 @@ def check(
     >>> is_two.id, is_two.points
     ('1.1', 6)
     """
+    names = (names,) if isinstance(names, str) else names
+    needs = (needs,) if isinstance(needs, str) else needs
     return lambda judge: Check(id, sentence, points, kind, judge, given, needs, names)
 
 

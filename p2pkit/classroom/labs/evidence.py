@@ -1,12 +1,13 @@
 """Evidence: of the runs that a check makes, its verdict shows the one that failed."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from msgspec.structs import asdict, astuple, replace
 
 from p2pkit.harness import Finding, OneNode, Run, Verdict
 from p2pkit.harness.scenarios.playback import Playback
+from p2pkit.harness.scenarios.runner import collect_runs
 
 T = TypeVar("T")
 
@@ -24,6 +25,19 @@ def seen_in(source: OneNode | Run, finding: Finding) -> Finding:
         return finding
     seed = source.scenario.seed if isinstance(source, Run) else None
     return _Witnessed(**asdict(finding), events=source.last_events(), seed=seed)
+
+
+def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
+    """Run a check that yields its findings; each is about the check's latest run."""
+    found = []
+    with collect_runs() as runs:
+        for finding in findings:
+            if not isinstance(finding, Finding):
+                reason = f"a check must yield ask(claim, holds), not {finding!r:.60}"
+                raise TypeError(reason)
+            del runs[:-1]  # in the grader, a run holds a process for each node
+            found.append(seen_in(runs[0], finding) if runs else finding)
+    return tuple(found)
 
 
 def with_evidence(verdict: Verdict) -> Verdict:

@@ -211,7 +211,10 @@ def find(slug: str) -> Lab:
     with as_lab_error(f"cannot load {slug}"):
         lab = getattr(import_module(f"{LABS_PACKAGE}.{slug}"), "LAB", None)
     if not isinstance(lab, Lab) or lab.slug != slug:
-        reason = f'the __init__.py of {slug} must define LAB = Lab(slug="{slug}", ...)'
+        reason = (
+            f"the __init__.py of {slug} must end with define_lab(__name__, title), or "
+            f'define LAB = Lab(slug="{slug}", ...)'
+        )
         raise LabError(reason)
     return lab
 
@@ -325,7 +328,7 @@ class LabSession:
         verdict = self._examine(check_id)
         check = self._lab[check_id]
         points = earned(check.points, verdict)
-        note = self._loader.note if self._loader and points < check.points else ""
+        note = self._loader.note if self._loader else ""
         # The pytest plugin reads this, so that a check fails nbval without raising.
         result = {"id": check_id, "earned": points, "points": check.points}
         show(CheckReport(check, verdict, points, note), {"p2pkit_check": result})

@@ -35,7 +35,7 @@ from p2pkit.classroom.sandbox.child import (
     run_cell,
 )
 from p2pkit.classroom.sandbox.isolation import SHARED_LIMITS, TRIAL_LIMITS, Limits
-from p2pkit.core import LabError
+from p2pkit.core import LabError, Protocol
 from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.harness import LocalSubject, ProtocolSpec, Verdict
@@ -265,7 +265,7 @@ class LoadedSubject(LocalSubject):
         super().__init__(names, closed)
         self._load_s = load_s
 
-    def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:
+    def protocol(self, name: str, spec: ProtocolSpec | type[Protocol]) -> type[Any]:
         """Return the named class, unless no node could afford to load it."""
         limit_s = Limits().cpu_s
         if self._load_s > limit_s:

@@ -29,6 +29,7 @@ from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
 from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.context import StreamContext
 from p2pkit.core.driver import signal_name
+from p2pkit.harness.scenarios._base_class import spec_of
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
 from p2pkit.harness.scenarios.student_protocol import Examined, with_face
@@ -499,7 +500,10 @@ class SandboxSubject:
         self.answer_cells = answering  # the cells that compute answers; None for all
         self._callers: dict[tuple[int, ...] | None, ChildConnection] = {}
 
-    def protocol(self, name: str, spec: ProtocolSpec) -> type[Sandboxed]:
+    def protocol(
+        self, name: str, spec: ProtocolSpec | type[Protocol]
+    ) -> type[Sandboxed]:
+        spec = spec_of(spec)
         self._ask("check_class", name, spec)
         return sandboxed_class(self.sandbox, name, spec, self.cells_for(name))
 
@@ -641,7 +645,7 @@ class Sandboxed(Examined):
 
     def _event(self, data: bytes) -> Any:
         try:
-            event = wire.load(data, self.spec.events)
+            event = wire.load(data, (*self.spec.messages, *self.spec.events))
         except wire.NotSerializable:
             event = None
         if type(event) not in self.spec.events:

@@ -14,6 +14,8 @@ from p2pkit.core import (
     Address,
     Contact,
     Node,
+    Reply,
+    Request,
     Sighting,
     format_address,
 )
@@ -166,6 +168,8 @@ def shown_fields(
 ) -> Iterator[tuple[str, str]]:
     """Yield the name and the text of each field; a list shows `most` items."""
     for name in getattr(message, "__struct_fields__", ()):
+        if name == "tid" and isinstance(message, Request | Reply):
+            continue  # `ask` sets it, and no exercise reads it
         is_id = ids is not None and name in ids.fields
         yield name, shown_value(getattr(message, name), ids, is_id=is_id, most=most)
 

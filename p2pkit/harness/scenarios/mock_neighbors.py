@@ -9,18 +9,34 @@ from collections.abc import Callable, Iterable
 from itertools import count
 from typing import Any, NamedTuple
 
-from p2pkit.core import Address, Contact, Event, RemoteProtocolError
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from p2pkit.core import (
+    Address,
+    Contact,
+    Event,
+    Operation,
+    RemoteProtocolError,
+    Reply,
+    Request,
+)
 from p2pkit.core.driver import NodeTimer, seeded
 from p2pkit.core.tasks import end_step
+from p2pkit.harness.scenarios._base_class import Returned, has_derived_spec
 from p2pkit.harness.scenarios.id_format import id_format_of
 from p2pkit.harness.scenarios.message_journal import shown
 from p2pkit.harness.scenarios.mock_log import LogEntry, line_of, told
 from p2pkit.harness.scenarios.playback import MAX_MESSAGES, Playback, mark_of
 from p2pkit.harness.scenarios.runner import COLLECTORS
+from p2pkit.harness.scenarios.student_errors import StudentError
 from p2pkit.observe.frames import HUES, Mark, NodeFrame
 
 OWN_ADDRESS: Address = ("127.1.0.0", 7000)
 OWN_NAME = "your node"
+
+_UNKNOWN_TID = b"#"
+"""The transaction id of a reply that answers no request, which a node ignores."""
 
 MAX_IDLE_PEERS = 16
 """Of more peers with ids, a replay draws only those that send or receive in it."""
@@ -90,9 +106,9 @@ class OneNode:
     Parameters
     ----------
     protocol : type
-        What `Subject.protocol` returned.
-    config : Settings
-        The node's settings.
+        A `Protocol`, or what `Subject.protocol` returned.
+    config : Settings, optional
+        The node's settings; by default those of its class.
     neighbors : int
         Number of contacts that it gets at the start.
     seed : int
@@ -113,7 +129,7 @@ class OneNode:
     def __init__(
         self,
         protocol: type[Any],
-        config: Any,
+        config: Any = UNSET,
         neighbors: int = 8,
         seed: int = 1,
         subnet: int = 1,
@@ -122,6 +138,8 @@ class OneNode:
         self.neighbors: tuple[Address, ...] = tuple(
             (f"127.{subnet}.{i >> 8}.{i & 255}", 7000) for i in range(1, neighbors + 1)
         )
+        if config is UNSET:
+            config = protocol.Config()
         self.codec = protocol.codec
         self.ctx = MockContext(seed, self.codec, node_id)
         self.node = protocol(self.ctx, config)
@@ -131,6 +149,10 @@ class OneNode:
         self._case_start = 0  # an index of the log
         self._unlisted: tuple[type[Any], ...] = ()
         self._excerpts: dict[tuple[str, ...], slice] = {}  # by their `last_events`
+        self._added_tids: set[bytes] = set()  # of requests that came without one
+        self._answered_tids: set[bytes] = set()  # of the node's requests
+        self._result: Any = None  # what the latest call returned at once
+        self._events_before_call = 0
         for runs in COLLECTORS:
             runs.append(self)
         self.node.bootstrap(self.neighbors)
@@ -138,10 +160,13 @@ class OneNode:
     def hear(self, sender: Address | int, message: Any) -> list[Said]:
         """Deliver a message to the node through the codec; return what it sends.
 
-        An integer `sender` is the index of a neighbor, from 0.
+        An integer `sender` is the index of a neighbor, from 0. Messages need no `tid`:
+        a `Request` without one gets its reply without one, and such a `Reply` answers
+        the node's latest unanswered request to the sender.
         """
         who = self.neighbors[sender] if isinstance(sender, int) else sender
         self.ctx.log.append(LogEntry(self.ctx.now_s, "heard", message, who))
+        message = self._with_tid(who, message)
         try:
             self.node.receive(who, self.codec.decode(self.codec.encode(message)))
             end_step(self.node)
@@ -149,15 +174,48 @@ class OneNode:
             self.ctx.log.append(LogEntry(self.ctx.now_s, "refused", error.reason))
         return self.take()
 
+    def _with_tid(self, sender: Address, message: Any) -> Any:
+        """Return a message with the transaction id that a real peer would give it."""
+        if isinstance(message, Request) and not message.tid:
+            message = replace(message, tid=b"#%03d" % len(self._added_tids))
+            self._added_tids.add(message.tid)
+        elif isinstance(message, Reply):
+            message = replace(message, tid=message.tid or self._unanswered_tid(sender))
+            self._answered_tids.add(message.tid)
+        return message
+
+    def _unanswered_tid(self, peer: Address) -> bytes:
+        for _, kind, message, to in reversed(self.ctx.log):
+            is_request = kind == "sent" and to == peer and isinstance(message, Request)
+            if is_request and message.tid not in self._answered_tids:
+                return bytes(message.tid)
+        return _UNKNOWN_TID
+
     def ask(self, verb: str, *args: Any) -> Any:
         """Call a method; the messages that it sends are queued for the check."""
+        if has_derived_spec(type(self.node)) and not hasattr(self.node, verb):
+            reason = f"a check cannot call {verb}: declare it in the lab's base class"
+            raise AttributeError(reason)
         log = self.ctx.log
         log.append(call := LogEntry(self.ctx.now_s, "call", (verb, args)))
-        result = getattr(self.node, verb)(*args)
+        self._events_before_call = len(self.ctx.events)
+        result = self._result = getattr(self.node, verb)(*args)
         end_step(self.node)
         if result is not None and log[-1] is call:
             log[-1] = call._replace(kind="query")
         return result
+
+    @property
+    def result(self) -> Any:
+        """What the latest call of `ask` has returned; None while it still waits.
+
+        If calls of a student's class overlap, it is the result that came last.
+        """
+        if isinstance(self._result, Operation):
+            return self._result.result if self._result.done else None
+        events = reversed(self.ctx.events[self._events_before_call :])
+        values = (event.value for event in events if isinstance(event, Returned))
+        return next(values, self._result)
 
     def wait(self, seconds: float) -> list[Said]:
         """Advance the clock; return what the node sends meanwhile."""
@@ -168,7 +226,22 @@ class OneNode:
     def take(self) -> list[Said]:
         """Return and clear the messages that the node has sent."""
         sent, self.ctx.said = self.ctx.said, []
-        return sent
+        return [self._as_received(said) for said in sent]
+
+    def _as_received(self, said: Said) -> Said:
+        """Remove the transaction id that `hear` added; reject a reply that has none."""
+        reply = said.message
+        if not isinstance(reply, Reply):
+            return said
+        if reply.tid in self._added_tids:
+            return said._replace(message=replace(reply, tid=b""))
+        if not reply.tid and has_derived_spec(type(self.node)):
+            reason = (
+                f"a peer drops the {type(reply).__name__} that you pass to ctx.send: "
+                "let receive return it"
+            )
+            raise StudentError(reason)
+        return said
 
     def name_of(self, address: Address) -> str:
         """Return the display name of an address."""

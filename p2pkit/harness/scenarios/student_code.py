@@ -12,21 +12,21 @@ from typing import Any
 from typing import Protocol as Interface
 
 from p2pkit._aliases import getattr_for, with_moved_modules
-from p2pkit.core import (
-    LabError,
-)
+from p2pkit.core import LabError, Protocol
+from p2pkit.harness.scenarios._base_class import wrapped
 from p2pkit.harness.scenarios.closed_modules import homes, is_within
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
-from p2pkit.harness.scenarios.student_protocol import examined
 
 
 class Subject(Interface):
     """The interface to the code under test: named classes, functions and answers."""
 
-    def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:
+    def protocol(self, name: str, spec: ProtocolSpec | type[Protocol]) -> type[Any]:
         """Return a class that drivers can run as a protocol.
+
+        `spec` is its interface, or the `Protocol` that it must derive from.
 
         Raises
         ------
@@ -78,12 +78,12 @@ class LocalSubject:
         # Objects verified as the student's, by name
         self._verified: dict[str, Any] = {}
 
-    def protocol(self, name: str, spec: ProtocolSpec) -> type[Any]:
+    def protocol(self, name: str, spec: ProtocolSpec | type[Protocol]) -> type[Any]:
         """Return the named class, wrapped so that drivers can run it."""
         found = self._lookup(name)
         if not isinstance(found, type):
             raise LabError(_missing_message(name, "class", found))
-        return examined(found, spec)
+        return wrapped(found, spec)
 
     def call(self, name: str, *args: Any) -> Any:
         """Call a function defined in the notebook."""

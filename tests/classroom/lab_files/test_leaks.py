@@ -10,9 +10,9 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
 from p2pkit.classroom import labs
 from p2pkit.classroom.lab_files import Course, Mark, marked, release, released, write
-from p2pkit.classroom.lab_files.new import new_lab
 from p2pkit.classroom.lab_files.verify import require_unsolved
 from p2pkit.core import LabError
+from tests.classroom.ring_lab import write_ring_lab
 
 SLUG = "lab92_leaks"
 LOCKED = {"nbgrader": Mark("given", locked=True).metadata()}
@@ -22,7 +22,7 @@ EXERCISE = {"nbgrader": Mark("extra", solution=True).metadata()}
 @pytest.fixture
 def course(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Course]:
     monkeypatch.setattr(labs, "__path__", list(labs.__path__))
-    new_lab(Course(tmp_path), SLUG)
+    write_ring_lab(tmp_path, SLUG)
     yield Course(tmp_path)
     vars(labs).pop(SLUG, None)
     for name in [one for one in sys.modules if SLUG in one]:

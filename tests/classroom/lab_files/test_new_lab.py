@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
+import nbformat
 import pytest
 
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.new import new_lab
 from p2pkit.core import LabError
 from tests.classroom.own_lab import CHECKS, NOTEBOOK, SLUG, run_p2pkit
+from tests.classroom.ring_lab import write_ring_lab
+from tests.repository import tree
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import large
 
@@ -18,11 +22,89 @@ pytestmark = [
     pytest.mark.timeout(180),  # commands that start worker processes
 ]
 
+BASE_METHOD = """
+    def locate(self, key):
+        raise NotImplementedError
+
+define_lab("""
+
+WAITING_METHOD = """
+
+    async def locate(self, key):
+        return await self.ask(self.contacts[1], Query(key))
+"""
+
+WAITING_FINDINGS = """
+    node.ask("locate", 7)
+    yield ask("it waits", node.result is None)
+    node.hear(1, Distance(5))
+    yield ask("it returns the reply", node.result.steps == 5)
+    yield ask("it has no checks", not subject.call("has_checks"))
+"""
+
+HAS_CHECKS = """
+def has_checks():
+    import gc
+
+    gc.unfreeze()
+    functions = (it for it in gc.get_objects() if type(it) is type(clockwise))
+    return any(it.__module__ == f"{Query.__module__}.checks" for it in functions)
+"""
+
+
+def blocks_of_the_page(language: str) -> list[str]:
+    page = (tree.ROOT / "docs/writing_labs.md").read_text("utf-8")
+    return re.findall(rf"```{language}\n(.*?)```", page, re.S)
+
+
+def edit(path: Path, old: str, new: str) -> None:
+    text = path.read_text("utf-8")
+    assert old in text
+    path.write_text(text.replace(old, new), "utf-8")
+
+
+def test_the_page_begins_with_the_lab_that_new_writes(tmp_path: Path) -> None:
+    folder = new_lab(Course(tmp_path), SLUG)
+
+    files = [path.read_text("utf-8") for path in sorted(folder.rglob("*.py"))]
+    exercise = nbformat.read(folder / NOTEBOOK, 4).cells[2].source
+
+    assert blocks_of_the_page("python")[:3] == [*files, f"{exercise}\n"]
+
+
+@pytest.mark.slow
+@needs_sandbox
+def test_the_sandbox_returns_a_late_result_and_holds_no_checks(tmp_path: Path) -> None:
+    folder = new_lab(Course(tmp_path / "labs"), SLUG)
+    edit(folder / SLUG / "__init__.py", "\ndefine_lab(", BASE_METHOD)
+    edit(folder / CHECKS, "(steps)])", f"(steps)]){WAITING_FINDINGS}")
+    notebook = nbformat.read(folder / NOTEBOOK, 4)
+    notebook.cells[2].source += WAITING_METHOD + HAS_CHECKS
+    (tmp_path / "in/ada").mkdir(parents=True)
+    nbformat.write(notebook, tmp_path / "in/ada" / NOTEBOOK)
+
+    graded = run_p2pkit(tmp_path, "grade", "in", "--no-nbval")
+
+    assert f"ada.{SLUG}: 100 of 100 points" in graded.stderr
+
+
+@pytest.mark.slow
+def test_verify_prints_a_failed_finding_once_with_its_messages(tmp_path: Path) -> None:
+    edit(new_lab(Course(tmp_path / "labs"), SLUG) / NOTEBOOK, " % size", "")
+
+    printed = run_p2pkit(tmp_path, "labs", "verify", "--no-mutants").stdout
+
+    assert printed.count("not met: key 2 is 8 steps from node 10") == 1
+    assert "node -> neighbor 0: Distance(steps=-8)" in printed
+
 
 @pytest.mark.slow
 @needs_sandbox
 def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
     run_p2pkit(tmp_path, "labs", "new", SLUG)
+    wrong = tmp_path / "labs/source" / SLUG / "wrong"
+    wrong.mkdir()
+    (wrong / "no_wrap.toml").write_text(blocks_of_the_page("toml")[0], "utf-8")
     (tmp_path / "in" / "ada").mkdir(parents=True)
     (tmp_path / "in/ada" / NOTEBOOK).hardlink_to(
         tmp_path / "labs/source" / SLUG / NOTEBOOK
@@ -45,8 +127,9 @@ def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
         (CHECKS, 'case["size"]', 'case["sise"]', "checks.py, line 11: AttributeError"),
         large(CHECKS, "return Verdict((finding,), case.seed)", "", "return a Verdict"),
         large(f"{SLUG}/wire.py", "rng.randint", "rng.rand", "cannot draw the param"),
-        large(f"{SLUG}/__init__.py", "LAB = ", "lab = ", "must define LAB"),
+        large(f"{SLUG}/__init__.py", "LAB = ", "lab = ", "define LAB"),
         large(NOTEBOOK, '"cells"', "cells", "is not a valid notebook"),
+        large(NOTEBOOK, '"responder"', '"clockwise"', "2 cells have the grade_id"),
         large(NOTEBOOK, "size=1000", "size=big", "with literal values"),
         large(CHECKS, '"1.1"', '"1.9"', "has no check '1.1'"),
         large(CHECKS, 'size = case["size"]', '__import__("os")._exit(3)', "abruptly"),
@@ -55,8 +138,8 @@ def test_a_new_lab_is_verified_and_graded(tmp_path: Path) -> None:
 def test_authoring_mistake_gives_an_error_without_traceback(
     tmp_path: Path, file: str, old: str, new: str, message: str
 ) -> None:
-    path = new_lab(Course(tmp_path / "labs"), SLUG) / file
-    path.write_text(path.read_text("utf-8").replace(old, new), "utf-8")
+    path = write_ring_lab(tmp_path / "labs", SLUG) / file
+    edit(path, old, new)
 
     run = run_p2pkit(tmp_path, "labs", "verify")
 

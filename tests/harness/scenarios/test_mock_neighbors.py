@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from p2pkit.harness import LocalSubject, OneNode, listed
+import pytest
+
+from p2pkit.core import MsgpackCodec, Protocol, Reply, Request
+from p2pkit.harness import LocalSubject, OneNode, StudentError, listed
 from tests.harness.echo import SPEC, Echo, EchoConfig, Ping, Pong
 
 
@@ -69,3 +72,68 @@ def test_sent_messages_are_summarized_briefly() -> None:
     assert listed([], node) == "nothing was sent"
     assert listed(said, node).startswith("Ping(number=1) to neighbor 0; ")
     assert listed(said, node).endswith("and 2 more")
+
+
+class Query(Request, frozen=True):
+    pass
+
+
+class Count(Reply, frozen=True):
+    value: int
+
+
+class Relay(Protocol):
+    """Answers a query with one more than its last neighbor does."""
+
+    codec = MsgpackCodec(Query, Count)
+
+    async def count(self) -> int:
+        reply = await self.ask(self.contacts[-1], Query())
+        return reply.value + 1
+
+    async def receive(self, sender: Any, message: Any) -> Count:
+        return Count(await self.count())
+
+
+def as_exercise(kind: type[Relay]) -> type[Any]:
+    return LocalSubject({"Relay": kind}).protocol("Relay", Relay)
+
+
+@pytest.mark.parametrize("protocol", [Relay, as_exercise(Relay)])
+def test_requests_and_replies_need_no_transaction_id(protocol: type[Any]) -> None:
+    node = OneNode(protocol, neighbors=3)
+    node.hear(0, Query())
+    node.hear(1, Query(tid=b"mine"))
+
+    assert node.hear(0, Count(9)) == []  # it was not asked
+    assert node.hear(2, Count(1)) == [(0, node.neighbors[1], Count(2, tid=b"mine"))]
+    assert node.hear(2, Count(5)) == [(0, node.neighbors[0], Count(6))]
+    assert node.hear(2, Count(5)) == []
+
+
+@pytest.mark.parametrize("protocol", [Relay, as_exercise(Relay)])
+def test_result_is_that_of_the_latest_call_once_it_returns(protocol: type[Any]) -> None:
+    node = OneNode(protocol)
+
+    for value in 1, 5:
+        node.ask("count")
+        assert node.result is None
+        node.hear(7, Count(value))
+        assert node.result == value + 1
+
+
+def test_an_uncaught_timeout_is_the_students_error() -> None:
+    node = OneNode(as_exercise(Relay))
+    node.ask("count")
+
+    with pytest.raises(StudentError, match="did not reply to Query"):
+        node.wait(3.0)
+
+
+def test_rejects_a_reply_that_a_real_peer_would_drop() -> None:
+    class Sends(Relay):
+        def receive(self, sender: Any, message: Any) -> Any:
+            self.ctx.send(sender, Count(1))
+
+    with pytest.raises(StudentError, match="let receive return it"):
+        OneNode(as_exercise(Sends)).hear(0, Query())
