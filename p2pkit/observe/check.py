@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 from p2pkit import core
 from p2pkit.core import Id, P2PError, short
-from p2pkit.core.state import UNREADABLE, copies_of, state_of
+from p2pkit.core.state import UNREADABLE, copies_of, id_bits_of, state_of
 from p2pkit.observe import converged as rule
 from p2pkit.observe.refusals import (
     NO_BUCKET_RANGES,
@@ -111,7 +111,10 @@ def k_closest(
     """
     snapshot = cluster.snapshot()
     alive = [(i, n) for i, n in enumerate(snapshot.nodes) if n.is_alive]
-    chosen = _random_keys(seed, lookups) if keys is None else list(map(int, keys))
+    if keys is None:
+        space = 2 ** id_bits_of(getattr(cluster, "config", None))
+        keys = [key % space for key in _random_keys(seed, lookups)]
+    chosen = list(map(int, keys))
     claim = "lookups find the closest nodes"
     if not alive:
         return Verdict(claim, 0, 0, NO_LIVE_NODES)

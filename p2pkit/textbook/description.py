@@ -33,7 +33,7 @@ from p2pkit.core.description import (
     _Narration,
     expect,
 )
-from p2pkit.core.state import stated_facts
+from p2pkit.core.state import id_bits_of, stated_facts
 from p2pkit.protocols import lookup_drawing, scripts
 from p2pkit.protocols.ring_drawing import draw_split_ring
 from p2pkit.protocols.spread_drawing import (
@@ -95,10 +95,12 @@ def _with_ids(overview: Overview, min_bits: int, template: str) -> Overview:
     """Return the overview with each id's first bits as a badge, if nodes are few."""
     if len(overview.ids) > MAX_LARGE_NODES:
         return overview
-    bits = shown_bits(overview.ids.values(), min_bits)
+    padding = max(0, ID_BITS - overview.id_bits)  # a lab's ids are shorter
+    ids = {name: node_id << padding for name, node_id in overview.ids.items()}
+    bits = shown_bits(ids.values(), min_bits)
     looks = {}
     for name, look in overview.looks.items():
-        prefix = overview.ids[name] >> (ID_BITS - bits)
+        prefix = ids[name] >> (ID_BITS - bits)
         looks[name] = look._replace(badge=template.format(prefix, bits=bits))
     return overview._replace(looks=looks)
 
@@ -127,8 +129,9 @@ def _subtrees(node: Kademlia) -> Iterator[tuple[int, int, list[Contact]]]:
     """
     own = node.ctx.me.id
     used = (index for index, bucket in enumerate(node.buckets) if bucket)
-    nearest = next(used, ID_BITS)
-    for index in reversed(range(nearest, ID_BITS)):
+    bits = id_bits_of(node.config)
+    nearest = next(used, bits)
+    for index in reversed(range(nearest, bits)):
         low = ((own >> index) ^ 1) << index
         yield low, low + 2**index, node.buckets[index]
     low = own >> nearest << nearest
@@ -146,14 +149,14 @@ def _kademlia_state(node: Kademlia) -> dict[str, Any]:
         for low, high, contacts in _subtrees(node)
     ]
     keys = [int(key) for key in _values(node)]
-    return {"buckets": buckets, "items": keys, "k": node.config.k, "id_bits": ID_BITS}
+    bits = id_bits_of(node.config)
+    return {"buckets": buckets, "items": keys, "k": node.config.k, "id_bits": bits}
 
 
 def _kademlia_look(node: Kademlia) -> Look:
     *subtrees, _own = _subtrees(node)
-    ranges = [
-        Range(low / ID_SPACE, end / ID_SPACE, "bucket") for low, end, _ in subtrees
-    ]
+    space = 2 ** id_bits_of(node.config)
+    ranges = [Range(low / space, end / space, "bucket") for low, end, _ in subtrees]
     return Look(ranges=ranges, data=_recent_keys(node))
 
 
@@ -169,7 +172,7 @@ def _recent_keys(node: Kademlia | Chord) -> tuple[int, ...]:
 def _kademlia_tables(node: Kademlia) -> Iterator[PanelTable]:
     rows = [
         (
-            ID_BITS - 1 - index,
+            len(node.buckets) - 1 - index,
             index,
             list(bucket),
             [one for one in bucket if one in node.stale],

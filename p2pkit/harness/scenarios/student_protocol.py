@@ -55,6 +55,7 @@ class ExaminedContext:
         self.me = inner.me
         self.rng = inner.rng
         self.sends = self.timers = 0
+        self._emitted: list[Event] = []
 
     def now(self) -> float:
         """Return the seconds since the run began."""
@@ -103,6 +104,7 @@ class ExaminedContext:
             if isinstance(value, AsyncCall):
                 reason = f"{type(event).__name__} cannot be reported: {value.advice()}"
                 raise StudentError(reason)
+        self._emitted.append(event)
         self._inner.emit(event)
 
     def connect(self, to: Address) -> None:
@@ -174,13 +176,32 @@ class Examined(Protocol):
 
     def _call_plain(self, verb: str, *args: Any) -> Any:
         """Call a public method and return its result as a plain value."""
+        earlier_events = len(self._checked_ctx._emitted)
         result = self._call_wrapped(verb, *args)
+        if verb in getattr(self.inside, "_returning", ()):
+            report = partial(self._report_result, args, earlier_events)
+            if isinstance(result, Operation):
+                self._guard(verb, result.then, lambda ended: report(ended.result))
+            elif result is not None:
+                self._guard(verb, report, result)
+            return None
         if not isinstance(result, Operation):
             return plain(result)
         if result.done:
             return plain(self._guard(verb, lambda: result.result))
         result.then(partial(_require_no_result, verb))
         return None
+
+    def _report_result(
+        self, args: tuple[Any, ...], earlier_events: int, result: object
+    ) -> None:
+        """Emit a call's result, which may come late, as the event that checks read.
+
+        A lab's base class names such methods in `_returning`, and makes the event.
+        """
+        emitted = self._checked_ctx._emitted[earlier_events:]
+        if event := self._wrapped._event_of_result(result, emitted, *args):
+            self.ctx.emit(event)
 
     def _take_replies(self) -> None:
         """Pass replies on like any message: the wrapped class has asked for them."""

@@ -49,6 +49,9 @@ class Config(Settings, frozen=True, kw_only=True):
 class PingProtocol(LabProtocol):
     """A `Protocol` with a clock at 0; a `Pong` answers the `Ping` with its number."""
 
+    codec = MsgpackCodec(Ping, Pong)
+    Config = Config
+    description = "p2pkit.classroom._lab_descriptions:PINGS"
     _requests = (Ping,)
     _replies = (Pong,)
 
@@ -82,7 +85,7 @@ def draw(rng: Rng) -> Parameters:
     )
 
 
-CODEC = MsgpackCodec(Ping, Pong)
+CODEC = PingProtocol.codec
 
 SPEC = ProtocolSpec(
     codec=CODEC,

@@ -83,6 +83,10 @@ class Config(Settings, frozen=True, kw_only=True):
 class Ledger(LabProtocol):
     """Base class for your nodes: you add the fork choice and the double-spend test."""
 
+    codec = MsgpackCodec(Have, Get, Block)
+    Config = Config
+    description = "p2pkit.classroom._lab_descriptions:CHAIN"
+
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
         self.blocks: dict[bytes, Block] = {}  # by id, of all branches
@@ -107,7 +111,7 @@ class Ledger(LabProtocol):
 
     def bootstrap(self, contacts: Iterable[Address]) -> None:
         """Store the neighbors and start the round timer."""
-        self.view = tuple(contacts)
+        super().bootstrap(tuple(contacts))
         self.ctx.after(self.config.round_s, self._on_round)
 
     def mine(self, work: int, coin: int, to: str) -> None:
@@ -178,7 +182,7 @@ def draw(rng: Rng) -> Parameters:
 
 
 SPEC = ProtocolSpec(
-    codec=MsgpackCodec(Have, Get, Block),
+    codec=Ledger.codec,
     config=Config,
     verbs=("mine", "best"),
     events=(Moved,),

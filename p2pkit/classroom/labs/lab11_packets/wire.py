@@ -1,7 +1,8 @@
 """Messages, parameters and the node of lab 11, a peer exchange protocol (PEX)."""
 
 from collections.abc import Sequence
-from typing import Any
+from pkgutil import resolve_name
+from typing import Any, ClassVar
 
 from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.core import Address, Context, Message, Rng, Settings
@@ -34,8 +35,17 @@ class Retry(Message, frozen=True):
     cookie: bytes
 
 
+class _LazyCodec:
+    """Imports the codec on use: it solves the lab, so the sandbox must not hold it."""
+
+    def __get__(self, node: object, owner: type) -> Any:
+        return resolve_name(f"{__package__}.codec:CODEC")
+
+
 class PexProtocol(LabProtocol):
     """A node that answers queries, and polls its first contact about once a second."""
+
+    codec: ClassVar[Any] = _LazyCodec()
 
     def __init__(self, ctx: Context, config: Settings) -> None:
         super().__init__(ctx, config)
@@ -47,6 +57,7 @@ class PexProtocol(LabProtocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Start polling, unless this is the first node."""
+        super().bootstrap(contacts)
         if contacts:
             self._server = contacts[0]
             self.ctx.after(self.ctx.rng.random(), self._poll)

@@ -4,7 +4,16 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from p2pkit.classroom.labs._protocol import LabProtocol
-from p2pkit.core import Address, Context, Event, Message, Operation, Rng, Settings
+from p2pkit.core import (
+    Address,
+    Context,
+    Event,
+    Message,
+    MsgpackCodec,
+    Operation,
+    Rng,
+    Settings,
+)
 
 NODES = 5
 RETRY_S = 0.25
@@ -44,6 +53,9 @@ class Config(Settings, frozen=True, kw_only=True):
 class Store(LabProtocol):
     """One of five replicas of a register; it also serves clients' calls."""
 
+    codec = MsgpackCodec(Request, Reply)
+    Config = Config
+
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
         self.version = (0, 0)  # on disk
@@ -52,6 +64,7 @@ class Store(LabProtocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Store the addresses of all replicas, including this one."""
+        super().bootstrap(contacts)
         self.replicas = [self.ctx.me.address, *contacts]
 
     async def read(self, call: int) -> None:

@@ -7,8 +7,17 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
-from p2pkit.classroom.labs._protocol import LabProtocol
-from p2pkit.core import Address, Event, Message, MsgpackCodec, Operation, Rng, Settings
+from p2pkit.classroom.labs._protocol import LabProtocol, TracingContext
+from p2pkit.core import (
+    Address,
+    Event,
+    Heard,
+    Message,
+    MsgpackCodec,
+    Operation,
+    Rng,
+    Settings,
+)
 from p2pkit.harness import ProtocolSpec
 
 ID_BYTES = 8
@@ -68,6 +77,15 @@ class Config(Settings, frozen=True, kw_only=True):
     repair_s: Annotated[float, Meta(gt=0.0)] = 1.0
 
 
+class _RumorTracing(TracingContext):
+    """Adds to each `Learned` the peer from which the rumor came."""
+
+    def emit(self, event: Event) -> None:
+        self.inner.emit(event)
+        if isinstance(event, Learned):
+            self.inner.emit(Heard(event.rumor, self.sender, event.hops))
+
+
 class GossipProtocol(LabProtocol):
     """A `Protocol` with rounds; `Known` answers a `Tell`, and `Want` a `Digest`.
 
@@ -84,6 +102,10 @@ class GossipProtocol(LabProtocol):
         The peers that this station may send to, excluding itself.
     """
 
+    codec = MsgpackCodec(Tell, Known, Digest, Want)
+    Config = Config
+    description = "p2pkit.classroom._lab_descriptions:GOSSIP"
+    _tracing = _RumorTracing
     _requests = (Tell, Digest)
     _replies = (Known, Want)
     __phase_s: float | None = None  # of this station's rounds
@@ -165,7 +187,7 @@ def draw(rng: Rng) -> Parameters:
 
 
 SPEC = ProtocolSpec(
-    codec=MsgpackCodec(Tell, Known, Digest, Want),
+    codec=GossipProtocol.codec,
     config=Config,
     verbs=("publish", "knows"),
     events=(Learned,),

@@ -4,11 +4,12 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
-from p2pkit.classroom.labs._protocol import LabProtocol
+from p2pkit.classroom.labs._protocol import LabProtocol, TracingContext
 from p2pkit.core import (
     Address,
     Context,
     Event,
+    Heard,
     Message,
     MsgpackCodec,
     Rng,
@@ -70,6 +71,28 @@ class Config(Settings, frozen=True, kw_only=True):
     steps: Annotated[int, Meta(ge=1, le=10_000)] = 10
 
 
+class _SearchTracing(TracingContext):
+    """Reports where each query or walker starts, and where it arrives."""
+
+    def send(self, to: Address, message: Any) -> None:
+        if (
+            self.sender is None
+            and isinstance(message, Query | Walk)
+            and not message.hops
+        ):
+            self._report(message, 0)
+        self.inner.send(to, message)
+
+    def on_receipt(self, message: Any) -> None:
+        if isinstance(message, Query | Walk):
+            self._report(message, message.hops + 1)
+
+    def _report(self, message: Query | Walk, hops: int) -> None:
+        walkers_id = f"{message.asker} {message.text}".encode()
+        search = message.id if isinstance(message, Query) else walkers_id
+        self.inner.emit(Heard(search, self.sender, hops))
+
+
 class SearchProtocol(LabProtocol):
     """A `Protocol` that shares titles, and counts the hits of its searches.
 
@@ -87,6 +110,11 @@ class SearchProtocol(LabProtocol):
     hits : dict
         The number of hits received, by title.
     """
+
+    codec = MsgpackCodec(Query, Walk, Hit)
+    Config = Config
+    description = "p2pkit.classroom._lab_descriptions:SEARCH"
+    _tracing = _SearchTracing  # for pictures
 
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
@@ -151,7 +179,7 @@ def draw(rng: Rng) -> Parameters:
 
 
 SPEC = ProtocolSpec(
-    codec=MsgpackCodec(Query, Walk, Hit),
+    codec=SearchProtocol.codec,
     config=Config,
     verbs=("search", "share", "found"),
     events=(Found,),

@@ -8,8 +8,10 @@ and `fix_fingers`. Without a `stabilize_once` of theirs, it calls `on_neighbors`
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from p2pkit.classroom.labs._protocol import LabProtocol
+from p2pkit.classroom.labs._protocol import LabProtocol, plain_key
 from p2pkit.classroom.labs.lab3_chord.wire import (
+    MAX_BITS,
+    SPEC,
     Ask,
     Config,
     Find,
@@ -18,7 +20,7 @@ from p2pkit.classroom.labs.lab3_chord.wire import (
     Neighbors,
     Notify,
 )
-from p2pkit.core import Address, Contact, Context, Operation, RequestTimeout
+from p2pkit.core import Address, Contact, Context, Operation, RequestTimeout, Rng
 
 OnOwner = Callable[[Contact, int], None]
 
@@ -49,6 +51,10 @@ class ChordProtocol(LabProtocol):
         The next few members, the nearest first.
     """
 
+    codec = SPEC.codec
+    Config = Config
+    topology = None  # a new node is given a few contacts, and finds the rest
+    description = "p2pkit.classroom._lab_descriptions:CHORD"
     _requests = (Ask,)
     _replies = (Neighbors,)
 
@@ -61,6 +67,7 @@ class ChordProtocol(LabProtocol):
         self.successors: list[Contact] = []
         self._contacts: tuple[Address, ...] = ()
         self._is_joined = False
+        self.__joining: Operation[None] = Operation("bootstrap")
         self._tag = 0
         self._lookups: dict[int, OnOwner] = {}
         self._pending_ask: tuple[int, Contact] | None = None
@@ -97,6 +104,9 @@ class ChordProtocol(LabProtocol):
             self._lookup(key, lambda owner, hops: then(owner))
             return None
         call = self._new_call("lookup")
+        if not self._is_examined:  # a check validates each message instead
+            key = plain_key(key, MAX_BITS)
+        self._trace_lookup(call, key)
         self._lookup(key, lambda owner, hops: call.finish(owner))
         if not call.done:
             error = RequestTimeout(f"the lookup of {key} got no reply in {TRIES} tries")
@@ -127,7 +137,12 @@ class ChordProtocol(LabProtocol):
 
     # The rest is provided; it calls the hooks above.
 
-    def bootstrap(self, contacts: Sequence[Address]) -> None:
+    @staticmethod
+    def choose_id(rng: Rng, address: Address, config: Any) -> int:
+        """Return a random id for a new node."""
+        return rng.getrandbits(config.id_bits)
+
+    def bootstrap(self, contacts: Sequence[Address]) -> Operation[None] | None:
         """Join through contacts; the first member has none."""
         self._contacts = tuple(contacts)
         self._is_joined = not contacts
@@ -136,6 +151,16 @@ class ChordProtocol(LabProtocol):
         part = self.ctx.rng.random()
         self.ctx.after(part * self.config.stabilize_s, self._on_stabilize)
         self.ctx.after(part * self.config.fix_s, self._on_fix_fingers)
+        return self.__joining if contacts else None
+
+    async def maintain(self) -> None:
+        """Stabilize and refresh all fingers now; `Cluster.wait_ready` calls this."""
+        if self.successor == self.me:
+            return
+        hooks: list[Callable[[], object]] = [self.stabilize_once]
+        hooks += [self.fix_fingers] * self.config.bits
+        results = [hook() for hook in hooks]
+        await self.gather(call for call in results if isinstance(call, Operation))
 
     def receive(self, sender: Address, message: Any) -> None:
         """Dispatch a message to its handler."""
@@ -204,6 +229,7 @@ class ChordProtocol(LabProtocol):
         self.successor = owner
         self.successors = [owner]
         self._is_joined = True
+        self.__joining.finish(None)
 
     def _on_found(self, found: Found) -> None:
         then = self._lookups.pop(found.tag, None)

@@ -79,6 +79,11 @@ class Config(Settings, frozen=True, kw_only=True):
     # Seconds until an unanswered `Ask` times out
     answer_s: Annotated[float, Meta(gt=0.0)] = 0.4
 
+    @property
+    def id_bits(self) -> int:
+        """The width of ids, under the name that pictures and oracles read."""
+        return self.bits
+
     def _id_format(self) -> IdFormat:
         return IdFormat(self.bits, "id-ring", frozenset({"key", "owner"}))
 

@@ -1,20 +1,21 @@
 """The base class of the nodes of lab 4: requests with timeouts, and a lookup driver.
 
 It calls the hooks that students implement: `heard`, `closest`, `new_lookup`, `put` and
-`get`. By default they do nothing. `ping`, `request` and `on_find_value` serve answers
-that are written with callbacks.
+`get`. By default they do nothing.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs._protocol import LabProtocol
+from p2pkit.classroom.labs._protocol import LabProtocol, plain_key
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
     BITS,
     NO_SENDER,
+    SPEC,
     Config,
     Ended,
     FindNode,
@@ -25,7 +26,19 @@ from p2pkit.classroom.labs.lab4_kademlia.wire import (
     Store,
     Value,
 )
-from p2pkit.core import Address, Contact, Context, Operation
+from p2pkit.core import (
+    Address,
+    Contact,
+    Context,
+    Event,
+    LocalProtocolError,
+    Operation,
+    RequestTimeout,
+    Rng,
+    Step,
+    brief,
+)
+from p2pkit.core.tasks import AsyncCall
 
 OnAnswer = Callable[[Any], None]
 OnEnd = Callable[[list[Contact], bytes | None], None]
@@ -54,8 +67,13 @@ class KademliaProtocol(LabProtocol):
         The values that peers have stored here, by key.
     """
 
+    codec = SPEC.codec
+    Config = Config
+    topology = None  # a new node is given a few contacts, and finds the rest
+    description = "p2pkit.classroom._lab_descriptions:KADEMLIA"
     _requests = (Ping, FindNode, FindValue)
     _replies = (Pong, Nodes, Value)
+    _returning = ("get",)
 
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
@@ -65,12 +83,10 @@ class KademliaProtocol(LabProtocol):
         self._contacts: tuple[Address, ...] = ()
         self._tag = 0
         self._pending: dict[int, OnAnswer] = {}
+        self._running_lookups = Counter[int]()  # by target
+        self.__joining: Operation[None] = Operation("bootstrap")
 
     # Helpers that you can call.
-
-    def ping(self, peer: Contact, then: Callable[[bool], None]) -> None:
-        """Ping a peer; call ``then(True)`` if it responds, else ``then(False)``."""
-        self._ping(peer, then, PING_TRIES)
 
     def lookup(
         self, target: int, then: OnEnd | None = None, *, for_value: bool = False
@@ -87,29 +103,18 @@ class KademliaProtocol(LabProtocol):
             reason = "to look up a value, write value = await self.find_value(key)"
             raise TypeError(reason)
         call = self._new_call("lookup")
-        self.__start_lookup(target, lambda closest, _: call.finish(closest), False)
+        self.__await_lookup(call, target, for_value=False)
         return call
 
     def find_value(self, key: int) -> Operation[bytes | None]:
         """Look up a key until a peer has its value; the result is that, or None."""
         call = self._new_call("find_value")
-        self.__start_lookup(key, lambda _, value: call.finish(value), True)
+        self.__await_lookup(call, key, for_value=True)
         return call
 
     def knows(self) -> list[Contact]:
         """Return all contacts of all buckets."""
         return [one for bucket in self.buckets.values() for one in bucket]
-
-    def done(
-        self, target: int, closest: Iterable[Contact] = (), value: bytes | None = None
-    ) -> None:
-        """Report how a lookup ended."""
-        given: object = closest
-        if isinstance(given, bytes | None):
-            reason = "to report a value, write self.done(key, value=...)"
-            raise TypeError(reason)
-        ids = tuple(one.id for one in closest)
-        self.ctx.emit(Ended(self._tag, target, ids, value))
 
     # Hooks that you implement.
 
@@ -124,24 +129,35 @@ class KademliaProtocol(LabProtocol):
         """Return a new lookup object for `target`."""
         return None
 
-    def on_find_value(self, asker: Contact, message: FindValue) -> None:
-        """Reply with the value, or with the closest contacts if it is not here."""
-
     def put(self, key: int, value: bytes) -> None:
         """Store a value at the nodes closest to its key."""
 
-    def get(self, key: int) -> None:
-        """Look up the value of a key, and report it in an `Ended` event."""
+    def get(self, key: int) -> Any:
+        """Return the value of a key, or None if no node has it."""
 
     # The rest is provided; it calls the hooks above.
 
-    def bootstrap(self, contacts: Sequence[Address]) -> None:
+    @staticmethod
+    def choose_id(rng: Rng, address: Address, config: Any) -> int:
+        """Return a random id for a new node."""
+        return rng.getrandbits(config.id_bits)
+
+    def bootstrap(self, contacts: Sequence[Address]) -> Operation[None] | None:
         """Join: look up our own id, through contacts; the first node has none."""
         self._contacts = tuple(contacts)
         if contacts:
             self._join()
         part = self.ctx.rng.random()
         self.ctx.after((1 + part) * self.config.refresh_s, self._on_refresh)
+        return self.__joining if contacts else None
+
+    async def maintain(self) -> None:
+        """Look up our own id and one in each bucket; `wait_ready` calls this."""
+        used = [number for number, bucket in self.buckets.items() if bucket]
+        numbers = range(min(used, default=BITS), BITS)
+        distances = [self.ctx.rng.randrange(2**i, 2 ** (i + 1)) for i in numbers]
+        lookups: list[Any] = [self.lookup(self.me.id ^ d) for d in (0, *distances)]
+        await self.gather(lookups)
 
     def receive(self, sender: Address, message: Any) -> Any:
         """Dispatch a message to its handler."""
@@ -175,6 +191,26 @@ class KademliaProtocol(LabProtocol):
         """Return whether this node stores a value for a key."""
         return key in self.values
 
+    # For the answers to earlier handouts, which wait with callbacks.
+
+    def ping(self, peer: Contact, then: Callable[[bool], None]) -> None:
+        """Ping a peer; call ``then(True)`` if it responds, else ``then(False)``."""
+        self._ping(peer, then, PING_TRIES)
+
+    def done(
+        self, target: int, closest: Iterable[Contact] = (), value: bytes | None = None
+    ) -> None:
+        """Report how a lookup ended."""
+        given: object = closest
+        if isinstance(given, bytes | None):
+            reason = "to report a value, write self.done(key, value=...)"
+            raise TypeError(reason)
+        ids = tuple(one.id for one in closest)
+        self.ctx.emit(Ended(self._tag, target, ids, value))
+
+    def on_find_value(self, asker: Contact, message: FindValue) -> None:
+        """Reply with the value, or with the closest contacts if it is not here."""
+
     def request(self, to: Address, make: Callable[..., Any], then: OnAnswer) -> None:
         """Send ``make(tag=..., me=...)``; call `then` with the answer, or with None."""
         self._tag += 1
@@ -183,10 +219,38 @@ class KademliaProtocol(LabProtocol):
         self.ctx.send(to, make(tag=tag, me=self.me))
         self.ctx.after(self.config.answer_s, lambda: self._on_timeout(tag))
 
-    def __start_lookup(self, target: int, then: OnEnd, for_value: bool) -> None:
+    # Internals.
+
+    def __start_lookup(
+        self, target: int, then: OnEnd, for_value: bool, steps: list[Step] | None = None
+    ) -> bool:
+        """Start a lookup, and return whether this class has lookups yet."""
         walk = self.new_lookup(target)
         if walk is not None:
-            _LookupDriver(self, walk, target, then, for_value).step()
+            _LookupDriver(self, walk, target, then, for_value, steps).step()
+        return walk is not None
+
+    def __await_lookup(self, call: AsyncCall[Any], key: int, for_value: bool) -> None:
+        def finish(closest: list[Contact], value: bytes | None) -> None:
+            call.finish(value if for_value else closest)
+
+        key = plain_key(key, BITS)
+        if not self.__start_lookup(
+            key, finish, for_value, self._trace_lookup(call, key)
+        ):
+            reason = f"{type(self).__name__} has no lookups yet: use Finder or Kademlia"
+            raise LocalProtocolError(reason)
+
+    def _event_of_result(
+        self, value: object, emitted: Sequence[Event], key: int
+    ) -> Ended | None:
+        """Return the event for a `get`, unless it reports by itself, now or later."""
+        if emitted or (value is None and self._running_lookups[key]):
+            return None
+        if not isinstance(value, bytes | None):
+            reason = f"get returned {brief(value)}: return the stored bytes, or None"
+            raise TypeError(reason)
+        return Ended(self._tag, key, (), value)
 
     def _as_request(self, request: Any) -> Any:
         self._tag += 1
@@ -232,8 +296,16 @@ class KademliaProtocol(LabProtocol):
             return
         for contact in self._contacts:
             make = partial(FindNode, target=self.me.id)
-            self.request(contact, make, lambda answer: None)
+            self.request(contact, make, self.__on_join_reply)
         self.ctx.after(JOIN_RETRY_S, self._join)
+
+    def __on_join_reply(self, reply: Any) -> None:
+        """In a cluster, which waits for the join, look up our own id at once."""
+        joining = self.__joining
+        if reply is None or self._is_examined or self._running_lookups[self.me.id]:
+            return
+        if not self.__start_lookup(self.me.id, lambda *_: joining.finish(None), False):
+            joining.finish(None)
 
     def _on_refresh(self) -> None:
         self.ctx.after(self.config.refresh_s, self._on_refresh)
@@ -254,8 +326,12 @@ class _LookupDriver:
         target: int,
         then: OnEnd,
         for_value: bool,
+        steps: list[Step] | None,
     ) -> None:
+        node._running_lookups[target] += 1
         self.node = node
+        self.target = target
+        self.steps = steps  # for pictures
         self.walk = walk
         self.on_end = then
         self.make_request = (
@@ -271,17 +347,28 @@ class _LookupDriver:
         if not self.is_over:
             for peer in self.walk.next():
                 self.in_flight += 1
-                self.node.request(
-                    peer.address, self.make_request, partial(self._on_reply, peer)
-                )
+                self._query(peer)
         # With no request in flight, the lookup would otherwise wait forever.
         if not self.is_over and (self.walk.is_done() or not self.in_flight):
             self._end(list(self.walk.result()), None)
 
-    def _on_reply(self, peer: Contact, answer: Any) -> None:
+    def _query(self, peer: Contact) -> None:
+        node = self.node
+        call: AsyncCall[Any] = AsyncCall(node._async_tasks, "ask")
+        if self.steps is not None:
+            node._lab_rpc._record_step(self.steps, peer, call)
+        node.request(
+            peer.address, self.make_request, partial(self._on_reply, peer, call)
+        )
+
+    def _on_reply(self, peer: Contact, call: AsyncCall[Any], answer: Any) -> None:
         self.in_flight -= 1
         if self.is_over:
             return
+        if answer is None:
+            call.fail(RequestTimeout("no reply"))
+        else:
+            call.finish(replace(answer, me=None))  # its sender is no referral
         match answer:
             case Value():
                 self._end([peer], answer.value)
@@ -296,4 +383,5 @@ class _LookupDriver:
 
     def _end(self, closest: list[Contact], value: bytes | None) -> None:
         self.is_over = True
+        self.node._running_lookups -= Counter([self.target])
         self.on_end(closest, value)

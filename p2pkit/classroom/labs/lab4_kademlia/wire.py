@@ -99,6 +99,11 @@ class Config(Settings, frozen=True, kw_only=True):
     # Seconds between two lookups of a random id, which keep buckets filled
     refresh_s: Annotated[float, Meta(gt=0.0)] = 5.0
 
+    @property
+    def id_bits(self) -> int:
+        """The width of ids, under the name that pictures and oracles read."""
+        return BITS
+
     def _id_format(self) -> IdFormat:
         return IdFormat(
             BITS, "id-tree", frozenset({"key", "target", "closest", "values"})

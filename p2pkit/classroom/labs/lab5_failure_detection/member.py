@@ -14,6 +14,7 @@ import msgspec
 from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.classroom.labs.lab5_failure_detection.wire import (
     MAX_NEWS,
+    SPEC,
     Ack,
     Beat,
     Config,
@@ -45,6 +46,9 @@ class DetectorProtocol(LabProtocol):
         The members that you have declared dead, with the time.
     """
 
+    codec = SPEC.codec
+    Config = Config
+    description = "p2pkit.classroom._lab_descriptions:MEMBERS"
     _requests = (Ping, PingReq)
     _replies = (Ack,)
 

@@ -65,13 +65,17 @@ class Chatty(LabProtocol):
         The newest version and value it has of each station's reading.
     """
 
+    codec = MsgpackCodec(Readings, Digest, Versions)
+    Config = Config
+    description = "p2pkit.classroom._lab_descriptions:READINGS"
+
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
         self.board: dict[int, tuple[int, bytes]] = {}
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Store the contacts as the view, and start at a random point of a period."""
-        self.view = tuple(contacts)
+        super().bootstrap(contacts)
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self.on_period)
 
     def measure(self, station: int, value: bytes) -> None:
@@ -161,7 +165,7 @@ def draw(rng: Rng) -> Parameters:
 
 
 SPEC = ProtocolSpec(
-    codec=MsgpackCodec(Readings, Digest, Versions),
+    codec=Chatty.codec,
     config=Config,
     verbs=("measure", "holds"),
     messages=(Readings, Digest, Versions),

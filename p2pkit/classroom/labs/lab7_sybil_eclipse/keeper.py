@@ -2,10 +2,12 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from typing import Any
 
 from p2pkit.classroom.labs._protocol import LabProtocol
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     ID_BITS,
+    SPEC,
     Config,
     Find,
     Found,
@@ -14,9 +16,10 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     Read,
     Store,
     Walk,
+    id_at,
     key_of,
 )
-from p2pkit.core import Address, Contact, Context, Operation
+from p2pkit.core import Address, Contact, Context, LocalProtocolError, Operation, Rng
 
 MAX_SENDS = 2
 """Number of times that a request is sent before it times out."""
@@ -46,6 +49,11 @@ class Keeper(LabProtocol):
     values : dict
         The values that peers have stored here, by key.
     """
+
+    codec = SPEC.codec
+    Config = Config
+    topology = None  # a new node is given a few contacts, and finds the rest
+    description = "p2pkit.classroom._lab_descriptions:KEEPERS"
 
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
@@ -238,6 +246,17 @@ class Keeper(LabProtocol):
                     on_answer(message)
 
     # Joining.
+
+    @staticmethod
+    def choose_id(rng: Rng, address: Address, config: Any) -> int:
+        """Return the id that is bound to a new node's host."""
+        if address[0] == "127.0.0.1":
+            reason = (
+                "this lab binds ids to hosts, but the nodes share 127.0.0.1: use "
+                'carrier="virtual", without addresses='
+            )
+            raise LocalProtocolError(reason)
+        return id_at(address[0])
 
     def bootstrap(self, addresses: Iterable[Address]) -> None:
         """Join: look up our own id, starting at those addresses."""

@@ -96,6 +96,11 @@ class Config(Settings, frozen=True, kw_only=True):
     # Seconds until a request is resent, and then until it times out
     patience_s: Annotated[float, Meta(gt=0.0)] = 0.5
 
+    @property
+    def id_bits(self) -> int:
+        """The width of ids, under the name that pictures and oracles read."""
+        return ID_BITS
+
     def _id_format(self) -> IdFormat:
         return IdFormat(ID_BITS, "id-tree", frozenset({"key", "me", "values"}))
 

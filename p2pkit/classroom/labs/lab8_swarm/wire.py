@@ -85,6 +85,10 @@ class Peer(LabProtocol):
         The number of turns so far.
     """
 
+    codec = MsgpackCodec(Have, Slot, Ask, Piece)
+    Config = Config
+    description = "p2pkit.classroom._lab_descriptions:SWARM"
+
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
         self.has: dict[int, bytes] = {}
@@ -96,7 +100,7 @@ class Peer(LabProtocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Store the contacts as neighbors, and start at a random point of a turn."""
-        self.view = tuple(contacts)
+        super().bootstrap(contacts)
         self.theirs = {peer: set() for peer in self.view}
         self.got = dict.fromkeys(self.view, 0.0)
         self.ctx.after(self.ctx.rng.random() * self.config.turn_s, self.on_turn)
@@ -201,7 +205,7 @@ def draw(rng: Rng) -> Parameters:
 
 
 SPEC = ProtocolSpec(
-    codec=MsgpackCodec(Have, Slot, Ask, Piece),
+    codec=Peer.codec,
     config=Config,
     verbs=("share", "holds"),
     events=(Got,),

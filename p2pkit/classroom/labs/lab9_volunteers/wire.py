@@ -62,6 +62,9 @@ class Server(LabProtocol):
         The credit that each host has earned.
     """
 
+    codec = MsgpackCodec(Ask, Task, Result)
+    Config = Config
+
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
         units = range(config.units)
@@ -73,6 +76,7 @@ class Server(LabProtocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Start each volunteer host's credit at zero."""
+        super().bootstrap(contacts)
         self.credit = dict.fromkeys(contacts, 0)
 
     def receive(self, sender: Address, message: Any) -> None:
@@ -137,7 +141,7 @@ def draw(rng: Rng) -> Parameters:
 
 
 SPEC = ProtocolSpec(
-    codec=MsgpackCodec(Ask, Task, Result),
+    codec=Server.codec,
     config=Config,
     verbs=("assign", "balances"),
     events=(Accepted,),
