@@ -93,9 +93,8 @@ def lookup(node: Actor, word: str = "hello") -> Script:
     found = yield node.lookup(key)
     contacts = [found] if isinstance(found, Contact) else found[:3]
     names = listed(node.stage.name_of(peer.address) for peer in contacts)
-    return (
-        f"{node} looked up {short(key, node.stage.config.id_bits)} and found {names}."
-    )
+    shown = short(key, node.stage.config.id_bits)
+    return f"{node} looked up {shown} and found {names}."
 
 
 def put(node: Actor, value: str = "hello") -> Script:

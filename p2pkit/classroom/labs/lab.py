@@ -19,6 +19,7 @@ from p2pkit._aliases import with_moved_modules
 from p2pkit.classroom.labs.challenge import Challenge, Score
 from p2pkit.classroom.labs.check import Case, Check, as_number, earned
 from p2pkit.classroom.labs.check_report import (
+    NO_PICTURES,
     CheckReport,
     NotReadyNotice,
     UnquotedText,
@@ -123,6 +124,18 @@ class Lab:
             if one.id in points
         ]
         return replace(self, checks=tuple(checks))
+
+    def _checks_up_to(self, name: str) -> list[Check]:
+        """Return the checks of single nodes up to a class, and each name's first."""
+        found = []
+        seen = set[str]()
+        for check in self.checks:
+            if name in seen and name not in check.names:
+                break
+            if check.kind == "one peer" or not seen.issuperset(check.names):
+                found.append(check)
+            seen.update(check.names)
+        return [check for check in found if check.kind != "question"]
 
     def parameters(self, ticket: str) -> Settings:
         """Return a student's lab parameters, derived from `ticket`, a personal seed."""
@@ -316,6 +329,27 @@ class LabSession:
         except Endless:
             show(NotReadyNotice(LabError(TIMEOUT_MESSAGE)))
         return empty_run()
+
+    def can_run(self, name: str) -> bool:
+        """Return whether your class can run in a `Cluster`; if not, show what it lacks.
+
+        The exercises up to that class must run, but need not earn all their points.
+        While a lab is graded the result is False, so that no cluster starts.
+        """
+        if self._is_loaded:
+            return False
+        if os.environ.get(NO_PICTURES):
+            show(UnquotedText(f"Skipped, since {NO_PICTURES} is set."))
+            return False
+        for check in self._lab._checks_up_to(name):
+            verdict = self._verdicts.get(check.id)
+            if verdict is None or verdict.stopped:
+                verdict = self._examine(check.id)
+            if verdict.stopped:
+                reason = f"finish the exercise of check {check.id}: {verdict.stopped}"
+                show(NotReadyNotice(LabError(reason)))
+                return False
+        return True
 
     def check(self, check_id: str) -> float:
         """Run a check's visible case, show the verdict, and return the points.

@@ -235,9 +235,8 @@ class KademliaProtocol(LabProtocol):
             call.finish(value if for_value else closest)
 
         key = plain_key(key, BITS)
-        if not self.__start_lookup(
-            key, finish, for_value, self._trace_lookup(call, key)
-        ):
+        steps = self._trace_lookup(call, key)
+        if not self.__start_lookup(key, finish, for_value, steps):
             reason = f"{type(self).__name__} has no lookups yet: use Finder or Kademlia"
             raise LocalProtocolError(reason)
 
@@ -245,7 +244,7 @@ class KademliaProtocol(LabProtocol):
         self, value: object, emitted: Sequence[Event], key: int
     ) -> Ended | None:
         """Return the event for a `get`, unless it reports by itself, now or later."""
-        if emitted or (value is None and self._running_lookups[key]):
+        if emitted or (self._running_lookups[key] and not isinstance(value, bytes)):
             return None
         if not isinstance(value, bytes | None):
             reason = f"get returned {brief(value)}: return the stored bytes, or None"
