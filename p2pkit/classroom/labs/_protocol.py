@@ -55,7 +55,7 @@ class LabProtocol(Protocol):
     _requests: ClassVar[tuple[type[Message], ...]] = ()  # what `ask` can send
     _replies: ClassVar[tuple[type[Message], ...]] = ()  # and what ends it
     _tracing: ClassVar[Callable[[Context], Any] | None] = None  # wraps a cluster's ctx
-    _hooks = ("ask",)  # not for a cluster's user
+    _hooks: ClassVar[tuple[str, ...]] = ("ask",)  # not for a cluster's user
 
     # A code view leaves out the lines of these, and the node's private attributes.
     _given_packages = ("p2pkit.classroom.labs.",)

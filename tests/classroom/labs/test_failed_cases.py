@@ -85,7 +85,7 @@ def test_a_replay_shows_the_students_lines_and_none_of_the_base_class() -> None:
     assert "await self.lookup(key)" in lines
     assert "_LookupDriver" not in lines
     assert f"target={key})" in effects
-    assert "self.done(key, value=value)" in last_lines
+    assert "return value" in last_lines
     assert "value=None" in last_effects
 
 
@@ -153,9 +153,9 @@ def test_the_first_failure_that_costs_points_provides_the_events() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "advice"),
     [
-        ("await self.find_value(key)", "self.find_value(key)", "put await before"),
-        ("value=value)", "value)", "write self.done(key, value=...)"),
-        ("self.done(key, value=value)", "return value", "report it as the exercise"),
+        ("await self.find_value(key)", "self.find_value(key)", "Put await before"),
+        ("return value", "self.done(key, value)", "write self.done(key, value=...)"),
+        ("return value", "return [value]", "return the stored bytes"),
     ],
 )
 def test_a_get_that_reports_no_value_is_told_what_to_write(

@@ -55,6 +55,8 @@ class Store(LabProtocol):
 
     codec = MsgpackCodec(Request, Reply)
     Config = Config
+    _hooks = ("ask", "restart")  # a cluster has its own `restart`
+    _returning = ("read",)
 
     def __init__(self, ctx: Context, config: Config) -> None:
         super().__init__(ctx, config)
@@ -67,10 +69,11 @@ class Store(LabProtocol):
         super().bootstrap(contacts)
         self.replicas = [self.ctx.me.address, *contacts]
 
-    async def read(self, call: int) -> None:
+    async def read(self, call: int) -> Any:
         """Return the newest value that a quorum reports."""
         _, value = max(await self.ask_quorum())
-        self.finish(call, value)
+        self.finish(call, value)  # for the history; yours need only return it
+        return value
 
     async def write(self, call: int, value: int) -> None:
         """Store a value on a quorum, with a higher counter than a quorum reports."""
@@ -109,6 +112,13 @@ class Store(LabProtocol):
             if len(replies) >= self.config.quorum:
                 del self.pending[message.number]
                 then(list(replies.values()))
+
+    def _event_of_result(
+        self, value: Any, emitted: Sequence[Finished], call: int
+    ) -> Finished | None:
+        """Return the event for a call that has returned its value without `finish`."""
+        is_reported = any(event.call == call for event in emitted)
+        return None if is_reported or value is None else Finished(call, value)
 
     def _send(self, request: Request, retries: int) -> None:
         if request.number in self.pending:

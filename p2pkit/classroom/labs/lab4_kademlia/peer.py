@@ -73,6 +73,7 @@ class KademliaProtocol(LabProtocol):
     description = "p2pkit.classroom._lab_descriptions:KADEMLIA"
     _requests = (Ping, FindNode, FindValue)
     _replies = (Pong, Nodes, Value)
+    _hooks = ("ask", "done", "on_find_value", "ping", "request")
     _returning = ("get",)
 
     def __init__(self, ctx: Context, config: Config) -> None:

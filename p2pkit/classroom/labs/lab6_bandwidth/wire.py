@@ -59,7 +59,7 @@ class Chatty(LabProtocol):
         ``ctx.rng``, your only source of randomness.
     config : Config
         Settings.
-    view : tuple of Address
+    contacts, view : tuple of Address
         The peers that this station may talk to.
     board : dict of int to (int, bytes)
         The newest version and value it has of each station's reading.

@@ -70,7 +70,7 @@ class Peer(LabProtocol):
     ----------
     ctx, config : Context, Config
         As in other labs; ``self.ctx.rng`` is your only source of randomness.
-    view : tuple of Address
+    contacts, view : tuple of Address
         Your neighbors.
     has : dict of int to bytes
         The pieces that this peer has.

@@ -1,0 +1,190 @@
+"""The class that a student writes in a lab runs in a plain `Cluster`."""
+
+from functools import cache
+from typing import Any
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.classroom.lab_files import export, released
+from p2pkit.classroom.lab_files.release import run_in_process
+from p2pkit.classroom.labs import LabSession, find
+from p2pkit.classroom.labs.check_report import NO_PICTURES
+from p2pkit.classroom.labs.lab0_wire import PingProtocol
+from p2pkit.core import Finished, Heard, MsgpackCodec, P2PError, Reply, Request
+from p2pkit.observe import check
+from p2pkit.protocols.registry import describe
+from p2pkit.scenes.actions import actions_of
+from tests.classroom.labs.solutions import COURSE
+
+NODES = {
+    "lab0_wire": "Pinger",
+    "lab1_gossip": "Repair",
+    "lab2_search": "Flood",
+    "lab3_chord": "Lasting",
+    "lab4_kademlia": "Kademlia",
+    "lab5_failure_detection": "Swim",
+    "lab6_bandwidth": "Thrifty",
+    "lab7_sybil_eclipse": "Guarded",
+    "lab8_swarm": "Trader",
+    "lab9_volunteers": "Banker",
+    "lab10_chain": "Auditor",
+    "lab11_packets": "Guarded",
+    "lab12_break_it": "Repaired",
+    "lab13_project": "Hosted",
+}
+VIRTUAL = {"carrier": "virtual"}
+SHARED = {"processes": 2, "addresses": "shared"}
+on_both_backends = pytest.mark.parametrize(
+    "options",
+    [VIRTUAL, pytest.param(SHARED, marks=pytest.mark.slow)],
+    ids=["virtual", "sockets"],
+)
+
+
+def names_of(notebook: Any) -> dict[str, Any]:
+    names: dict[str, Any] = {"__name__": "__lab__"}
+    pieces = [piece for piece in export(notebook) if "answer" not in piece.grade_id]
+    assert run_in_process(pieces, names) == []
+    return names
+
+
+@cache
+def solved(slug: str) -> Any:
+    return names_of(COURSE.source(slug))[NODES[slug]]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [VIRTUAL, pytest.param({"processes": 2}, marks=pytest.mark.thorough)],
+    ids=["virtual", "sockets"],
+)
+@pytest.mark.parametrize("slug", NODES)
+def test_every_solution_starts_and_connects(slug: str, options: Any) -> None:
+    description = describe(solved(slug))
+    actions_of(solved(slug), description)  # raises for one that has no form
+
+    with Cluster(solved(slug), 5, seed=1, **options).wait_ready() as net:
+        net.advance(1.5)
+
+        assert len(net.snapshot(details=True).alive) == 5
+        assert check.connected(net)
+
+
+@on_both_backends
+def test_kademlia_satisfies_the_lectures_oracles(options: Any) -> None:
+    with Cluster(solved("lab4_kademlia"), 12, seed=1, k=3, **options) as net:
+        net.wait_ready()
+        farthest = max(net, key=lambda node: node.id ^ 77)
+        farthest.put(77, b"song")
+        net.wait_until(lambda _: check.holders(net, 77))
+
+        assert farthest.get(77) == b"song"
+        assert check.buckets(net)
+        assert check.k_closest(net, lookups=5)
+        with pytest.raises(P2PError, match="an integer from 0 to 2"):
+            farthest.get("song")
+
+
+def test_a_get_records_its_key_and_its_route() -> None:
+    with Cluster(solved("lab4_kademlia"), 8, carrier="virtual", seed=1) as net:
+        net[0].get(77)
+
+        [get] = [it.event for it in net.trace.of(Finished) if it.event.verb == "get"]
+        assert get.target == 77
+        assert {step.peer for step in get.steps} == {node.id for node in list(net)[1:]}
+
+
+@on_both_backends
+def test_chord_satisfies_the_lectures_oracles_after_a_crash(options: Any) -> None:
+    with Cluster(solved("lab3_chord"), 6, seed=1, **options).wait_ready() as net:
+        net.kill(2)
+        net.wait_ready()
+
+        assert check.ring(net)
+        net.wait_until(lambda _: check.fingers(net))
+        assert check.owners(net, range(0, 2**16, 9999))
+
+
+@pytest.mark.parametrize(
+    ("slug", "verb", "text"),
+    [("lab1_gossip", "publish", b"storm"), ("lab2_search", "search", "Emma")],
+)
+def test_a_spread_is_traced_from_peer_to_peer(slug: str, verb: str, text: Any) -> None:
+    with Cluster(solved(slug), topology=[(0, 1), (1, 2)], carrier="virtual") as net:
+        net.call(0, verb, (text,))
+        net.advance(10)
+
+        senders = [record.event.sender for record in net.trace.of(Heard)]
+        assert senders == [None, net[0].address, net[1].address]
+
+
+class Question(Request, frozen=True):
+    pass
+
+
+class Response(Reply, frozen=True):
+    number: int
+
+
+def test_a_student_may_add_requests_as_in_the_lectures() -> None:
+    class Mine(PingProtocol):
+        codec = MsgpackCodec(Question, Response)
+
+        async def fetch(self) -> Any:
+            return (await self.ask(self.contacts[0], Question())).number
+
+        def receive(self, sender: Any, message: Any) -> Response:
+            return Response(7)
+
+    with Cluster(Mine, 2, carrier="virtual") as net:
+        assert net[0].fetch() == 7
+
+
+@pytest.mark.parametrize(
+    "get",
+    [
+        "return value",
+        "self.done(key, value=value)",
+        "self.done(key, value=value); return value",
+        "self.ctx.emit(Ended(0, key, (), value))",
+    ],
+)
+def test_a_get_may_return_its_value_or_report_it(get: str) -> None:
+    notebook = COURSE.source("lab4_kademlia")
+    [cell] = [cell for cell in notebook.cells if "class Kademlia(" in cell.source]
+    assert "return value" in cell.source
+    cell.source = cell.source.replace("return value", get)
+    lab = find("lab4_kademlia")
+
+    verdict = lab["4.1"].examine(
+        LabSession(lab, names_of(notebook))._subject, lab.case("4.1", "generic")
+    )
+
+    assert verdict.share == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("slug", list(NODES)[:6])
+def test_closing_cells_name_the_missing_exercise(slug: str, monkeypatch: Any) -> None:
+    notices: list[object] = []
+    monkeypatch.setattr("p2pkit.classroom.labs.lab.show", notices.append)
+    notebook = COURSE.source(slug)
+    for cell, handout in zip(notebook.cells, released(notebook).cells, strict=True):
+        if f"class {NODES[slug]}(" in cell.source:
+            cell.source = handout.source
+
+    assert not LabSession(find(slug), names_of(notebook)).can_run(NODES[slug])
+
+    [shown] = map(repr, notices)
+    assert f"{NODES[slug]}." in shown
+    assert "is not written yet" in shown
+
+
+def test_closing_cells_do_not_run_in_the_grader(monkeypatch: Any) -> None:
+    session = LabSession(find("lab0_wire"), names_of(COURSE.source("lab0_wire")))
+    assert session.can_run("Pinger")
+
+    monkeypatch.setenv(NO_PICTURES, "1")
+
+    assert not session.can_run("Pinger")
