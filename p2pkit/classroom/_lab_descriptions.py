@@ -27,6 +27,7 @@ from p2pkit.textbook import description as textbook
 from p2pkit.textbook.guides import sentences
 from p2pkit.textbook.guides.sentences import NameOf, is_a
 from p2pkit.textbook.guides.wording import listed
+from p2pkit.textbook.kademlia import hash_of
 
 
 def _narrate(source: str, target: str, message: Any, name_of: NameOf) -> str:
@@ -84,7 +85,7 @@ SEARCH = Description(
 
 
 def _key_of(node: Actor, text: str) -> int:
-    return textbook.hash_of(text.encode()) % (1 << int(node.stage.config.id_bits))
+    return hash_of(text.encode()) % (1 << int(node.stage.config.id_bits))
 
 
 def lookup(node: Actor, word: str = "hello") -> Script:

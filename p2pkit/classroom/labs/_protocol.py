@@ -11,7 +11,7 @@ their handout left free, so a base class never calls `ask`, `sleep` or `spawn` i
 import sys
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
-from typing import Any, ClassVar
+from typing import Any, ClassVar, cast
 
 from p2pkit.core import (
     Address,
@@ -54,7 +54,7 @@ class LabProtocol(Protocol):
 
     _requests: ClassVar[tuple[type[Message], ...]] = ()  # what `ask` can send
     _replies: ClassVar[tuple[type[Message], ...]] = ()  # and what ends it
-    _tracing: ClassVar[Callable[[Context], Any] | None] = None  # wraps a cluster's ctx
+    _tracing: ClassVar[type[TracingContext] | None] = None  # wraps a cluster's ctx
     _hooks: ClassVar[tuple[str, ...]] = ("ask",)  # not for a cluster's user
 
     # A code view leaves out the lines of these, and the node's private attributes.
@@ -69,7 +69,7 @@ class LabProtocol(Protocol):
         self.config = config
         self._is_examined = isinstance(ctx, ExaminedContext)
         if (tracing := type(self)._tracing) and not self._is_examined:
-            self.ctx = tracing(ctx)
+            self.ctx = cast(Context, tracing(ctx))
         self._lab_rpc = _LabRpc(self, self.receive)
         self.receive = self._lab_rpc.receive  # type: ignore[method-assign]
 

@@ -55,7 +55,7 @@ class PingProtocol(LabProtocol):
     _requests = (Ping,)
     _replies = (Pong,)
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.clock = 0
 

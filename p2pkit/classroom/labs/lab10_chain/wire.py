@@ -87,7 +87,7 @@ class Ledger(LabProtocol):
     Config = Config
     description = "p2pkit.classroom._lab_descriptions:CHAIN"
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.blocks: dict[bytes, Block] = {}  # by id, of all branches
         self.tip = GENESIS  # the id of the last block of the chain that we follow

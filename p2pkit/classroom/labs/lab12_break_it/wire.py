@@ -58,7 +58,7 @@ class Store(LabProtocol):
     _hooks = ("ask", "restart")  # a cluster has its own `restart`
     _returning = ("read",)
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.version = (0, 0)  # on disk
         self.requests = 0  # on disk

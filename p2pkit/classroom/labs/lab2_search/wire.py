@@ -116,7 +116,7 @@ class SearchProtocol(LabProtocol):
     description = "p2pkit.classroom._lab_descriptions:SEARCH"
     _tracing = _SearchTracing  # for pictures
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.shelf: dict[str, bool] = {}
         self.hits: dict[str, int] = {}

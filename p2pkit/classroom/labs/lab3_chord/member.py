@@ -58,7 +58,7 @@ class ChordProtocol(LabProtocol):
     _requests = (Ask,)
     _replies = (Neighbors,)
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.me = ctx.me
         self.successor: Contact = self.me

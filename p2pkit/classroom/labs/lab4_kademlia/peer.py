@@ -76,7 +76,7 @@ class KademliaProtocol(LabProtocol):
     _hooks = ("ask", "done", "on_find_value", "ping", "request")
     _returning = ("get",)
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.me = ctx.me
         self.buckets: dict[int, list[Contact]] = {}

@@ -52,7 +52,7 @@ class DetectorProtocol(LabProtocol):
     _requests = (Ping, PingReq)
     _replies = (Ack,)
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.me: Address = ctx.me.address
         self.others: list[Address] = []

@@ -69,7 +69,7 @@ class Chatty(LabProtocol):
     Config = Config
     description = "p2pkit.classroom._lab_descriptions:READINGS"
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.board: dict[int, tuple[int, bytes]] = {}
 

@@ -55,7 +55,7 @@ class Keeper(LabProtocol):
     topology = None  # a new node is given a few contacts, and finds the rest
     description = "p2pkit.classroom._lab_descriptions:KEEPERS"
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.buckets: list[list[Contact]] = [[] for _ in range(ID_BITS)]
         self.values: dict[int, bytes] = {}

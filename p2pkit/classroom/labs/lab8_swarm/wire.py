@@ -89,7 +89,7 @@ class Peer(LabProtocol):
     Config = Config
     description = "p2pkit.classroom._lab_descriptions:SWARM"
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.has: dict[int, bytes] = {}
         self.theirs: dict[Address, set[int]] = {}

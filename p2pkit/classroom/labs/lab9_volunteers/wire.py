@@ -65,7 +65,7 @@ class Server(LabProtocol):
     codec = MsgpackCodec(Ask, Task, Result)
     Config = Config
 
-    def __init__(self, ctx: Context, config: Config) -> None:
+    def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         units = range(config.units)
         self.given: dict[int, set[Address]] = {unit: set() for unit in units}
