@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from docs.playground import empty
+from p2pkit.scenes.scenario import scenario_of
 from p2pkit.textbook import chord, flooding, kademlia, random_walk, rumor
 from p2pkit.view.sessions.guides import DEFAULT_SEED
 
@@ -42,6 +43,11 @@ class Choice(NamedTuple):
     edits: tuple[Edit, ...]
     seed: int = DEFAULT_SEED
 
+    @property
+    def scenario(self) -> str:
+        """The lines that a run executes, unless the visitor edits them."""
+        return scenario_of(self.kind)
+
 
 def _source(module: Any) -> str:
     return Path(module.__file__).read_text("utf-8")
@@ -60,10 +66,10 @@ CHOICES = {
                 "abs(contact.id - key))",
             ),
             Edit(
-                "Keep three requests in flight, whatever alpha is. What happens to the "
-                "number of messages?",
-                "alpha = self.config.alpha",
-                "alpha = 3",
+                "Keep only one request in flight, not three. What happens to the "
+                "time that a lookup takes?",
+                "alpha: int = 3",
+                "alpha: int = 1",
             ),
             Edit(
                 "Store a value only at the closest node. Does get find it, and is that "

@@ -1,9 +1,11 @@
 """The playground's Python, which runs in a web worker and starts no thread.
 
-The page sends ``run`` (`choice`, `source`, `seed`), ``view`` (a `message` of the live
-view) and ``tick``. A run is answered by ``status`` as it progresses, ``code`` (the
-lines that ran, or what an edit changed), ``verdict`` and ``overlay`` (a new live view).
-``view``, ``print`` and ``error`` may come at any time, and ``done`` ends every answer.
+The page sends ``run`` (`choice`, `source`, `seed`, and optionally `scenario`), ``view``
+(a `message` of the live view) and ``tick``. A run is answered by ``status`` as it
+progresses, ``code`` (the operation, or what an edit changed), ``verdict`` and
+``overlay`` (a new live view). ``view``, ``print`` and ``error`` (`text`, `line`, and
+whether that is `in_scenario`) may come at any time, and ``done`` ends every answer.
+``prepare`` (`choice`, `seed`) runs only the original, which later runs then reuse.
 """
 
 import io
@@ -21,20 +23,25 @@ from contextlib import (
     redirect_stderr,
     redirect_stdout,
 )
-from functools import lru_cache
 from typing import Any
 
 from docs.playground import visitor
 from docs.playground.catalog import CHOICES, Choice
 from p2pkit.cluster import Cluster
 from p2pkit.core import Crashed, Record
+from p2pkit.core.context import public_methods
 from p2pkit.core.errors import CrashWarning
 from p2pkit.core.guide import Guide
 from p2pkit.protocols.registry import describe, listing_of, require_protocol
-from p2pkit.scenes.director import director
-from p2pkit.scenes.examples import small_cluster
+from p2pkit.scenes.examples import play
+from p2pkit.scenes.scenario import ScenarioRun, scenario_of
 from p2pkit.view.code.clusters import simulation_of
-from p2pkit.view.code.comparison import LIMITS, Experiment, Side, changed_defaults
+from p2pkit.view.code.comparison import (
+    LIMITS,
+    PHASE_CLAIMS,
+    ScenarioExperiment,
+    Side,
+)
 from p2pkit.view.code.differences import Comparison, story_of_example
 from p2pkit.view.code.session import CodeSession
 from p2pkit.view.code.tracer import LineTracer
@@ -49,14 +56,6 @@ MAX_PRINTED_CHARS = 20_000
 STEPS_PER_STATUS = 200
 """Steps of the nodes between two reports; the page stops a run that sends none."""
 
-_PHASE_CLAIMS = {
-    "joining": "the nodes join and converge",
-    "preparation": "the operation can be prepared",
-    "operation": "the operation succeeds",
-    "the run": "the run ends",
-}
-"""The findings that are no oracle's, and are listed only if they fail."""
-
 _KEEP_NAMES = (
     "The pictures and checks read the listing's attributes: keep their names and "
     "types, or delete the line that sets description."
@@ -68,6 +67,9 @@ _INPUT_LIMIT = "messages and timers"
 _STORM_ADVICE = "Look for messages that multiply or never end, or for a short timer."
 
 Message = dict[str, Any]
+
+MAX_ORIGINALS = 6
+_originals: dict[tuple[type[Any], str, int], tuple[Side, str]] = {}
 
 
 class Engine:
@@ -88,14 +90,21 @@ class Engine:
             with _printing_to(self._output):
                 if message["type"] == "run":
                     choice = CHOICES[message["choice"]]
-                    digest = self._run(choice, message["source"], message["seed"])
+                    scenario = message.get("scenario")
+                    digest = self._run(
+                        choice, message["source"], message["seed"], scenario
+                    )
                     result = {"digest": digest} if digest else {}
+                elif message["type"] == "prepare":
+                    choice = CHOICES[message["choice"]]
+                    experiment = ScenarioExperiment(choice.scenario, message["seed"])
+                    _run_original(choice.kind, experiment)
                 elif self._live is not None:
                     self._live.handle(message.get("message"))
                     self._report(self._live.take_crashes())
         except BaseException as error:  # noqa: BLE001  # also `Runaway` and `exit()`
             reason, line = visitor.explain(error)
-            self._post("error", text=reason, line=line)
+            self._post_error(reason, line, visitor.scenario_line_of(error))
             self.close()
         finally:
             sys.setrecursionlimit(recursion_limit)
@@ -112,19 +121,35 @@ class Engine:
     def _post(self, kind: str, **fields: Any) -> None:
         self._send(encode_json({"type": kind, **fields}))
 
-    def _run(self, choice: Choice, source: str, seed: int) -> str | None:
+    def _post_error(
+        self, text: str, line: int | None, scenario_line: int | None = None
+    ) -> None:
+        """Send an error with its line in the source, or else in the scenario."""
+        in_scenario = line is None and scenario_line is not None
+        self._post(
+            "error", text=text, line=line or scenario_line, in_scenario=in_scenario
+        )
+
+    def _run(
+        self, choice: Choice, source: str, seed: int, scenario: str | None
+    ) -> str | None:
         """Run a source; return the digest of its messages, unless it had to stop."""
         self.close()
         self._output.renew()
         self._steps = 0
         random.seed(seed)  # for code that does not use its node's generator
         is_edited = source != choice.source
-        self._post("status", text="Running a typical operation")
+        self._post("status", text="Running the scenario")
         kind = visitor.load_class(source) if is_edited else choice.kind
         require_protocol(kind, kind.__name__)
-        settings = tuple(changed_defaults(choice.kind, kind))
-        original = _original_side(choice.kind, seed, settings)
-        side = self._run_beside(original, kind, seed, settings)
+        if scenario is None or scenario == choice.scenario:
+            scenario = scenario_of(
+                choice.kind if _is_edit_of(choice.kind, kind) else kind
+            )
+        names = [choice.kind.__name__]
+        experiment = ScenarioExperiment(scenario, seed, aliases=names)
+        experiment.on_step = self._count_step
+        side = self._run_beside(choice.kind, kind, experiment)
         self._post("verdict", **_verdict(side))
         for reason, count in _rejected_messages(side).items():
             self._post("print", text=f"Rejected on arrival ({count:,}): {reason}\n")
@@ -132,11 +157,14 @@ class Engine:
             return None
 
         self._post("status", text="Preparing the live view")
-        # Only a copy of the chosen listing is known to differ from its own.
-        is_copy = listing_of(kind) is listing_of(choice.kind)
-        differs = is_copy and _digest_of(side) != _digest_of(original)
-        with _printing_to(_Output.discarding()):  # it would repeat the operation's
-            self._live = LiveRun(self._send, kind, seed, settings, differs=differs)
+        has_guide = isinstance(describe(kind).guide, Guide)
+        is_listing_changed = listing_of(kind) and (
+            is_edited or scenario != choice.scenario
+        )
+        is_guided = has_guide and not is_listing_changed
+        run = None if is_guided else ScenarioRun(scenario, kind, seed, names)
+        with _printing_to(_Output.discarding()):  # it would repeat the scenario's
+            self._live = LiveRun(self._send, kind, seed, run)
         self._output.renew()
         crashes = self._live.take_crashes()
         if not side.crashes:
@@ -146,17 +174,21 @@ class Engine:
         return "".join(f"{one:08x}" for one in digests)
 
     def _run_beside(
-        self, original: Side, kind: type[Any], seed: int, settings: Sequence[str]
+        self, listing: type[Any], kind: type[Any], experiment: ScenarioExperiment
     ) -> Side:
-        """Send the lines that a class ran, beside the listing's if it is an edit."""
-        side = original
-        if kind is not original.kind:
-            experiment = Experiment(None, seed, None, settings, self._count_step)
+        """Send what a class did, beside the listing's run if it is an edit."""
+        if is_edited := _is_edit_of(listing, kind):
+            original, _ = _run_original(listing, experiment)
+            random.seed(experiment.seed)
             side = experiment.run(kind, original)
-        if is_edited := _is_edit_of(original.kind, kind):
-            story = Comparison(original, side, seed).story()
+            story = Comparison(original, side, experiment).story()
         else:
-            story = story_of_example(side)
+            if kind is listing:
+                side, printed = _run_original(listing, experiment)
+                self._output.write(printed)
+            else:
+                side = experiment.run(kind)
+            story = story_of_example(side, experiment.shown_scenario, has_answer=True)
         hello = CodeSession(story).hello(live=False)
         self._post("code", hello=hello, is_edited=is_edited)
         return side
@@ -174,11 +206,14 @@ class Engine:
         is_joining_stopped = _INPUT_LIMIT in joining.text
         if last.ok and not is_joining_stopped:
             self._report(side.crashes)
-            return False
+            if side.failed_line and not side.crashes:
+                line, text = side.failed_line
+                self._post_error(f"The scenario {text}", visitor.line_in(text), line)
+            return side.failed_line is not None
         reason = joining.text if is_joining_stopped else last.text
         if reason.endswith(_INPUT_LIMIT):
             reason = f"The run was {reason}. {_STORM_ADVICE}"
-        self._post("error", text=reason, line=visitor.line_in(reason))
+        self._post_error(reason, visitor.line_in(reason))
         return True
 
     def _report(self, crashes: Sequence[Record]) -> None:
@@ -189,19 +224,30 @@ class Engine:
             is_in_description = "textbook" in event.traceback or "description" in text
             if line is None and is_in_description:
                 text = f"{text}. {_KEEP_NAMES}"
-            self._post("error", text=text, line=line)
+            self._post_error(text, line)
 
 
-@lru_cache(maxsize=4)  # every edit is compared with it
-def _original_side(kind: Any, seed: int, settings: tuple[str, ...]) -> Side:
-    return Experiment(None, seed, None, settings).run(kind)
+def _run_original(kind: type[Any], experiment: ScenarioExperiment) -> tuple[Side, str]:
+    """Return a listing's run and what it printed; every edit is compared with it."""
+    key = kind, experiment.scenario, experiment.seed
+    if key not in _originals:
+        if len(_originals) == MAX_ORIGINALS:
+            del _originals[next(iter(_originals))]
+        printed: list[str] = []
+        random.seed(experiment.seed)
+        with _printing_to(_Output(printed.append)):
+            side = experiment.run(kind)
+        _originals[key] = side, "".join(printed)
+    return _originals[key]
 
 
 def _is_edit_of(original: type[Any], kind: type[Any]) -> bool:
     """Return whether a class is an edit of another, not a protocol of its own."""
     listing = listing_of(kind)
     is_copy = listing is not None and listing is listing_of(original)
-    return kind is not original and (is_copy or kind.__name__ == original.__name__)
+    has_methods = all(hasattr(kind, name) for name in public_methods(original))
+    is_namesake = kind.__name__ == original.__name__ and has_methods
+    return kind is not original and (is_copy or is_namesake)
 
 
 def _digest_of(side: Side) -> int:
@@ -221,9 +267,9 @@ def _rejected_messages(side: Side) -> Counter[str]:
 
 def _verdict(side: Side) -> Message:
     checks = [
-        {"claim": _PHASE_CLAIMS.get(subject, subject), "ok": one.ok, "text": one.text}
+        {"claim": PHASE_CLAIMS.get(subject, subject), "ok": one.ok, "text": one.text}
         for subject, one in side.findings.items()
-        if one.ok is False or (one.ok and subject not in _PHASE_CLAIMS)
+        if one.ok is False or (one.ok and subject not in PHASE_CLAIMS)
     ]
     failed = [str(one["claim"]) for one in checks if not one["ok"]]
     text = f"All {len(checks)} checks hold."
@@ -233,7 +279,7 @@ def _verdict(side: Side) -> Message:
 
 
 class LiveRun:
-    """A class's guide, or else its typical operation, in a session that is pumped.
+    """A scenario, or else a class's guide, in a session that is pumped.
 
     It is also the session's connection to the page's view.
     """
@@ -243,29 +289,23 @@ class LiveRun:
         send: Callable[[str], object],
         kind: type[Any],
         seed: int,
-        edited_settings: Sequence[str] = (),
-        *,
-        differs: bool = False,
+        scenario: ScenarioRun | None = None,
     ) -> None:
         self._send = send
         self._tracer = LineTracer(kind, limits=LIMITS)
         self._tracer.remaining = 0  # it only counts
         self._reported = 0  # crashes
         with ExitStack() as stack:
-            if isinstance(describe(kind).guide, Guide):
-                guide = GuidedRun(
-                    kind, seed, edited_settings, is_known_to_differ=differs
-                )
+            if scenario is None:
+                guide = GuidedRun(kind, seed)
                 self.cluster: Cluster = stack.enter_context(guide.cluster)
                 places = guide.places if guide.given_places else None
                 self.session = Session(self.cluster, None, Settings(), places=places)
                 self.session.guide = guide.message
             else:
-                cluster, _ = small_cluster(kind, seed, edited_settings)
+                cluster, _ = play(scenario)
                 self.cluster = stack.enter_context(cluster)
                 self.session = Session(self.cluster, None, Settings())
-                if director(self.cluster).prepare_example().ok:
-                    director(self.cluster).run_example()
             stack.callback(self.session.close)
             self.session.pump()
             self.close = stack.pop_all().close
@@ -330,12 +370,14 @@ def _printing_to(output: Any) -> Iterator[None]:
         yield
 
 
-def replies(name: str, source: str, seed: int) -> list[Message]:
+def replies(
+    name: str, source: str, seed: int, scenario: str | None = None
+) -> list[Message]:
     """Return the messages with which a new engine answers a run."""
     texts: list[str] = []
     engine = Engine(texts.append)
     run = {"type": "run", "choice": name, "source": source, "seed": seed}
-    engine.handle(json.dumps(run))
+    engine.handle(json.dumps(run | {"scenario": scenario}))
     engine.close()
     return [json.loads(one) for one in texts]
 

@@ -18,6 +18,7 @@ from typing import Any, NoReturn
 
 from p2pkit.core import LocalProtocolError, P2PError, Protocol
 from p2pkit.core.error_reports import message_of
+from p2pkit.scenes import scenario
 from p2pkit.view.code.tracer import Runaway
 
 MODULE = "listing"
@@ -158,8 +159,8 @@ def _input(_prompt: object = "") -> NoReturn:
 def explain(error: BaseException) -> tuple[str, int | None]:
     """Return an error's message, and its line in the visitor's source if it has one."""
     name = type(error).__name__
-    if isinstance(error, SyntaxError) and error.filename == FILE:
-        return f"{name}: {error.msg}", error.lineno
+    if isinstance(error, SyntaxError) and error.filename in (FILE, scenario.FILE):
+        return f"{name}: {error.msg}", error.lineno if error.filename == FILE else None
     is_ours = isinstance(error, (P2PError, Runaway))
     text = str(error) if is_ours else f"{name}: {message_of(error)}"
     if isinstance(error, ModuleNotFoundError) and error.name:  # p2pkit imports it
@@ -171,3 +172,10 @@ def line_in(text: str) -> int | None:
     """Return the last line of the visitor's source that a text names."""
     found = _LINE_IN_TEXT.findall(text)
     return int("".join(found[-1])) if found else None
+
+
+def scenario_line_of(error: BaseException) -> int | None:
+    """Return the line of the scenario at which an error was raised, if any."""
+    text = "".join(traceback.format_exception(error))
+    found = re.findall(rf'"{scenario.FILE}", line (\d+)', text)
+    return int(found[-1]) if found else None

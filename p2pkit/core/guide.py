@@ -78,20 +78,6 @@ Narrator = Callable[[str, str, Any, Callable[[Address], str]], str]
 to names; or an empty one."""
 
 
-class _Example(NamedTuple):
-    """One operation on a guide's cluster, in words that hold whatever the class does.
-
-    Each part is a script. `operation` leaves in ``stage.memory["claims"]`` the
-    arguments of a `Verdict` for each thing that it has checked.
-    """
-
-    prepare: Callable[[Stage], Script]  # returns a sentence on what is about to happen
-    operation: Callable[[Stage], Script]  # returns a sentence on its result
-    looks: Callable[[Stage], Script]  # returns a `Look` for each node, by name
-    legend: Mapping[str, Hue]
-    options: Mapping[str, Any] = {}  # of its cluster, besides those of the guide
-
-
 class _Listing(NamedTuple):
     """The class for which a guide's reasons hold, and what its copies are told instead.
 
@@ -101,7 +87,7 @@ class _Listing(NamedTuple):
     """
 
     protocol_class: type[Any]
-    example: _Example
+    scenario: str  # see `scenes.scenario`
     narrate: Narrator  # says only what a message holds
     explain: Narrator  # may give a reason
     idle_s: float = 0.0

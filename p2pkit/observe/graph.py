@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator, MutableMapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-import networkx as nx
-
 from p2pkit.core import Address, format_address
 from p2pkit.core.libraries import install_line, load
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot, linked_to_all
 
 if TYPE_CHECKING:
+    import networkx as nx
+
     Overlay = nx.DiGraph[str]
 
 __all__ = ["FOREIGN", "install_line", "load", "overlay_graph"]
@@ -41,6 +41,8 @@ def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
         with `kind` (the first role given) and `kinds` (all of them). Fresh for each
         call, so it may be changed.
     """
+    import networkx as nx
+
     graph: Overlay = nx.DiGraph(at_s=snapshot.at_s)
     by_id: dict[int, str] = {}
     by_address: dict[Address, str] = {}

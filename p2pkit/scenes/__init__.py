@@ -1,7 +1,7 @@
 """Runs a protocol's scripts and guides on a cluster, and explains what happened.
 
 - A scene: ``start``, then ``director``, which runs ``scripts`` and ``actions``.
-- A guide or an example: ``examples``, ``example_scripts``, ``slides``, ``plain_story``.
+- A guide or an example: ``examples``, ``scenario``, ``slides``.
 - One operation: ``joined_log``, ``following``, ``narration``, ``steps``, ``packets``.
 - What its picture says: ``story``, ``story_builder``, ``path_story``, ``story_text``.
 - What calls cost on the wire: ``cost``, ``cost_packets``.

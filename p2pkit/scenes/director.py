@@ -11,7 +11,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
-from functools import cached_property, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -28,18 +28,15 @@ from p2pkit.core import (
     Record,
     brief,
 )
-from p2pkit.core.description import Look, Script, Stage
+from p2pkit.core.description import Script, Stage
 from p2pkit.core.driver import seeded
-from p2pkit.core.guide import Guide, _Example
+from p2pkit.core.guide import Guide
 from p2pkit.faults import Partition
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
-from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.actions import actions_of
-from p2pkit.scenes.example_scripts import example_of, wait_within_limits
 from p2pkit.scenes.following import Follower, Report
-from p2pkit.scenes.plain_story import PlainStory
 from p2pkit.scenes.scripts import CALL_TIMEOUT_S, ScriptRunner
 from p2pkit.scenes.slides import DrawnSlide, Part, run_slides
 
@@ -227,7 +224,8 @@ class Director:
         """Run a part of the description's guide; return its slides."""
         guide = self.description.guide
         stage = self._stage("setup")
-        if not isinstance(guide, Guide) or not self._run.is_virtual:
+        can_run = self._run.is_virtual and self.is_guide_confirmed
+        if not isinstance(guide, Guide) or not can_run:
             reason = "this cluster cannot run a guide: use watch(cluster, guided=True)"
             raise LocalProtocolError(reason)
 
@@ -237,68 +235,12 @@ class Director:
             self._wait(begun, f"the guide of {self.description.title}")
 
         self._guide_options = guide.options
-        if not self.is_guide_confirmed:
-            return self._tell_example(guide, part)
         return run_slides(self._run, guide, part, stage, execute)
 
     @record_calls
     def confirm_guide(self) -> None:
         """Note that the class, a copy of a listing, behaves as the guide says."""
         self.is_guide_confirmed = True
-
-    def _tell_example(self, guide: Guide, part: Part) -> list[DrawnSlide]:
-        """Run a listing's example; return slides that say only what happened."""
-        story = PlainStory(self._run, guide)
-        prepared = self.prepare_example()
-        story.begin(prepared.text, self._example_looks())
-        if prepared.ok and part != "picture":
-            with story.log:
-                outcome = self._run_example_part("setup", self._example.operation)
-            story.tell_messages()
-            story.end(outcome.text, self._example_looks())
-        return story.slides
-
-    def _example_looks(self) -> dict[str, Look]:
-        looks: dict[str, Look] = {}
-
-        def read(stage: Stage) -> Script:
-            looks.update((yield from self._example.looks(stage)))
-
-        self._run_example_part("setup", read)
-        return looks
-
-    @cached_property
-    def _example(self) -> _Example:
-        return example_of(self._run.task.protocol_class, self._actions)
-
-    @record_calls
-    def prepare_example(self) -> Outcome:
-        """Assign the roles for `run_example`; a failure is returned."""
-        return self._run_example_part("setup", self._example.prepare)
-
-    @record_calls
-    def run_example(self) -> Outcome:
-        """Run one typical operation as an action; a failure is returned."""
-        return self._run_example_part("action", self._example.operation)
-
-    @property
-    def example_claims(self) -> list[Verdict]:
-        """What the latest example has checked of its own result."""
-        return [Verdict(*one) for one in self._memory.get("claims", ())]
-
-    def _run_example_part(
-        self, purpose: str, function: Callable[[Stage], Script]
-    ) -> Outcome:
-        with self._run.carrier.lock:
-            stage = self._stage(purpose)
-            script = _run_round(function, stage)
-            begun = self._run_script(purpose, "example", stage, script)
-        note = wait_within_limits(self._run, begun)
-        if not begun.done():
-            return Outcome("example", False, note, stage.now(), stage.now())
-        outcome = begun.result()
-        text = outcome.text if outcome.ok else f"The operation failed: {outcome.text}"
-        return outcome._replace(text=f"{note} {text}".strip())
 
     @record_calls
     def pause(self) -> None:

@@ -1,41 +1,39 @@
-"""A small cluster for any class, the oracles that fit it, and the rehearsal of a guide.
+"""A guide's cluster and its rehearsal, and the oracles that fit any class.
 
 The guides give reasons that hold for the listings. A pasted or derived class gets them
 only if a rehearsal cannot tell it from its listing: the same messages at the same
-times, and the same slides. Any other class is shown on a `small_cluster`, where
-`Director.run_example` runs one operation and `verdicts` judges the result.
+times, and the same slides. Any other class runs its scenario, and `verdicts` judges
+the result.
 """
 
 from __future__ import annotations
 
+import ast
 import warnings
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import lru_cache, partial
 from typing import Any
 
 from p2pkit.cluster.backends.virtual import ChainedTap
 from p2pkit.cluster.cluster import Cluster
-from p2pkit.core import Address, ClusterError, Crashed, Node, P2PError, RequestTimeout
+from p2pkit.core import Address, ClusterError, Crashed, Node, P2PError
 from p2pkit.core.errors import CrashWarning, close_on_error
 from p2pkit.core.guide import Guide
 from p2pkit.core.state import state_of
-from p2pkit.faults import Constant, Link
+from p2pkit.faults import Constant
 from p2pkit.observe import check
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.director import director
-from p2pkit.scenes.plain_story import plain_guide
+from p2pkit.scenes.scenario import NODES, SETTLE_S, ScenarioRun
 from p2pkit.scenes.slides import Part
 
 LATENCY_S = 0.05
 """Of every link, so that messages that are sent together arrive together."""
 
-NODES = 8
-"""The size of a small cluster, unless the class has a guide."""
-
-READY_S = 60.0
-"""Virtual seconds that a small cluster gets to converge."""
+MAX_MESSAGES = 20_000
+"""Of a scenario: an edit can make messages multiply without end."""
 
 LOOKUPS = 20
 MAX_KEYS = 3
@@ -59,57 +57,42 @@ def _fixed_options(seed: int) -> dict[str, Any]:
     return {"carrier": "virtual", "seed": seed, "progress": "none"}
 
 
-class _ForgivingCluster(Cluster):
-    """A cluster that stays open if nodes crash or hang while they join."""
+def play(scenario: ScenarioRun) -> tuple[Cluster, list[str]]:
+    """Run a whole scenario; return its cluster, and a sentence on each problem.
 
-    join_error = ""
-
-    def _join(self, nodes: Sequence[Any]) -> None:
-        try:
-            super()._join(nodes)
-        except ClusterError as error:
-            self.join_error = str(error)
-        except RequestTimeout:
-            self.join_error = "A node has not joined: its bootstrap does not return."
-
-
-def small_cluster(
-    kind: type[Any], seed: int, defaults: Sequence[str] = ()
-) -> tuple[Cluster, str]:
-    """Return a few nodes that have joined, and a sentence if they did not converge.
-
-    The settings named in `defaults` keep the class's values. The caller closes the
-    cluster.
+    The cluster follows its calls, and the caller closes it.
     """
-    nodes, options = _size_and_options(kind)
-    options = {name: x for name, x in options.items() if name not in defaults}
-    link = Link(latency=Constant(LATENCY_S))
-    options = {"link": link, **options, **_fixed_options(seed)}
-    cluster = _ForgivingCluster(kind, nodes, **options)
-    with close_on_error(cluster), warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # of failed joins, which the sentence covers
-        cluster.start()
-        cluster.run.scene_latency_s = LATENCY_S
-        if cluster.join_error:
-            return cluster, cluster.join_error
-        try:
-            cluster.wait_ready(READY_S)
-        except ClusterError as error:
-            first_gap = str(error).split("; ")[0].split(". ")[0]
-            return cluster, f"The overlay has not converged: {first_gap}."
-    return cluster, ""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # of failed joins and crashes
+        cluster = scenario.join()
+        problems = [cluster.problem] if cluster.problem else []
+        with close_on_error(cluster), _limited_messages(cluster):
+            try:
+                for statement in scenario.statements:
+                    result = scenario.execute(statement)
+                    if isinstance(statement, ast.Assert) and not result:
+                        problems.append(f"FAILED: {scenario.text_of(statement)}")
+                cluster.advance(SETTLE_S)
+            except P2PError as error:
+                problems.append(f"The scenario failed: {error}".partition("\n")[0])
+    return cluster, problems
 
 
-def _size_and_options(kind: type[Any]) -> tuple[int, dict[str, Any]]:
-    description = describe(kind)
-    listing = listing_of(kind)
-    if listing is None or not isinstance(guide := description.guide, Guide):
-        nodes = max(NODES, description.scene.min_nodes)
-        return nodes, dict(description.scene.options_for(nodes))
-    settings = listing.protocol_class.Config.__struct_fields__
-    lacking = [one for one in settings if not hasattr(kind.Config, one)]  # in a copy
-    options = plain_guide(guide).options
-    return guide.nodes, {k: x for k, x in options.items() if k not in lacking}
+@contextmanager
+def _limited_messages(cluster: Cluster) -> Iterator[None]:
+    carrier: Any = cluster.run.carrier
+    usual = carrier.simulation.between_batches
+
+    def stop_a_storm() -> None:
+        if carrier.messages_sent() > MAX_MESSAGES:
+            reason = f"it was stopped after more than {MAX_MESSAGES:,} messages"
+            raise ClusterError(reason)
+
+    carrier.simulation.between_batches = stop_a_storm
+    try:
+        yield
+    finally:
+        carrier.simulation.between_batches = usual
 
 
 def verdicts(cluster: Cluster) -> list[Verdict]:
@@ -117,7 +100,7 @@ def verdicts(cluster: Cluster) -> list[Verdict]:
 
     Some run lookups, which change the cluster.
     """
-    found = director(cluster).example_claims
+    found = []
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", CrashWarning)  # the first verdict has them
         for oracle in _oracles(cluster):

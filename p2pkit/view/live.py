@@ -86,11 +86,11 @@ def watch(
     code : bool
         Whether to show the class's source, and step through the lines that each
         message, timer and call ran. `cluster` is a small one in virtual time, a
-        finished `Run`, a counterexample, or a class, which runs a typical operation.
+        finished `Run`, a counterexample, or a class, which runs a short scenario.
     original : type or Cluster, optional
-        The class before an edit. Both run on one seed, and the view opens at the first
-        step in which they differ. If either argument is a cluster, both classes repeat
-        its calls; otherwise they run a typical operation.
+        The class before an edit. Both run on one seed, and the view shows what the
+        edit changed. If either argument is a cluster, both classes repeat its calls;
+        otherwise they run a short scenario, which the view lists.
     **settings
         Other initial settings: `kinds`, `paused`, `at_s`, `selected`, `show_dead`.
 

@@ -1,8 +1,10 @@
 """The playground's Python, on CPython; test_playground.py runs it in a browser."""
 
 import json
+import subprocess
 import sys
 import threading
+from pathlib import Path
 
 import pytest
 
@@ -98,24 +100,24 @@ def dht_edit(*values):
 @pytest.mark.parametrize(
     ("name", "index", "holds", "effect"),
     [
-        dht_edit("kademlia", 0, False, "FAILS (holds for 14 of 20)"),
-        dht_edit("kademlia", 1, True, "4 FindNode, 4 FindValue"),
-        dht_edit("kademlia", 2, False, "got the value. It is stored at n05."),
-        dht_edit("chord", 0, True, "9 FindSuccessor"),
-        dht_edit("chord", 1, True, "18 FindSuccessor"),
-        dht_edit("chord", 2, False, "got the value. It is stored at n08."),
-        ("gossip", 0, True, "has reached 8 of 10"),
-        ("gossip", 1, True, "has reached 2 of 10"),
-        ("gossip", 2, False, "After 30 rounds"),
-        ("flooding", 0, False, "got 3 hits"),
-        ("flooding", 1, True, "20 Query"),
-        ("flooding", 2, False, "got 0 hits"),
-        ("walks", 0, False, "got 0 hits"),
-        ("walks", 1, True, "14 Check, 14 CheckReply, 19 Query"),
-        ("walks", 2, True, "46 Query"),
-        ("empty", 0, True, "18 Hello"),
+        dht_edit("kademlia", 0, False, "closest alive nodes hold aaf4c61d” fails"),
+        dht_edit("kademlia", 1, True, "put takes"),
+        dht_edit("kademlia", 2, False, "get returns None instead of “hello”"),
+        dht_edit("chord", 0, True, "costs 10 messages instead of 8"),
+        dht_edit("chord", 1, True, "put asks 17 nodes"),
+        dht_edit("chord", 2, False, "closest alive nodes hold aaf4c61d” fails"),
+        ("gossip", 0, True, "reaches 10 nodes instead of 12"),
+        ("gossip", 1, True, "reaches 1 node instead of 12"),
+        ("gossip", 2, True, "reaches 14 nodes instead of 12"),
+        ("flooding", 0, True, "returns 17 results instead of 1"),
+        ("flooding", 1, True, "costs 75 messages instead of 55"),
+        ("flooding", 2, False, "returns no results"),
+        ("walks", 0, False, "returns no results"),
+        ("walks", 1, True, "costs 209 messages instead of 145"),
+        ("walks", 2, True, "costs 450 messages instead of 145"),
+        ("empty", 0, True, "costs 18 messages instead of 2"),
         ("empty", 1, True, "heard_from"),
-        ("empty", 2, True, "7 Hello"),
+        ("empty", 2, True, "reaches 7 nodes instead of 2"),
     ],
 )
 def test_a_suggested_edit_has_a_visible_effect(page, name, index, holds, effect):
@@ -125,15 +127,64 @@ def test_a_suggested_edit_has_a_visible_effect(page, name, index, holds, effect)
     answer = page.run(choice.source.replace(edit.old, edit.new), name)
 
     story = of(answer, "code")[0]["hello"]["code"]
-    chapter, step = story["opens"]
-    assert story["chapters"][chapter]["difference"] == step
-    _, edited_step = story["chapters"][chapter]["steps"][step]
-    edited_outcomes = [row[2] for row in story["outcomes"]]
-    assert effect in str([edited_outcomes, edited_step and edited_step["effects"]])
+    assert effect in story["answer"]["headline"]
     assert effect not in edit.text
     assert of(answer, "verdict")[0]["ok"] == holds
     assert not of(answer, "error")
     assert of(answer, "overlay")
+
+
+@pytest.mark.slow
+def test_an_edit_that_breaks_the_repair_of_a_ring_fails(page):
+    source = CHOICES["chord"].source
+    source = source.replace("in [*self.successors, me]:", "in self.successors[:1]:")
+
+    [code] = of(page.run(source, "chord"), "code")
+
+    story = code["hello"]["code"]
+    assert "one ordered ring” fails" in story["answer"]["headline"]
+    assert "_chord_look" not in str(story["sides"][0]["rows"])
+
+
+@pytest.mark.parametrize("code", ["1 +", "cluster[0].gret()", "cluster.kill(99)", "x"])
+def test_an_error_in_the_scenario_names_its_line(code):
+    scenario = CHOICES["empty"].scenario + code
+
+    [error] = of(engine.replies("empty", EMPTY, 7, scenario), "error")
+
+    assert error["in_scenario"]
+    assert scenario.splitlines()[error["line"] - 1] == code
+
+
+def test_both_classes_run_the_visitors_scenario():
+    scenario = (
+        "from p2pkit import Cluster\n"
+        "with Cluster(Greeter, 5, carrier='virtual') as world:\n"
+        "    world[3].greet('hi')\n"
+    )
+    source = EMPTY.replace('"ring"', '"complete"')
+
+    [code] = of(engine.replies("empty", source, 7, scenario), "code")
+
+    headline = code["hello"]["code"]["answer"]["headline"]
+    assert "n03's greet reaches 4 nodes instead of 2" in headline
+
+
+@pytest.mark.slow
+def test_a_result_needs_neither_numpy_nor_networkx():
+    program = """
+import sys
+sys.modules.update(numpy=None, networkx=None)
+from docs.playground.engine import CHOICES, replies
+for name, choice in CHOICES.items():
+    answer = replies(name, choice.source, 7)
+    print(*(reply["ok"] for reply in answer if reply["type"] == "verdict"))
+"""
+    root = Path(__file__).parents[2]
+
+    printed = subprocess.check_output([sys.executable, "-c", program], cwd=root)
+
+    assert printed.split() == [b"True"] * len(CHOICES)
 
 
 def test_the_live_view_keeps_an_edited_default_that_the_guide_sets(page):
@@ -167,6 +218,7 @@ def test_an_error_names_its_line(page, place, code, text):
     [error] = of(page.run(source), "error")
 
     assert text in error["text"]
+    assert not error["in_scenario"]
     assert source.splitlines()[error["line"] - 1].strip() == code
 
 

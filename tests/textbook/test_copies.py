@@ -1,4 +1,4 @@
-"""A pasted listing gets its guide, and an edited one is told only what happens."""
+"""A pasted listing gets its guide, and an edited one runs its scenario."""
 
 import importlib
 import inspect
@@ -11,8 +11,8 @@ import pytest
 from p2pkit import Cluster, check, textbook
 from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol, RequestTimeout
 from p2pkit.protocols import describe
-from p2pkit.scenes.director import director
-from p2pkit.scenes.examples import behaves_as_listing, small_cluster, verdicts
+from p2pkit.scenes.examples import behaves_as_listing, play, verdicts
+from p2pkit.scenes.scenario import ScenarioRun, scenario_of
 from p2pkit.textbook.description import KADEMLIA
 from p2pkit.view.sessions.guides import GuidedRun
 
@@ -30,6 +30,11 @@ def paste(monkeypatch):
         return getattr(cell, module.title().replace("_", ""))
 
     return paste
+
+
+def played(kind, seed):
+    cluster, problems = play(ScenarioRun(scenario_of(kind), kind, seed))
+    return cluster, " ".join(problems)
 
 
 def sentences(kind):
@@ -66,13 +71,14 @@ def test_a_flood_without_duplicate_detection_is_not_said_to_drop_queries(paste):
     told = " ".join(sentences(kind))
 
     assert "drops" not in told
-    assert "5 nodes send 18 Query messages" in told
-    assert "FAILED: expected that each node reports the query as new only once" in told
+    assert "search returned no results" in told
+    assert 'FAILED: cluster[0].search("birch") != []' in told
+    assert "of 380 Query messages were wasted" in told
     assert "as published" not in describe(kind).title
     assert describe(kind).summary.startswith("In the listing, each node")
 
 
-def test_the_action_of_an_edited_class_gives_no_reasons_either():
+def test_an_edited_class_has_no_action_that_gives_reasons():
     class AsksTheSecondClosestFirst(textbook.Kademlia):
         description = replace(KADEMLIA, title="Changed")
 
@@ -82,13 +88,11 @@ def test_the_action_of_an_edited_class_gives_no_reasons_either():
             return await super().get(key)
 
     run = GuidedRun(AsksTheSecondClosestFirst)
-    with run.cluster as cluster:
-        cluster.kill(3)
-        action = director(cluster).run_guide("action")
+    run.cluster.close()
 
     assert run.slides[0].text.startswith("Changed does not behave as the listing")
-    assert "got the value" in action[-1].text
-    assert not any("closest" in one.text for one in [*run.slides[:-1], *action])
+    assert "get returned “hello”" in run.slides[1].text
+    assert run.message["action"] is None
 
 
 @pytest.mark.filterwarnings("ignore::p2pkit.core.errors.CrashWarning")
@@ -100,7 +104,7 @@ def test_the_action_of_an_edited_class_gives_no_reasons_either():
 def test_a_class_that_raises_is_shown_with_its_error(paste, old, new):
     told = sentences(paste("flooding", old, new))
 
-    assert any("crashed: AttributeError" in one for one in told[:-3])
+    assert any("crashed: AttributeError" in one for one in told)
 
 
 def test_nodes_that_all_crash_while_joining_run_no_operation_and_can_be_rewound(paste):
@@ -113,16 +117,16 @@ def test_nodes_that_all_crash_while_joining_run_no_operation_and_can_be_rewound(
         assert (cluster.now(), len(cluster.alive)) == (moment_s, 0)
 
     told = " ".join(one.text for one in run.slides)
-    assert "10 of 10 nodes crashed while they joined" in told
+    assert "25 of 25 nodes crashed while they joined" in told
     assert "KeyError" not in told
 
 
 def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
-    monkeypatch.setattr("p2pkit.scenes.example_scripts.MAX_MESSAGES", 200)
+    monkeypatch.setattr("p2pkit.scenes.examples.MAX_MESSAGES", 200)
     step = "self.ctx.send(peer, onward)"
     kind = paste("random_walk", step, f"for _ in range(5): {step}")
 
-    assert any("the rest were dropped" in one for one in sentences(kind))
+    assert any("stopped after more than 200" in one for one in sentences(kind))
 
 
 @pytest.mark.slow
@@ -154,33 +158,31 @@ def test_nodes_that_know_no_peer_run_few_rounds(does_join_fail):
         async def maintain(self):
             calls.append(self)
 
-    cluster, problem = small_cluster(Lonely, seed=7)
+    cluster, problem = played(Lonely, seed=7)
     with cluster:
         assert "has not converged" in problem
         assert len(calls) < 100 * len(cluster)
 
 
-def test_a_small_cluster_names_a_join_that_never_ends():
+def test_a_scenario_names_a_join_that_never_ends():
     class Patient(textbook.Flooding):
         async def bootstrap(self, contacts):
             await self.sleep(1e6)
 
-    cluster, problem = small_cluster(Patient, seed=7)
+    cluster, problem = played(Patient, seed=7)
     cluster.close()
 
     assert "bootstrap does not return" in problem
 
 
 @pytest.mark.parametrize("name", textbook.__all__)
-def test_every_verdict_on_the_example_of_a_listing_holds(name):
-    cluster, problem = small_cluster(getattr(textbook, name), seed=7)
+def test_every_verdict_on_the_scenario_of_a_listing_holds(name):
+    cluster, problem = played(getattr(textbook, name), seed=7)
     with cluster:
-        assert director(cluster).prepare_example().ok
-        assert director(cluster).run_example().ok
         found = verdicts(cluster)
 
     assert problem == ""
-    assert len(found) >= 3
+    assert len(found) >= 2
     assert [one for one in found if not one] == []
 
 
@@ -201,10 +203,8 @@ class Kademlia(Protocol):
 
 
 def test_an_unrelated_class_with_a_listings_name_runs_its_own_first_action():
-    cluster, problem = small_cluster(Kademlia, seed=1)
+    cluster, problem = played(Kademlia, seed=1)
     with cluster:
-        assert director(cluster).prepare_example().ok
-        assert director(cluster).run_example().text == "n00 ran tell."
         assert cluster[1].inspect() == {"heard": "hello"}
         claims = [one.claim for one in verdicts(cluster)]
         assert check.buckets(cluster).outcome == "inconclusive"

@@ -13,7 +13,7 @@ from p2pkit.textbook.chord import (
     distance,
     is_between,
 )
-from p2pkit.textbook.guides import examples, sentences
+from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
 from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, shown_bits
@@ -398,7 +398,7 @@ GUIDE = Guide(
     action=look_up,
     _listing=_Listing(
         Chord,
-        examples.dht(distance)._replace(options={"replicas": 2}),
+        scenarios.CHORD,
         sentences.chord,
         sentences.explain_chord,
         idle_s=60,  # "periodic"

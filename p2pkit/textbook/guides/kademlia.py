@@ -3,13 +3,12 @@
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import pairwise
-from operator import xor
 from typing import Any, NamedTuple
 
 from p2pkit.core import Contact, Id, P2PError, RequestTimeout
 from p2pkit.core.description import Key, Look, Range, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
-from p2pkit.textbook.guides import examples, sentences
+from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
 from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, listed, shown_bits
@@ -364,7 +363,7 @@ GUIDE = Guide(
     action=look_up,
     _listing=_Listing(
         Kademlia,
-        examples.dht(xor),
+        scenarios.KADEMLIA,
         sentences.kademlia,
         sentences.explain_kademlia,
         idle_s=3600,  # "hourly"

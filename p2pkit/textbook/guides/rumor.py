@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Sent, Slide, _Listing
-from p2pkit.textbook.guides import examples, sentences
+from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
 from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, listed
@@ -221,7 +221,7 @@ GUIDE = Guide(
     action=start_a_rumor,
     _listing=_Listing(
         Rumor,
-        examples.RUMOR,
+        scenarios.RUMOR,
         sentences.rumor,
         sentences.explain_rumor,
         other_options={"k": 4},  # "a larger k"

@@ -9,7 +9,7 @@ from p2pkit.core import Heard
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
 from p2pkit.textbook import flooding, random_walk
-from p2pkit.textbook.guides import examples, sentences
+from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
 from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import counted, listed
@@ -260,7 +260,7 @@ FLOODING = Guide(
     action=search,
     _listing=_Listing(
         flooding.Flooding,
-        examples.flood(POSITIONS),
+        scenarios.FLOODING,
         sentences.flooding,
         sentences.explain_flooding,
     ),
@@ -430,7 +430,7 @@ RANDOM_WALK = Guide(
     action=walk,
     _listing=_Listing(
         random_walk.RandomWalk,
-        examples.walk(POSITIONS),
+        scenarios.RANDOM_WALK,
         sentences.random_walk,
         sentences.explain_random_walk,
     ),

@@ -6,16 +6,21 @@ import io
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, nullcontext, redirect_stdout, suppress
-from math import inf
+from math import inf, isqrt
 from typing import Any
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.control import journal
-from p2pkit.core import ClusterError, LocalProtocolError
+from p2pkit.core import ClusterError, LocalProtocolError, topologies
 from p2pkit.observe.frames import NodeFrame
 from p2pkit.sim import Simulation
-from p2pkit.view.code.tracer import MAX_STEPS_IN_A_ROW, CodeRun, LineTracer
-from p2pkit.view.model.layout import Position, overlay_of, places
+from p2pkit.view.code.tracer import (
+    MAX_STEPS_IN_A_ROW,
+    OBSERVER_METHODS,
+    CodeRun,
+    LineTracer,
+)
+from p2pkit.view.model.layout import Position, on_circle, overlay_of, places
 
 Layout = str | Mapping[str, Position] | None
 
@@ -63,19 +68,37 @@ def nodes_of(simulation: Simulation | None) -> list[NodeFrame]:
 
 def code_run(cluster: Cluster, tracer: LineTracer, layout: Layout) -> CodeRun:
     """Return a tracer's steps with the cluster's nodes, and its links if few."""
-    graph = overlay_of(cluster)
-    links = sorted({(min(ends), max(ends)) for ends in graph.edges})
-    if len(links) > MAX_LINKS_PER_NODE * len(graph) or _has_routing_tables(graph):
-        links = []
-        layout = layout or "circle"
     nodes = nodes_of(simulation_of(cluster))
     bits = getattr(cluster.config, "id_bits", 160)
-    return CodeRun(tracer, nodes, links, places(graph, layout), bits)
+    links = _sparse_links(cluster)
+    side = isqrt(len(nodes))
+    indexes = {node.name: index for index, node in enumerate(nodes)}
+    pairs = {frozenset(map(indexes.get, link)) for link in links}
+    where: Mapping[str, Position] | None
+    # The scenarios' overlays are laid out without networkx, which is slow to import.
+    if layout is None and not links:
+        ranks = enumerate(sorted(nodes, key=lambda node: node.id))
+        where = {node.name: on_circle(rank / len(nodes)) for rank, node in ranks}
+    elif layout is None and pairs == set(map(frozenset, topologies.ring(len(nodes)))):
+        where = None
+    elif layout is None and pairs == set(map(frozenset, topologies.grid(side, side))):
+        where = {node.name: (i % side, i // side) for i, node in enumerate(nodes)}
+    else:
+        where = places(overlay_of(cluster), layout)
+    return CodeRun(tracer, nodes, links, where, bits)
 
 
-def _has_routing_tables(graph: Any) -> bool:
-    kinds = {kind for *_, data in graph.edges.data() for kind in data.get("kinds", ())}
-    return bool(kinds & {"bucket", "finger", "successor"})
+def _sparse_links(cluster: Cluster) -> list[tuple[str, str]]:
+    """Return the links between nodes; none if they are many, or routing tables."""
+    name_of = cluster.run.frame_builder.names.of_contact
+    links = set()
+    for node in cluster.snapshot().nodes:
+        for edge in node.edges:
+            if edge.kind in ("bucket", "finger", "successor"):
+                return []
+            ends = node.name, name_of(edge.to)
+            links.add((min(ends), max(ends)))
+    return sorted(links) if len(links) <= MAX_LINKS_PER_NODE * len(cluster) else []
 
 
 def cluster_like(model: Cluster, kind: type[Any], seed: int) -> Cluster:
@@ -91,6 +114,21 @@ def cluster_like(model: Cluster, kind: type[Any], seed: int) -> Cluster:
 def is_joining(entry: journal.Entry) -> bool:
     """Return whether a call only waits for the overlay to converge."""
     return entry.function.__name__ == "wait_ready"
+
+
+def latest_acts(entries: Sequence[journal.Entry], count: int) -> list[int]:
+    """Return the numbers of the last calls; a look at a node displaces none."""
+    acts = [entry for entry in entries if _is_act(entry)]
+    moves = [index for index, entry in enumerate(acts) if entry.before != entry.after]
+    first = min([max(len(acts) - count, 0), *moves[-1:]])
+    return [entry.number for entry in acts[first:]]
+
+
+def _is_act(entry: journal.Entry) -> bool:
+    match entry.function.__name__, entry.args:
+        case "call", (_, method, *_):
+            return method not in OBSERVER_METHODS
+    return entry.function.__name__ not in ("wait_ready", "step")
 
 
 class ClusterRecorder:
@@ -115,7 +153,10 @@ class ClusterRecorder:
             self._simulation = simulation_of(cluster)
             self._tracer = LineTracer(cluster.protocol_class)
             why = journal.why_not_repeatable(cluster, cluster.now())
-            opens_at = None if why else self._replay()
+            acts = latest_acts(cluster.journal.entries, MAX_PAST_CALLS)
+            opens_at = None if why else self._replay(acts)
+            if opens_at is not None and acts and not self._tracer.steps:
+                opens_at = self._replay([])  # those calls only read the nodes
             note = ""
             if opens_at is None:
                 why = why or "a replay from the seed differs from this run"
@@ -125,16 +166,11 @@ class ClusterRecorder:
             run = code_run(cluster, self._tracer, self._layout)
             self.run = run._replace(opens_at=opens_at or 0, note=note)
 
-    def _replay(self) -> int | None:
-        """Trace the latest calls on a twin; return the index of the last one's step."""
+    def _replay(self, acts: Sequence[int]) -> int | None:
+        """Trace these calls, or else all, on a twin; return the last one's step."""
         cluster = self.cluster
         tracer = self._tracer
         entries: Sequence[journal.Entry] = list(cluster.journal.entries)
-        acts = [
-            one.number
-            for one in entries
-            if not is_joining(one) and one.function.__name__ != "step"
-        ][-MAX_PAST_CALLS:]
         twin = cluster_like(cluster, cluster.protocol_class, cluster.seed)
         handles: dict[journal.Owner, Any] = {None: twin}
         traced: Any = nullcontext() if acts else tracer

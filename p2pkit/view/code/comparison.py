@@ -6,6 +6,7 @@ changed attributes. Other lines with the same effects are no difference.
 
 from __future__ import annotations
 
+import ast
 import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -22,19 +23,41 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.control import journal
 from p2pkit.core import ClusterError, Crashed, LocalProtocolError, P2PError, Record
 from p2pkit.core.value_text import value_text
+from p2pkit.protocols.registry import listing_of
 from p2pkit.scenes.director import director
-from p2pkit.scenes.examples import small_cluster, verdicts
+from p2pkit.scenes.examples import verdicts
+from p2pkit.scenes.following import Follower
+from p2pkit.scenes.scenario import SETTLE_S, ScenarioRun, scenario_of
 from p2pkit.view.code import clusters
+from p2pkit.view.code.pictures import DrawnOperation, draw_operation
 from p2pkit.view.code.state import attributes_of, plain_copy
-from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Limits, LineTracer, Runaway
+from p2pkit.view.code.tracer import (
+    MAX_STEPS,
+    Cause,
+    CodeRun,
+    Limits,
+    LineTracer,
+    Runaway,
+    Step,
+)
 from p2pkit.view.text import escape_controls
 
 LIMITS = Limits(lines_per_step=200_000, inputs=100_000)
 """Of each phase of a run; a step of a listing takes a few thousand lines at most."""
 
-MIN_INPUTS = 5_000
-MAX_INPUT_RATIO = 3
+MIN_INPUTS = 10_000
+MAX_INPUT_RATIO = 6
 """An edited class may handle so many times its original's inputs, or the minimum."""
+
+JOINING_STEPS = 100
+STEPS_PER_STATEMENT = 200
+"""Steps that are recorded of a scenario's start and of each later statement."""
+
+MAX_DRAWN_CALLS = 20
+"""How many of a cluster's last calls are followed, to draw one of them."""
+
+PHASE_CLAIMS = {"joining": "the nodes join and converge", "the run": "the run ends"}
+"""The findings that are no oracle's, and are worth telling only if they fail."""
 
 MAX_RESULT_CHARS = 90
 
@@ -54,6 +77,11 @@ class Phase:
     tracer: LineTracer
     end: Any = None
 
+    @property
+    def has_gaps(self) -> bool:
+        """Whether some of its steps were not recorded."""
+        return self.tracer.has_gap or any(x.follows_gap for x in self.tracer.steps)
+
 
 @dataclass
 class Side:
@@ -66,54 +94,59 @@ class Side:
     config: Any = None
     findings: dict[str, Finding] = field(default_factory=dict)
     crashes: list[Record] = field(default_factory=list)
+    operations: dict[int, DrawnOperation] = field(default_factory=dict)  # by call
+    last_step: Step = field(default_factory=lambda: Step(0.0, Cause("timer")))
+    messages: int = 0  # of both phases
+    failed_line: tuple[int, str] | None = None  # of the scenario, with the error
+
+    @property
+    def stop_reason(self) -> str:
+        """A clause on the first crash or on why the run was stopped; else empty."""
+        for record in self.crashes:
+            event: Any = record.event
+            return f"{record.node} crashed: {event.error}"
+        last = self.findings.get("the run", self.findings["joining"])
+        return "" if last.ok else f"the run failed: {last.text}"
 
 
 class Experiment:
-    """What each class does: the calls of a `model` cluster, or a typical operation.
+    """Runs classes alike; a subclass says how they join and what they do then.
 
-    The latter does not override the `edited_settings`, whose defaults are the edit.
-    `on_step` is called for each message, timer and call.
+    `on_step` is called for each message, timer and call that is traced.
     """
 
-    def __init__(
-        self,
-        model: Cluster | None,
-        seed: int,
-        layout: clusters.Layout,
-        edited_settings: Sequence[str] = (),
-        on_step: Callable[[], object] = lambda: None,
-    ) -> None:
+    scenario = ""
+    """What is run, as Python; empty for the calls of a cluster."""
+
+    def __init__(self, seed: int, layout: clusters.Layout) -> None:
         self.seed = seed
-        self._model = model
+        self.on_step: Callable[[], object] = lambda: None
         self._layout = layout
-        self._on_step = on_step
-        self._edited_settings = edited_settings
-        self._entries = list(model.journal.entries) if model is not None else []
-        self._joins = len(list(takewhile(clusters.is_joining, self._entries)))
-        if model is not None and (
-            why := journal.why_not_repeatable(model, model.now())
-        ):
-            reason = f"cannot repeat the calls of this cluster, since {why}"
-            raise LocalProtocolError(reason)
+
+    @property
+    def shown_scenario(self) -> str:
+        """What is run, with its seed, for the reader."""
+        if self.scenario:
+            return f"SEED = {self.seed}\n{self.scenario}"
+        return f"# Both classes repeat the cluster's calls, with seed {self.seed}."
 
     def run(self, kind: type[Any], original: Side | None = None) -> Side:
         """Run a class; whatever goes wrong in its nodes is among the findings."""
-        limits = LIMITS
-        if original is not None:
-            inputs = original.joining.tracer.inputs + original.operation.tracer.inputs
-            limits = limits._replace(inputs=max(MIN_INPUTS, MAX_INPUT_RATIO * inputs))
-        joining = LineTracer(kind, limits=limits, on_step=self._on_step)
-        operation = LineTracer(kind, limits=limits, on_step=self._on_step)
+        limits = self._limits(kind, original)
+        joining, operation, guard = (
+            LineTracer(kind, limits=limits, on_step=self.on_step) for _ in range(3)
+        )
         joining.remaining = operation.remaining = MAX_STEPS
+        guard.remaining = 0
         side = Side(kind, Phase(joining), Phase(operation), CodeRun(operation, []))
         cluster = None
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # of crashes, which are findings
             try:
                 with joining:
-                    cluster, problem = self._join(kind)
+                    cluster, problem = self._join(side)
                 side.findings["joining"] = Finding(problem or "converged", not problem)
-                self._operate(cluster, side, limits)
+                self._operate(cluster, side, guard)
                 side.findings["the run"] = Finding("ended", ok=True)
             except (Runaway, ClusterError) as error:
                 subject = "joining" if cluster is None else "the run"
@@ -127,10 +160,129 @@ class Experiment:
             side.run = side.run._replace(nodes=clusters.nodes_of(joining.simulation))
         return side
 
-    def _join(self, kind: type[Any]) -> tuple[Cluster, str]:
-        if self._model is None:
-            return small_cluster(kind, self.seed, self._edited_settings)
-        cluster = clusters.cluster_like(self._model, kind, self.seed).start()
+    def _limits(self, kind: type[Any], original: Side | None) -> Limits | None:
+        """Return when to stop a class; a listing in its own scenario runs unguarded."""
+        listing = listing_of(kind)
+        is_listing = listing is not None and kind is listing.protocol_class
+        if is_listing and self.scenario == scenario_of(kind):
+            return None
+        if original is None:
+            return LIMITS
+        traced = original.joining.tracer.inputs + original.operation.tracer.inputs
+        inputs = max(traced, original.messages)
+        return LIMITS._replace(inputs=max(MIN_INPUTS, MAX_INPUT_RATIO * inputs))
+
+    def _join(self, side: Side) -> tuple[Cluster, str]:
+        """Return a cluster that has joined, and a sentence if it did not converge."""
+        raise NotImplementedError
+
+    def _calls(self, cluster: Cluster, side: Side) -> Iterator[None]:
+        """Trace the calls, and add their findings; yield before each call."""
+        raise NotImplementedError
+
+    def _operate(self, cluster: Cluster, side: Side, guard: LineTracer) -> None:
+        tracer = side.operation.tracer
+        simulation = clusters.simulation_of(cluster)
+        tracer.follow(simulation)
+        side.config = cluster.config
+        side.joining.end = _state_of(cluster)
+        with guard:
+            side.run = clusters.code_run(cluster, tracer, self._layout)
+        before = _messages(cluster)
+        followed: list[Follower | None] = []  # the latest operation after each call
+        try:
+            for _ in self._calls(cluster, side):
+                followed.append(director(cluster).follower)  # noqa: PERF401
+        finally:
+            followed.append(director(cluster).follower)
+            _note_end(side, cluster, before, followed)
+        cluster.run.watching.operations.viewers.clear()
+        guard.follow(simulation)
+        with guard:
+            found = verdicts(cluster)
+        for verdict in found:
+            count = f"{verdict.exact:,} of {verdict.total:,}"
+            text = f"holds ({count})"
+            if not verdict:
+                text = f"FAILS (holds for {count}). {verdict.detail}".rstrip()
+            side.findings[verdict.claim] = Finding(text, bool(verdict))
+
+
+def _note_end(
+    side: Side, cluster: Cluster, before: Counter[str], followed: list[Follower | None]
+) -> None:
+    """Give a side its last state, its messages since `before`, and its operations."""
+    side.operation.end = _state_of(cluster)
+    side.last_step = side.operation.tracer.new_step(Cause("timer"))
+    nodes = clusters.nodes_of(clusters.simulation_of(cluster))
+    side.run = side.run._replace(nodes=nodes)
+    sent = _messages(cluster)
+    side.messages = sent.total()
+    counts = [f"{count:,} {kind}" for kind, count in sorted((sent - before).items())]
+    side.findings["messages"] = Finding(", ".join(counts) or "none")
+    for follower in dict.fromkeys(filter(None, followed)):
+        side.operations[followed.index(follower)] = draw_operation(cluster, follower)
+
+
+class ScenarioExperiment(Experiment):
+    """Each class runs a scenario; the other arguments are those of `ScenarioRun`."""
+
+    def __init__(
+        self,
+        scenario: str,
+        seed: int,
+        layout: clusters.Layout = None,
+        aliases: Sequence[str] = (),
+        edited_settings: Sequence[str] = (),
+    ) -> None:
+        super().__init__(seed, layout)
+        self.scenario = scenario
+        self._arguments = seed, aliases, edited_settings
+
+    def _join(self, side: Side) -> tuple[Cluster, str]:
+        side.joining.tracer.remaining = JOINING_STEPS
+        self._run = ScenarioRun(self.scenario, side.kind, *self._arguments)
+        cluster = self._run.join()
+        return cluster, cluster.problem
+
+    def _calls(self, cluster: Cluster, side: Side) -> Iterator[None]:
+        tracer = side.operation.tracer
+        for statement in self._run.statements:
+            yield
+            tracer.remaining = min(STEPS_PER_STATEMENT, MAX_STEPS - tracer.count)
+            subject = self._run.text_of(statement)
+            if subject in side.findings:
+                subject += f", line {statement.lineno}"
+            try:
+                with tracer:
+                    result = self._run.execute(statement)
+            except Exception as error:  # noqa: BLE001  # later lines may need this one
+                side.findings[subject] = _result_finding(error, cluster)
+                side.failed_line = statement.lineno, side.findings[subject].text
+                break
+            if isinstance(statement, ast.Assert):
+                text = "holds" if result else "FAILS"
+                side.findings[subject] = Finding(text, bool(result))
+            elif result is not cluster:
+                side.findings[subject] = _result_finding(result, cluster)
+        with tracer:
+            cluster.advance(SETTLE_S)
+
+
+class ReplayExperiment(Experiment):
+    """Each class repeats the calls of a `model` cluster."""
+
+    def __init__(self, model: Cluster, seed: int, layout: clusters.Layout) -> None:
+        super().__init__(seed, layout)
+        self._model = model
+        self._entries = list(model.journal.entries)
+        self._joins = len(list(takewhile(clusters.is_joining, self._entries)))
+        if why := journal.why_not_repeatable(model, model.now()):
+            reason = f"cannot repeat the calls of this cluster, since {why}"
+            raise LocalProtocolError(reason)
+
+    def _join(self, side: Side) -> tuple[Cluster, str]:
+        cluster = clusters.cluster_like(self._model, side.kind, self.seed).start()
         try:
             for entry in self._entries[: self._joins]:
                 journal.pass_time(cluster, self._before_s(entry), entry.before.at_s)
@@ -144,68 +296,40 @@ class Experiment:
 
     def _before_s(self, entry: journal.Entry | None) -> float:
         """Return when the call before an entry ended; for None, the last call."""
-        assert self._model is not None
         earlier = self._entries[: entry.number if entry else None]
         return earlier[-1].after.at_s if earlier else self._model.journal.started_s
 
-    def _operate(self, cluster: Cluster, side: Side, limits: Limits) -> None:
-        tracer = side.operation.tracer
-        simulation = clusters.simulation_of(cluster)
-        tracer.follow(simulation)
-        guard = LineTracer(side.kind, limits=limits, on_step=self._on_step)
-        guard.remaining = 0
-        side.config = cluster.config
-        side.joining.end = _state_of(cluster)
-        with guard:
-            side.run = clusters.code_run(cluster, tracer, self._layout)
-        before = _messages(cluster)
-        try:
-            with tracer:
-                side.findings.update(self._calls(cluster))
-        finally:
-            side.operation.end = _state_of(cluster)
-            sent = _messages(cluster) - before
-            counts = [f"{count:,} {kind}" for kind, count in sorted(sent.items())]
-            side.findings["messages"] = Finding(", ".join(counts) or "none")
-        guard.follow(simulation)
-        with guard:
-            found = verdicts(cluster)
-        for verdict in found:
-            count = f"{verdict.exact:,} of {verdict.total:,}"
-            text = f"holds ({count})"
-            if not verdict:
-                text = f"FAILS (holds for {count}). {verdict.detail}".rstrip()
-            side.findings[verdict.claim] = Finding(text, bool(verdict))
-
-    def _calls(self, cluster: Cluster) -> Iterator[tuple[str, Finding]]:
-        if self._model is None:
-            for subject, part in (
-                ("preparation", director(cluster).prepare_example),
-                ("operation", director(cluster).run_example),
-            ):
-                outcome = part()
-                if outcome.text:
-                    yield subject, Finding(outcome.text, None if outcome.ok else False)
-                if not outcome.ok:
-                    break
-            return
+    def _calls(self, cluster: Cluster, side: Side) -> Iterator[None]:
         handles: dict[journal.Owner, Any] = {None: cluster}
         results = dict[str, Any]()
+        operations = cluster.run.watching.operations
+        drawn = clusters.latest_acts(self._entries, MAX_DRAWN_CALLS)
         for entry in self._entries[self._joins :]:
-            journal.pass_time(cluster, self._before_s(entry), entry.before.at_s)
-            expected = P2PError, entry.error or P2PError
-            try:
-                result = journal.repeat(entry, cluster, handles)
-            except expected as error:
-                result = error
+            yield
+            if entry.number in drawn:
+                operations.viewers.add(self)
+                operations.loops.reset()
+            with side.operation.tracer:
+                result = self._repeat(entry, cluster, handles)
             if subject := _call_text(entry, cluster, isinstance(result, BaseException)):
-                is_repeated = subject in results
-                results[
-                    f"{subject}, call {entry.number + 1}" if is_repeated else subject
-                ] = result
-        journal.pass_time(cluster, self._before_s(None), self._model.now())
+                if subject in results:
+                    subject += f", call {entry.number + 1}"
+                results[subject] = result
+        with side.operation.tracer:
+            journal.pass_time(cluster, self._before_s(None), self._model.now())
         for subject, result in results.items():
-            yield subject, _result_finding(result, cluster)
+            side.findings[subject] = _result_finding(result, cluster)
+
+    def _repeat(
+        self, entry: journal.Entry, cluster: Cluster, handles: dict[journal.Owner, Any]
+    ) -> Any:
+        """Return the result of a call, or its error."""
+        journal.pass_time(cluster, self._before_s(entry), entry.before.at_s)
+        expected = P2PError, entry.error or P2PError
+        try:
+            return journal.repeat(entry, cluster, handles)
+        except expected as error:
+            return error
 
 
 def changed_defaults(original: type[Any], edited: type[Any]) -> dict[str, list[Any]]:

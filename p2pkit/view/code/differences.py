@@ -8,7 +8,11 @@ from itertools import zip_longest
 from typing import Any
 
 from p2pkit.core.value_text import value_text
+from p2pkit.protocols.wording import counted, listed
+from p2pkit.view.code import answer
 from p2pkit.view.code.comparison import (
+    PHASE_CLAIMS,
+    Experiment,
     Finding,
     Phase,
     Side,
@@ -29,25 +33,29 @@ MAX_EDIT_LINES = 3
 """Maximum removed lines that are listed, and as many added ones."""
 
 
-def story_of_example(side: Side) -> Story:
-    """Return the story of one class's operation, or of its joining if that failed."""
+def story_of_example(side: Side, scenario: str, *, has_answer: bool = False) -> Story:
+    """Return the story of one class's last call, or of its joining if that failed."""
     phase = side.operation if side.operation.tracer.steps else side.joining
-    run = side.run._replace(tracer=phase.tracer)
+    narrator = Narrator(side.run._replace(tracer=phase.tracer))
     calls = [i for i, x in enumerate(phase.tracer.steps) if is_call(x, side.kind)]
     failed = [
-        [subject, [one.text, one.ok]]
-        for subject, one in side.findings.items()
-        if one.ok is False or subject == "operation"
+        [subject, [finding.text, False]]
+        for subject, finding in side.findings.items()
+        if finding.ok is False
     ]
-    return story_of(Narrator(run._replace(opens_at=max(calls, default=0))), failed)
+    story = story_of(narrator, failed, max(calls, default=0)) | {"scenario": scenario}
+    if has_answer:
+        panels = answer.panels([side], [narrator])
+        story["answer"] = {"headline": story["title"], "panels": panels}
+    return story
 
 
 class Comparison:
     """Tells how an edited class differed from its original."""
 
-    def __init__(self, original: Side, edited: Side, seed: int) -> None:
+    def __init__(self, original: Side, edited: Side, experiment: Experiment) -> None:
         self._sides = original, edited
-        self._seed = seed
+        self._scenario = experiment.shown_scenario
         self._narrators = [Narrator(original.run), Narrator(edited.run)]
         for narrator, side in zip(self._narrators, self._sides, strict=True):
             narrator.listing.add(side.joining.tracer.functions.values())
@@ -59,7 +67,7 @@ class Comparison:
             new.run = new.run._replace(places=original.run.places)
 
     def story(self) -> Story:
-        """Return the story, which opens at the first difference."""
+        """Return the story, whose steps open at the first difference."""
         original, edited = self._sides
         joining = self._chapter("Joining", original.joining, edited.joining)
         operation = self._chapter("Operation", original.operation, edited.operation)
@@ -71,12 +79,22 @@ class Comparison:
         focused = [x for x in reversed(chapters) if x["focus"] is not None]
         first = next(iter(differing + focused), chapters[-1])
         outcomes, agreed = self._outcomes()
+        title = self._title(joining, operation, bool(outcomes))
+        headline = (
+            answer.headline(original, edited)
+            or _first_effects(first)
+            or answer.state_headline(original, edited)
+            or title
+        )
+        panels = answer.panels(self._sides, self._narrators)
         return {
-            "title": self._headline(joining, operation, bool(outcomes)),
+            "title": title,
+            "answer": {"headline": headline, "panels": panels},
+            "scenario": self._scenario,
             "note": "" if differing or outcomes else self._shared_note(),
             "edit": self._edit_lines(),
             "sides": [
-                narrator.side(f"{role}, seed {self._seed}")
+                narrator.side(role)
                 for narrator, role in zip(
                     self._narrators, ("Original", "Edited"), strict=True
                 )
@@ -97,8 +115,10 @@ class Comparison:
             runs_edit = (i for i, pair in enumerate(pairs) if self._runs_edit(pair))
             focus = next(runs_edit, None)
         most = MAX_JOINING_STEPS if title == "Joining" else MAX_COMPARED_STEPS
-        is_cut_off = original.tracer.has_gap or edited.tracer.has_gap
+        is_cut_off = original.has_gaps or edited.has_gaps
         first = max((focus or 0) - most // 2, 0)
+        for narrator, phase in zip(self._narrators, (original, edited), strict=True):
+            narrator.skip_to(phase.tracer.steps, first)
         steps = [self._pair(*pair) for pair in pairs[first : first + most]]
         return {
             "title": title,
@@ -128,11 +148,17 @@ class Comparison:
             {row: narrator.listing.rows[row].text.strip() for row in step["ran"]}
             for narrator, step in zip(self._narrators, steps, strict=True)
         ]
-        for step, own, other in zip(steps, texts, reversed(texts), strict=True):
-            step["only"] = [row for row in own if own[row] not in other.values()]
+        for side, step in enumerate((old, new)):
+            # Whether a cache is warm depends on earlier runs, not on the edit.
+            cached = self._narrators[side].listing.rows_of(step.cached_lines)
+            steps[side]["only"] = [
+                row
+                for row, text in texts[side].items()
+                if text not in texts[1 - side].values() and row not in cached
+            ]
         return steps
 
-    def _headline(self, joining: Story, operation: Story, ends_apart: bool) -> str:
+    def _title(self, joining: Story, operation: Story, ends_apart: bool) -> str:
         def number(chapter: Story) -> str:
             return f"{chapter['first'] + chapter['difference'] + 1:,}"
 
@@ -140,16 +166,28 @@ class Comparison:
         if joining["difference"] is not None:
             return f"{early}, first in step {number(joining)}."
         if self._differs_unrecorded("joining"):
-            return f"{early}, after the first {MAX_STEPS:,} steps."
+            return f"{early}, in steps that were not recorded."
         if operation["difference"] is not None:
             return (
                 f"The runs first differ in step {number(operation)} of the operation."
             )
         if self._differs_unrecorded("operation"):
-            return f"The runs differ after the {MAX_STEPS:,} steps that were recorded."
+            return "The runs differ in steps that were not recorded."
         if ends_apart:
             return "The recorded steps have the same effects, but the outcomes differ."
-        return f"No difference in this run{self._why_alike(joining, operation)}."
+        why = self._why_alike(joining, operation)
+        return f"No difference in this run{why}. {self._what_was_tried()}"
+
+    def _what_was_tried(self) -> str:
+        side = self._sides[1]
+        steps = [x for x in side.operation.tracer.steps if is_call(x, side.kind)]
+        tried = list(dict.fromkeys(step.cause.value[0] for step in steps)) or [
+            "no call"
+        ]
+        if dead := len(side.last_step.dead):
+            tried.append(counted(dead, "dead node"))
+        nodes = counted(len(side.run.nodes), "node")
+        return f"Tried on {nodes} for {side.last_step.at_s:,.4g} s: {listed(tried)}."
 
     def _shared_note(self) -> str:
         if not (names := shared_names(*(side.kind for side in self._sides))):
@@ -161,7 +199,7 @@ class Comparison:
 
     def _differs_unrecorded(self, name: str) -> bool:
         old, new = (getattr(side, name) for side in self._sides)
-        return bool(old.tracer.has_gap or new.tracer.has_gap) and old.end != new.end
+        return bool(old.has_gaps or new.has_gaps) and old.end != new.end
 
     def _why_alike(self, joining: Story, operation: Story) -> str:
         if unused := next(self._unused_defaults(), None):
@@ -175,7 +213,7 @@ class Comparison:
         if joining["focus"] is not None or operation["focus"] is not None:
             return ": the edited lines ran, with the same effects"
         phases = [x for side in self._sides for x in (side.joining, side.operation)]
-        is_whole = not any(one.tracer.has_gap for one in phases)
+        is_whole = not any(one.has_gaps for one in phases)
         are_statements = all(
             one.listing.statements(one.edited_rows) == set(one.edited_rows)
             for one in self._narrators
@@ -232,20 +270,35 @@ class Comparison:
             is_same = pair[0] == pair[1] or (pair[0].ok and pair[1].ok)
             if not is_same and not (absent in pair and any(one.ok for one in pair)):
                 rows.append([subject, *([one.text, one.ok] for one in pair)])
-            elif is_same and pair[0].ok and subject not in ("joining", "the run"):
+            elif is_same and pair[0].ok and subject not in PHASE_CLAIMS:
                 claims.append(subject)
-            elif is_same and not pair[0].ok and _is_news(subject, pair[0]):
-                label = "" if subject == "operation" else f"{subject}: "
-                results.append(label + pair[0].text.removesuffix("."))
+            elif is_same and not pair[0].ok and pair[0].text != "returns None":
+                results.append(f"{subject}: {pair[0].text.removesuffix('.')}")
         agreed = [f"In both: {'; '.join(results)}."] if results else []
         agreed += [f"Holds in both: {'; '.join(claims)}."] if claims else []
         rows.sort(key=lambda row: row[0] == "messages")  # the verdicts matter more
         return rows, " ".join(agreed)
 
 
-def _is_news(subject: str, finding: Finding) -> bool:
-    is_routine = subject == "preparation" or finding.text == "returns None"
-    return finding.ok is False or not is_routine
+def _first_effects(chapter: Story) -> str:
+    """Return a sentence on the first step that differs; empty if there is none."""
+    if chapter["difference"] is None:
+        return ""
+    steps = chapter["steps"][chapter["difference"]]
+    if None in steps:
+        return ""
+    old, new = (
+        next((text for _, text, differs in step["effects"] if differs), "")
+        for step in steps
+    )
+    if steps[0]["text"] != steps[1]["text"]:
+        old, new = (step["text"] for step in steps)
+    start = f"With the edit, at {steps[1]['node']}"
+    if old and new:
+        return f"{start}: “{new}” instead of “{old}”."
+    if old or new:
+        return f"{start}: “{old or new}” is {'gone' if old else 'new'}."
+    return ""
 
 
 def _defaults_of(kind: type[Any]) -> dict[tuple[str, str], Any]:

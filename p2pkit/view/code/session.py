@@ -8,6 +8,7 @@ from typing import Any
 
 from p2pkit.core import P2PError
 from p2pkit.view.code.clusters import ClusterRecorder, nodes_of
+from p2pkit.view.code.pictures import merged_looks
 from p2pkit.view.code.story import Narrator, Story, story_of
 from p2pkit.view.sessions.messages import Settings, encode_json
 from p2pkit.view.sessions.session import ViewConnection
@@ -65,7 +66,10 @@ class CodeSession:
                 return
             latest = list(tracer.steps)[known - tracer.count :]
             steps = [[self._narrator.step(one)] for one in latest]
-            chapter["steps"] = (chapter["steps"] + steps)[-len(tracer.steps) :]
+            told = chapter["steps"] + steps
+            dropped = len(told) - len(tracer.steps)
+            told[dropped][0] |= merged_looks(step for [step] in told[: dropped + 1])
+            chapter["steps"] = told[dropped:]
             chapter["first"] = tracer.count - len(tracer.steps)
             message = {"type": "steps", "after": known, "steps": steps}
             message["is_cut_off"] = chapter["is_cut_off"] = not tracer.remaining

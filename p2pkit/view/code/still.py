@@ -1,18 +1,19 @@
-"""A code view as static HTML: the step at which it opens, and the outcomes."""
+"""A code view as static HTML: the answer, the first step, and the outcomes."""
 
 from __future__ import annotations
 
-from math import hypot
+from collections.abc import Iterable
 from typing import Any
 
+from msgspec.structs import replace
+
+from p2pkit.observe.frames import HUES, Legend, NodeFrame, NodeLook, Scene
+from p2pkit.view.code.pictures import merged_looks
 from p2pkit.view.code.story import Story
+from p2pkit.view.render.stills import still
 from p2pkit.view.render.svg import svg_image
 from p2pkit.view.text import escape
 
-WIDTH = 220
-HEIGHT = 170
-MARGIN = 16
-HALF_CHAR_WIDTH = 3.3
 MAX_LISTED_STEPS = 40
 MAX_ROWS = 12
 
@@ -20,7 +21,7 @@ MAX_ROWS = 12
 RAN = "background:rgba(61,155,224,.18)"
 DIFFERS = "background:rgba(230,159,0,.35)"
 SIGNS = {"-": "background:rgba(213,94,0,.2)", "+": "background:rgba(0,158,115,.22)"}
-CODE = "margin:0;font:11.5px/1.35 monospace;white-space:pre-wrap;overflow-wrap:anywhere"
+CODE = "margin:0;font:11.5px/1.35 monospace;white-space:pre-wrap;overflow-wrap:normal"
 CELL = "text-align:left;vertical-align:top;padding:2px 8px;white-space:normal"
 
 
@@ -32,42 +33,45 @@ class CodeStill:
 
     def _repr_html_(self) -> str:
         story = self._story
-        number, index = story["opens"]
-        chapter = story["chapters"][number]
-        edit = "".join(
+        answer = story["answer"]
+        title = answer["headline"] if answer else story["title"]
+        parts = [f'<p style="font-size:16px"><b>{escape(title)}</b></p>']
+        parts += [
             f'<div style="{CODE};{SIGNS[sign]}">{sign} {escape(text)}</div>'
             for sign, text in story["edit"]
-        )
-        parts = [f"<p><b>{escape(story['title'])}</b></p>", edit]
+        ]
         parts += [f"<p>{escape(note)}</p>" for note in [story["note"]] if note]
-        if chapter["steps"]:
-            sides = (self._side(x, chapter, index) for x in range(len(story["sides"])))
-            columns = "".join(f'<div style="flex:1 1 340px">{x}</div>' for x in sides)
-            style = "display:flex;flex-wrap:wrap;gap:4px 16px;margin:8px 0"
-            parts.append(f'<div style="{style}">{columns}</div>')
-        else:
-            parts.append("<p>No node has taken a step yet.</p>")
-        parts += [self._outcomes(), self._later_steps(chapter, index)]
+        lines = self._lines()
+        if answer:
+            parts.append(_columns(map(_panel, story["sides"], answer["panels"])))
+            lines = f"<details><summary>The lines that ran</summary>{lines}</details>"
+        parts.append(f'<div style="{CODE}">{escape(story["scenario"])}</div>{lines}')
         return f'<div class="p2pkit-code" style="font-size:13px">{"".join(parts)}</div>'
+
+    def _lines(self) -> str:
+        story = self._story
+        number, index = story["opens"]
+        chapter = story["chapters"][number]
+        step = "<p>No node has taken a step yet.</p>"
+        if chapter["steps"]:
+            numbers = range(len(story["sides"]))
+            step = _columns(self._side(side, chapter, index) for side in numbers)
+        return step + self._outcomes() + self._later_steps(chapter, index)
 
     def _side(self, number: int, chapter: Story, index: int) -> str:
         side = self._story["sides"][number]
         title = f"<b>{escape(side['title'])}</b>" if side["title"] else ""
         if (step := chapter["steps"][index][number]) is None:
             return f"{title}<p>This run has no such step.</p>"
-        earlier = [one[number] for one in chapter["steps"][:index] if one[number]]
-        image = svg_image(_picture(side, step, earlier), step["text"])
         effects = "".join(
             f'<div style="{DIFFERS * differs}">{escape(text)}</div>'
             for _, text, differs in step["effects"]
         )
-        text = f"<b>{escape(step['text'])}</b>{effects}"
-        top = (
-            '<div style="display:flex;gap:8px;align-items:center">'
-            f'<div style="flex:none;width:{WIDTH * 0.8:g}px">{image}</div>'
-            f'<div style="overflow-wrap:anywhere">{text}</div></div>'
-        )
-        return title + top + _source(side, step)
+        text = f"{title} <b>{escape(step['text'])}</b>{effects}{_source(side, step)}"
+        if self._story["answer"]:
+            return text
+        looks = merged_looks(pair[number] for pair in chapter["steps"][: index + 1])
+        return _columns([_state_image(side, step | looks), text])
 
     def _outcomes(self) -> str:
         story = self._story
@@ -95,7 +99,9 @@ class CodeStill:
         number, index = story["opens"]
         steps = story["chapters"][number]["steps"]
         lines = [story["title"], *(f"{sign} {text}" for sign, text in story["edit"])]
-        lines.append(story["note"])
+        if (answer := story["answer"]) and answer["headline"] != story["title"]:
+            lines.insert(1, answer["headline"])
+        lines += [story["note"], story["scenario"].rstrip()]
         for side, step in zip(
             story["sides"], steps[index] if steps else (), strict=False
         ):
@@ -139,56 +145,51 @@ def _rows_near_edit(side: Story, step: Story) -> list[int]:
     return shown[first : first + MAX_ROWS]
 
 
-def _picture(side: Story, step: Story, earlier: list[Story]) -> str:
-    """Return the nodes, the messages since the latest call, and those of this step."""
-    longest = max(map(len, side["places"]), default=0)
-    left = min(max(MARGIN, HALF_CHAR_WIDTH * longest), WIDTH / 4)
-    places = {
-        name: (left + x * (WIDTH - 2 * left), MARGIN + y * (HEIGHT - 2 * MARGIN))
-        for name, (x, y) in side["places"].items()
-    }
-    radius = 12 if len(places) <= 16 else 5
-    calls = [index for index, one in enumerate([*earlier, step]) if one["is_call"]]
-    earlier = earlier[max(calls, default=0) :]
+def _columns(contents: Iterable[str]) -> str:
+    cell = "flex:1 1 300px;min-width:0;overflow-x:auto"
+    columns = "".join(f'<div style="{cell}">{content}</div>' for content in contents)
+    style = "display:flex;flex-wrap:wrap;gap:4px 16px;margin:8px 0"
+    return f'<div style="{style}">{columns}</div>'
 
-    def line(source: str, target: str, style: str) -> str:
-        if source == target or not {source, target} <= places.keys():
-            return ""
-        x1, y1 = places[source]
-        x2, y2 = places[target]
-        # On a circle it bends inward, so that it crosses no other node.
-        pull = 0.0 if side["links"] else 0.5
-        x = (x1 + x2) / 2 * (1 - pull) + pull * WIDTH / 2
-        y = (y1 + y2) / 2 * (1 - pull) + pull * HEIGHT / 2
-        share = 1 - (radius + 2) / max(hypot(x2 - x, y2 - y), radius + 3)
-        end = f"{x + (x2 - x) * share:.1f} {y + (y2 - y) * share:.1f}"
-        curve = f"M{x1:.1f} {y1:.1f}Q{x:.1f} {y:.1f} {end}"
-        return f'<path d="{curve}" fill="none" {style}/>'
 
-    parts = [line(a, b, 'stroke="#c5cad3"') for a, b in side["links"]]
-    passed = {(one["sender"], one["node"]): None for one in earlier if one["sender"]}
-    parts += [line(a, b, 'stroke="#9dc3ec" stroke-width="2"') for a, b in passed]
-    arrow = 'stroke-width="2" marker-end="url(#head)"'
-    parts.append(line(step["sender"], step["node"], f'stroke="#1b2230" {arrow}'))
-    dashed = f'stroke="#1b2230" stroke-dasharray="4 3" {arrow}'
-    parts += [line(step["node"], one, dashed) for one in step["targets"]]
-    changed = {one["node"] for one in earlier if one["has_changed"]}
-    for name, (x, y) in places.items():
-        fill = "#bcd9f7" if name in changed else "#eceff3"
-        fill = "#ffc94d" if name == step["node"] else fill
-        dashes = 'fill-opacity=".3" stroke-dasharray="3 2"' * (name in step["dead"])
-        place = f'cx="{x:.1f}" cy="{y:.1f}" r="{radius}"'
-        parts.append(f'<circle {place} fill="{fill}" stroke="#8b94a3" {dashes}/>')
-        if radius > 5 or name in (step["node"], step["sender"]):
-            parts.append(f'<text x="{x:.1f}" y="{y + 3.5:.1f}">{escape(name)}</text>')
-    head = (
-        '<marker id="head" viewBox="0 0 6 6" refX="5" refY="3" markerWidth="4" '
-        'markerHeight="4" orient="auto"><path d="M0 0L6 3L0 6z" fill="#1b2230"/>'
-        "</marker>"
+def _panel(side: Story, panel: Story) -> str:
+    """Return one side of the answer: its cost, its picture and its sentence."""
+    if "route" in panel:
+        image = _image(panel["route"], panel["sentence"])
+    else:
+        image = _state_image(side, panel["state"])
+    bar = "".join(
+        f'<div style="height:10px;width:{share:.1%};background:{color}"></div>'
+        for _, color, share in panel["bar"]
+    )
+    legend = " ".join(
+        f'<span style="color:{color}">■</span>&nbsp;{escape(label)}'
+        for label, color, _ in panel["bar"]
     )
     return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" '
-        f'width="{WIDTH}" height="{HEIGHT}" font-family="sans-serif" font-size="10" '
-        f'text-anchor="middle"><rect width="100%" height="100%" fill="#fff"/>{head}'
-        f"{''.join(parts)}</svg>"
+        f"<b>{escape(side['title'])}</b>: {panel['cost']}"
+        f'<div style="display:flex">{bar}</div>{image}<div>{legend}</div>'
+        f"<p>{escape(panel['sentence'])}</p>"
     )
+
+
+def _image(svg: str, text: str) -> str:
+    return svg_image(svg, text).replace("<img", '<img style="max-width:100%"', 1)
+
+
+def _state_image(side: Story, step: Story) -> str:
+    """Return the still of the nodes after a step, with the step's messages."""
+    scene = Scene()
+    scene.legend = replace(step["legend"] or Legend(hues=HUES), chart=None)
+    for name in side["places"]:
+        state: Any = "dead" if name in step["dead"] else "alive"
+        scene.nodes[name] = NodeFrame(name, 0, ("", 0), state)
+        scene.looks[name] = step["looks"].get(name, NodeLook(0.0))
+    scene.edges = {(source, target, "link"): None for source, target in side["links"]}
+    if (node := step["node"]) in scene.looks:
+        look = scene.looks[node]
+        trails = [((node, target), "", "red", True) for target in step["targets"]]
+        if step["sender"]:
+            trails.append(((step["sender"], node), "", "red", False))
+        scene.looks[node] = replace(look, trails=(*look.trails, *trails))
+    return _image(still(scene, layout=side["places"]).svg(), "The nodes' state")

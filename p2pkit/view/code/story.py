@@ -7,15 +7,19 @@ is a list with one entry for each side. Text from users stays unescaped here.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import islice
 from math import cos, sin, tau
 from typing import Any
 
 from p2pkit.core import Address
 from p2pkit.core.context import is_public_method
 from p2pkit.core.value_text import value_text
+from p2pkit.view.code.pictures import StepLooks
 from p2pkit.view.code.source import Listing
 from p2pkit.view.code.tracer import MAX_STEPS, CodeRun, Effect, Step
 from p2pkit.view.model.layout import Position
+from p2pkit.view.render.network import OPTIONS
+from p2pkit.view.sessions.messages import COLORS
 from p2pkit.view.text import escape_controls
 
 Story = dict[str, Any]
@@ -34,6 +38,7 @@ class Narrator:
         self.run = run
         self.listing = Listing(run.tracer.kind)
         self.listing.add(list(run.tracer.functions.values()))
+        self.looks = StepLooks(run)
         self.edited_rows: list[int] = []
         self._names: dict[Address | int, str] = {x.id: x.name for x in run.nodes}
         self._names |= {one.address: one.name for one in run.nodes}
@@ -47,6 +52,8 @@ class Narrator:
             "edited": self.edited_rows,
             "places": _fitted((x.name for x in run.nodes), run.places or {}),
             "links": list(run.links),
+            "palette": COLORS,
+            "options": OPTIONS,
         }
 
     def source(self) -> dict[str, Any]:
@@ -54,8 +61,13 @@ class Narrator:
         titles = [one.title for one in self.listing.functions]
         return {"rows": [list(one) for one in self.listing.rows], "functions": titles}
 
+    def skip_to(self, steps: Iterable[Step], first: int | None) -> None:
+        """Begin again at an index of some steps, or after them all."""
+        self.looks = StepLooks(self.run)
+        self.looks.pass_over(islice(steps, first))
+
     def step(self, step: Step, other: Step | None = None) -> dict[str, Any]:
-        """Return a step; effects are marked if `other`, its counterpart, lacks them."""
+        """Return the next step; effects are marked if its counterpart lacks them."""
         ran = self.listing.rows_of(step.lines)
         sends = (one.peer for one in step.effects if one.kind == "send")
         return {
@@ -65,13 +77,13 @@ class Narrator:
             "targets": list(dict.fromkeys(map(self._name, sends))),
             "dead": [self._name(one) for one in step.dead],
             "is_call": is_call(step, self.run.tracer.kind),
-            "has_changed": any(one.kind == "change" for one in step.effects),
             "text": escape_controls(step.text or self._cause_text(step)),
             "effects": self._effect_lines(step, other),
             "ran": ran,
             "only": [],
             "shown": self.listing.excerpt(ran, self.edited_rows),
             "follows_gap": step.follows_gap,
+            **self.looks.after(step),
         }
 
     def _name(self, address: Address | None) -> str:
@@ -172,7 +184,7 @@ def _shortened(lines: list[list[Any]], step: Step) -> list[list[Any]]:
 
 
 def _fitted(names: Iterable[str], given: Any) -> dict[str, Position]:
-    """Return a place from 0 to 1 for each node; on a circle unless all are given."""
+    """Return a place from -1 to 1 for each node; on a circle unless all are given."""
     names = list(names)
     if not all(name in given for name in names):
         angles = {name: tau * index / len(names) for index, name in enumerate(names)}
@@ -182,15 +194,21 @@ def _fitted(names: Iterable[str], given: Any) -> dict[str, Position]:
         values = [float(given[name][axis]) for name in names]
         low = min(values, default=0.0)
         span = max(values, default=0.0) - low
-        return [round((x - low) / span, 3) if span > 1e-6 else 0.5 for x in values]
+        return [
+            round(2 * (x - low) / span - 1, 3) if span > 1e-6 else 0 for x in values
+        ]
 
     return dict(zip(names, zip(scaled(0), scaled(1), strict=True), strict=True))
 
 
-def story_of(narrator: Narrator, outcomes: Sequence[Any] = ()) -> Story:
-    """Return the story of one run."""
+def story_of(
+    narrator: Narrator, outcomes: Sequence[Any] = (), skipped: int = 0
+) -> Story:
+    """Return the story of one run, without its first `skipped` steps."""
     run = narrator.run
-    steps = [[narrator.step(one)] for one in list(run.tracer.steps)]
+    recorded = list(run.tracer.steps)
+    narrator.skip_to(recorded, skipped)
+    steps = [[narrator.step(step)] for step in recorded[skipped:]]
     first = run.tracer.count - len(steps)
     chapter = {
         "title": "",
@@ -203,6 +221,8 @@ def story_of(narrator: Narrator, outcomes: Sequence[Any] = ()) -> Story:
         "title": run.tracer.kind.__name__,
         "note": run.note,
         "edit": [],
+        "scenario": "",
+        "answer": None,
         "sides": [narrator.side()],
         "chapters": [chapter],
         "opens": [0, max(min(run.opens_at, len(steps) - 1), 0)],

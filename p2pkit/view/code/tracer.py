@@ -2,7 +2,7 @@
 
 It uses `sys.settrace` and knows only the interface between a protocol and its driver,
 so it serves virtual time, a lab's mock neighbors and the exhaustive search alike. It
-calls nothing of the nodes, so a traced run is the same as any other.
+only reads the nodes, so a traced run is the same as any other.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ from pathlib import Path
 from types import CodeType, FrameType
 from typing import Any, Literal, NamedTuple, Self
 
+from p2pkit.cluster.telemetry.default_drawing import look_function
+from p2pkit.cluster.telemetry.reporter import read_look
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -48,7 +50,7 @@ MAX_STEPS_IN_A_ROW = 500
 MAX_EFFECTS = 200
 """Maximum messages, timers and events kept of one step, and as many changes."""
 
-_OBSERVER_METHODS = frozenset({"inspect", "neighbors", "save", "choose_id"})
+OBSERVER_METHODS = frozenset({"inspect", "neighbors", "save", "choose_id"})
 
 Handler = Callable[[FrameType], Any]
 
@@ -83,6 +85,9 @@ class Step:
     dead: Sequence[Address] = ()  # the nodes that were dead when it began
     follows_gap: bool = False  # whether steps before it were not recorded
     text: str = ""  # in place of a sentence about the cause
+    cached_lines: set[Line] = field(default_factory=set)  # ran on a miss of a cache
+    events: list[Any] = field(default_factory=list)  # as they were emitted
+    looks: Mapping[Address, bytes] = field(default_factory=dict)  # of all, after it
 
     def behavior(self) -> tuple[Any, ...]:
         """Return all of the step but its time and its lines."""
@@ -180,10 +185,17 @@ class LineTracer:
         self._hook(Operation.fail, self._on_fail)
         self._hook(Simulation.add, self._on_add)
         self._hook(Node.crash, self._on_crash)
+        self._hook(read_look, self._on_look)
         for context in contexts:
             self._hook(context.send, self._on_send)
             self._hook(context.after, self._on_after)
             self._hook(context.emit, self._on_emit)
+        self._cached = _cached_functions([*self._namespaces, *map(vars, kind.__mro__)])
+        self._cached_call: FrameType | None = None  # the outermost that is running
+        self._looping: set[int] = set()  # the ids of the code with a loop statement
+        self._is_in_look = False
+        self._look_of = look_function(kind, nodes=1)
+        self._looks: dict[Address, bytes] = {}
         self._is_active = False
         self._previous: Any = None
         self._step: Step | None = None
@@ -227,7 +239,8 @@ class LineTracer:
     def __exit__(self, *_: object) -> None:
         self._suspend()
         self._end_step()
-        self._entry = None
+        self._entry = self._cached_call = None
+        self._is_in_look = False
         self._depth = 0
         self._copies.clear()  # others may change the nodes before the next block
 
@@ -250,11 +263,22 @@ class LineTracer:
         code = frame.f_code
         if (known := self._handlers.get(id(code))) is None:
             known = self._handlers[id(code)] = self._handler_of(frame), code
-        return known[0] and known[0](frame)
+        if known[0] is None or self._is_in_look:
+            return None
+        return known[0](frame)
+
+    def _on_look(
+        self, _frame: FrameType, event: str = "call", _value: Any = None
+    ) -> Any:
+        """Trace nothing while a view reads a node, which it may do amid a step."""
+        self._is_in_look = event != "return"
+        return self._on_look
 
     def _handler_of(self, frame: FrameType) -> Handler | None:
         is_own = any(frame.f_globals is one for one in self._namespaces)
         if is_own or Path(frame.f_code.co_filename).parent in self._folders:
+            if _has_loop(frame.f_code):
+                self._looping.add(id(frame.f_code))
             may_spin = self._limits is not None and _jumps_to_itself(frame.f_code)
             return self._on_spinning_call if may_spin else self._on_own_call
         return self._on_receive if _receives(frame.f_code) else None
@@ -263,7 +287,8 @@ class LineTracer:
         if self._entry is not None or self._depth:
             return None
         receiver, sender, message = _arguments(frame)
-        trace = self._enter(frame, Cause("message", plain_copy(message), sender))
+        copied = plain_copy(message) if self.remaining else None
+        trace = self._enter(frame, Cause("message", copied, sender))
         self._meet(receiver)
         return trace
 
@@ -306,7 +331,7 @@ class LineTracer:
         is_async = bool(code.co_flags & inspect.CO_COROUTINE)
         is_resumed = is_async and frame.f_lineno != code.co_firstlineno
         is_outermost = self._entry is None and not self._depth
-        if is_outermost and code.co_name in _OBSERVER_METHODS:
+        if is_outermost and code.co_name in OBSERVER_METHODS:
             self._end_step()  # it is no step, but may still loop forever
         elif is_outermost:
             instance = frame.f_locals.get("self")
@@ -318,8 +343,12 @@ class LineTracer:
                 self._begin_call(frame, is_resumed)
                 self._is_async_call = is_async and not is_resumed
         self._depth += 1
+        # Outside a recorded step, lines are only counted to stop an endless loop.
+        frame.f_trace_lines = self._step is not None or id(code) in self._looping
         if self._step is not None:
             self.functions[id(code)] = code
+            if id(code) in self._cached:
+                self._cached_call = self._cached_call or frame
             if self._instance is None:
                 self._meet(frame.f_locals.get("self"))
             if is_resumed:  # the rest of the line with the await runs now
@@ -341,11 +370,16 @@ class LineTracer:
             return None
         if event in ("line", "opcode"):
             if self._step is not None:
-                self._step.lines[frame.f_code.co_filename, frame.f_lineno] = None
+                line = frame.f_code.co_filename, frame.f_lineno
+                self._step.lines[line] = None
+                if self._cached_call is not None:
+                    self._step.cached_lines.add(line)
             self._lines += 1
             if self._limits and self._lines > self._limits.lines_per_step:
                 self._stop_loop(frame, self._limits.lines_per_step)
         elif event == "return":
+            if frame is self._cached_call:
+                self._cached_call = None
             self._depth = max(self._depth - 1, 0)
             if not self._depth:
                 self._on_return(frame, value)
@@ -384,7 +418,8 @@ class LineTracer:
 
     def _on_send(self, frame: FrameType) -> None:
         context, to, message = _arguments(frame)
-        self._add(Effect("send", plain_copy(message), to), context)
+        if self._step is not None:
+            self._add(Effect("send", plain_copy(message), to), context)
 
     def _on_after(self, frame: FrameType) -> None:
         context, delay_s, call = _arguments(frame)
@@ -394,7 +429,8 @@ class LineTracer:
 
     def _on_emit(self, frame: FrameType) -> None:
         _, event = _arguments(frame)
-        if not isinstance(event, (Finished, Joined)):
+        if self._step is not None and not isinstance(event, (Finished, Joined)):
+            self._step.events.append(event)
             self._add(Effect("event", plain_copy(event)))
 
     def _on_crash(self, frame: FrameType) -> None:
@@ -422,13 +458,27 @@ class LineTracer:
             if id(instance) not in self._copies:
                 self._copies[id(instance)] = instance, attributes_of(instance)
 
+    def new_step(self, cause: Cause) -> Step:
+        """Return a step without effects, which has the nodes as they are now."""
+        nodes = self.simulation.nodes.values() if self.simulation else ()
+        if not self._copies:  # nodes may have changed since the last block
+            self._read_looks(node.protocol for node in nodes if node.state != "dead")
+        dead = [node.me.address for node in nodes if node.state == "dead"]
+        return Step(
+            self._now(), cause, dead=dead, follows_gap=self.has_gap, looks=self._looks
+        )
+
+    def _read_looks(self, instances: Iterable[object]) -> None:
+        self._looks = dict(self._looks)  # earlier steps share the old one
+        for instance in instances:
+            if self._look_of and (address := _address_of(instance)):
+                self._looks[address] = read_look(self._look_of, instance)
+
     def _begin_step(self, cause: Cause) -> None:
         self._end_step()
         self._on_step()
         if self.remaining:
-            nodes = self.simulation.nodes.values() if self.simulation else ()
-            dead = [one.me.address for one in nodes if one.state == "dead"]
-            self._step = Step(self._now(), cause, dead=dead, follows_gap=self.has_gap)
+            self._step = self.new_step(cause)
             return
         self.has_gap = True
         if self._limits is None:
@@ -451,6 +501,9 @@ class LineTracer:
             changes = islice(changes_between(old, new), MAX_EFFECTS)
             step.effects += [Effect("change", one) for one in changes]
             step.node = _address_of(instance) or step.node
+            if old != new or step.node not in self._looks:
+                self._read_looks([instance])
+        step.looks = self._looks
         has_acted = any(one.kind not in ("result", "timeout") for one in step.effects)
         # Oracles and pictures call methods too, but only such as do nothing.
         is_input = step.cause.kind != "call" or is_async_call
@@ -460,6 +513,21 @@ class LineTracer:
             self.count += 1
             self.remaining = max(self.remaining - 1, 0)
             self.has_gap = False
+
+
+def _cached_functions(namespaces: Iterable[Mapping[str, Any]]) -> set[int]:
+    """Return the ids of the code of the functions under `functools.cache`."""
+    values = (value for namespace in namespaces for value in namespace.values())
+    cached = (value for value in values if hasattr(type(value), "cache_info"))
+    return {id(getattr(inspect.unwrap(value), "__code__", None)) for value in cached}
+
+
+def _has_loop(code: CodeType) -> bool:
+    numbers = {number for *_, number in code.co_lines() if number}
+    lines = (linecache.getline(code.co_filename, number) for number in numbers)
+    return any(
+        line.lstrip().startswith(("while", "for", "async for")) for line in lines
+    )
 
 
 def _jumps_to_itself(code: CodeType) -> bool:

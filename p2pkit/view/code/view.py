@@ -13,8 +13,14 @@ from p2pkit.cluster import Cluster
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import require_protocol
+from p2pkit.scenes.scenario import scenario_of
 from p2pkit.view.code import clusters
-from p2pkit.view.code.comparison import Experiment, changed_defaults
+from p2pkit.view.code.comparison import (
+    Experiment,
+    ReplayExperiment,
+    ScenarioExperiment,
+    changed_defaults,
+)
 from p2pkit.view.code.differences import Comparison, story_of_example
 from p2pkit.view.code.replaced import as_defined
 from p2pkit.view.code.session import CodeSession
@@ -48,8 +54,10 @@ def watch_code(
     if original is not None:
         return CodeView(_comparison(shown, original, seed, layout), None, form, port)
     if isinstance(shown, type):
-        experiment = Experiment(None, DEFAULT_SEED if seed is None else seed, layout)
-        story = story_of_example(experiment.run(_class_of(shown)))
+        kind = _class_of(shown)
+        seed = DEFAULT_SEED if seed is None else seed
+        experiment = ScenarioExperiment(scenario_of(kind), seed, layout)
+        story = story_of_example(experiment.run(kind), experiment.shown_scenario)
         return CodeView(story, None, form, port)
     if seed is not None:
         reason = f"seed={seed} is for a class: this run has a seed of its own"
@@ -88,9 +96,15 @@ def _comparison(
     model = next((x for x in (edited, original) if isinstance(x, Cluster)), None)
     if seed is None:
         seed = DEFAULT_SEED if model is None else model.seed
-    experiment = Experiment(model, seed, layout, list(changed_defaults(old, new)))
+    experiment: Experiment
+    if model is None:
+        settings = list(changed_defaults(old, new))
+        names = [old.__name__]
+        experiment = ScenarioExperiment(scenario_of(old), seed, layout, names, settings)
+    else:
+        experiment = ReplayExperiment(model, seed, layout)
     before = experiment.run(old)
-    return Comparison(before, experiment.run(new, before), seed).story()
+    return Comparison(before, experiment.run(new, before), experiment).story()
 
 
 def _finished(shown: Any) -> Story:
@@ -150,7 +164,7 @@ class CodeView(LiveView):
         return CodeStill(self._code.story)
 
     def still(self) -> Any:
-        """Return the step at which the view opens, as HTML without scripts."""
+        """Return what the view shows first, as HTML without scripts."""
         return self._code_still()
 
     def play(self, what: Any, speed: float | None = None, step: bool = False) -> Self:

@@ -4,7 +4,7 @@ The layout is chosen from the overlay's edge kinds, which show whether it is a r
 tree, and otherwise from its shape. `Layouter` keeps positions stable while the overlay
 changes, so that a viewer does not lose track of a node when another joins.
 
-Only the force-directed layout needs numpy, so `view.forces` is imported on first use.
+networkx and numpy are imported on first use, since the playground starts without them.
 """
 
 from __future__ import annotations
@@ -18,8 +18,6 @@ from itertools import accumulate, pairwise
 from math import atan2, cos, hypot, inf, isqrt, pi, sin
 from typing import TYPE_CHECKING, Any
 
-import networkx as nx
-
 from p2pkit.core import LocalProtocolError, format_address
 from p2pkit.observe.frames import Link, Scene
 from p2pkit.observe.graph import overlay_graph
@@ -27,6 +25,8 @@ from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
 
 if TYPE_CHECKING:
+    import networkx as nx
+
     from p2pkit.view.model.forces import Pairs
 
     Links = nx.Graph[str]
@@ -81,6 +81,8 @@ def layout_name(layout: str | None) -> str | None:
 
 def choose_layout(graph: Overlay) -> str:
     """Return the name of the layout that best shows an overlay's structure."""
+    import networkx as nx
+
     kinds = {kind for *_, data in graph.edges.data() for kind in data.get("kinds", ())}
     if kinds & {"successor", "finger"}:
         return "id-circle"
@@ -105,6 +107,8 @@ def _has_eager_edges(shown: Any) -> bool:
 
 def _has_tree(graph: Overlay) -> bool:
     """Return whether the broadcast tree's (eager) edges span most linked nodes."""
+    import networkx as nx
+
     largest = max(map(len, nx.connected_components(undirected_links(graph, EAGER))))
     return largest > MIN_TREE_SHARE * sum(degree > 0 for _, degree in graph.degree)
 
@@ -372,6 +376,8 @@ class Layouter:
 
         Takes one pass over the names if no node joined. Nodes that left are removed.
         """
+        import networkx as nx
+
         with self._lock:
             if not isinstance(shown, (Scene, nx.Graph)):
                 shown = overlay_of(shown)
@@ -426,6 +432,8 @@ class Layouter:
 
     def _has_tree_to_lay_out(self, shown: Any) -> bool:
         """Return whether a broadcast tree should decide the positions now."""
+        import networkx as nx
+
         if not (self.awaits_tree and _has_eager_edges(shown)):
             return False
         graph = self._graph(shown)
@@ -712,6 +720,8 @@ def find_grid(links: Links) -> dict[str, tuple[int, int]] | None:
     Needs two rows and columns at least. From a corner and the next corner along a
     side, distances add up to row and column.
     """
+    import networkx as nx
+
     corners = _natural_sort(name for name in links if links.degree(name) == 2)
     if len(corners) < 4 or not nx.is_connected(links):
         return None
@@ -736,6 +746,8 @@ def find_grid(links: Links) -> dict[str, tuple[int, int]] | None:
 
 
 def _is_grid(links: Links, cells: dict[str, tuple[int, int]], width: int) -> bool:
+    import networkx as nx
+
     height, odd = divmod(len(links), width)
     wanted = nx.grid_2d_graph(height, width)
     if odd or set(cells.values()) != set(wanted) or links.size() != wanted.size():
@@ -745,6 +757,8 @@ def _is_grid(links: Links, cells: dict[str, tuple[int, int]], width: int) -> boo
 
 def undirected_links(graph: Overlay, kind: str | None = None) -> Links:
     """Return the overlay as an undirected graph, optionally of one edge kind."""
+    import networkx as nx
+
     links: Links = nx.Graph()
     links.add_nodes_from(graph)
     links.add_edges_from(
@@ -768,6 +782,8 @@ def graph_center(links: Links) -> str:
 
 def _path_to_farthest(links: Links, start: str) -> list[str]:
     """Return the path to the farthest node; ties are broken by name."""
+    import networkx as nx
+
     spanning, depths = _spanning_tree(links, start)
     end = min(depths, key=lambda name: (-depths[name], natural_key(name)))
     return list(nx.shortest_path(spanning, start, end))
@@ -775,6 +791,8 @@ def _path_to_farthest(links: Links, start: str) -> list[str]:
 
 def _tree_positions(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
     """Return each node's horizontal position, counted in leaves, and its depth."""
+    import networkx as nx
+
     has_eager = any(EAGER in data.get("kinds", ()) for *_, data in graph.edges.data())
     links = undirected_links(graph, EAGER if has_eager else None)
     across: dict[str, float] = {}
@@ -794,6 +812,8 @@ def _tree_positions(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
 
 def _spanning_tree(links: Links, root: str) -> tuple[Overlay, dict[str, int]]:
     """Return the breadth-first tree from a root, and the depth of each node in it."""
+    import networkx as nx
+
     spanning = nx.bfs_tree(links, root, sort_neighbors=_natural_sort)
     return spanning, nx.single_source_shortest_path_length(spanning, root)
 
@@ -840,6 +860,8 @@ def _snapshot_graph(snapshot: Snapshot) -> Overlay:
 
 
 def _scene_graph(scene: Scene, edges: Iterable[Link]) -> Overlay:
+    import networkx as nx
+
     graph: Overlay = nx.DiGraph(at_s=scene.at_s, looks=scene.looks)
     for node in scene.nodes.values():
         graph.add_node(

@@ -11,18 +11,18 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
-from p2pkit.core.guide import Guide, Sent
+from p2pkit.core.guide import Guide, Sent, Slide
 from p2pkit.observe.frames import Scene
 from p2pkit.protocols.registry import PROTOCOLS, describe, require_protocol
 from p2pkit.scenes.director import director
 from p2pkit.scenes.examples import (
     behaves_as_listing,
     guide_cluster,
-    small_cluster,
+    play,
     verdicts,
 )
-from p2pkit.scenes.plain_story import plain_guide
-from p2pkit.scenes.slides import DrawnSlide
+from p2pkit.scenes.scenario import ScenarioRun, scenario_of
+from p2pkit.scenes.slides import DrawnSlide, current_scene
 from p2pkit.scenes.start import GUIDES, SCENES, find_scene
 from p2pkit.view.model.layout import Position, overlay_of, places
 from p2pkit.view.render.stills import Still, still
@@ -102,66 +102,50 @@ def cost(slides: Sequence[DrawnSlide]) -> dict[str, int]:
     }
 
 
-def _retold(drawn: DrawnSlide, text: str) -> DrawnSlide:
-    return DrawnSlide(text, drawn.scene, drawn.slide._replace(text=text))
-
-
 class GuidedRun:
     """A guide that has run on a `cluster` of its own, which the caller closes.
 
     `protocol` is a class, a name, or a cluster that lends its class and its seed.
-    The guide does not override the `edited_settings` of a copy of a listing. A copy
-    that `is_known_to_differ` from its listing needs no rehearsal.
+    A copy that does not behave as its listing runs the listing's scenario instead.
     """
 
-    def __init__(
-        self,
-        protocol: Any,
-        seed: int | None = None,
-        edited_settings: Sequence[str] = (),
-        *,
-        is_known_to_differ: bool = False,
-    ) -> None:
+    def __init__(self, protocol: Any, seed: int | None = None) -> None:
         if isinstance(protocol, Cluster):
             seed = protocol.seed if seed is None else seed
             protocol = protocol.protocol_class
         kind, self._guide = find_guide(protocol)
         self._about = describe(kind)
-        self._edited_settings = edited_settings
         seed = self._guide.options.get("seed", DEFAULT_SEED) if seed is None else seed
-        hides_edit = any(name in self._guide.options for name in edited_settings)
-        differs = is_known_to_differ or hides_edit
-        self._is_confirmed = not differs and behaves_as_listing(kind, seed)
-        problem = ""
-        if self._is_confirmed:
+        is_confirmed = behaves_as_listing(kind, seed)
+        if is_confirmed:
             self.cluster = guide_cluster(kind, self._guide, seed)
         else:
-            self.cluster, problem = small_cluster(kind, seed, edited_settings)
-            self._guide = plain_guide(self._guide)
+            self.cluster, problems = play(ScenarioRun(scenario_of(kind), kind, seed))
+            self._guide = Guide(self._guide.script)  # no legend, options or action
         with close_on_error(self.cluster):
-            if self._is_confirmed:
+            if is_confirmed:
                 self.slides = director(self.cluster).run_guide()
             else:
-                self.slides = self._tell_what_happens(problem)
+                self.slides = self._tell_outcome(problems)
             self.given_places = self._find_given_places()
             self.places = self._find_places()
             self.message = self._as_message()
 
-    def _tell_what_happens(self, problem: str) -> list[DrawnSlide]:
-        """Return the slides for an edited listing, and the oracles' verdicts."""
-        slides = director(self.cluster).run_guide()
-        first = slides[0]
-        last = slides[-1]
-        warning = (
-            f"{self._about.title} does not behave as the listing, so these slides "
-            "say only what happens."
-        )
+    def _tell_outcome(self, problems: list[str]) -> list[DrawnSlide]:
+        """Return the slides for an edited listing: its last call, and the verdicts."""
+        texts = [
+            f"{self._about.title} does not behave as the listing, so the guide does "
+            "not apply. To compare the two, pass the listing as original=.",
+            *problems,
+        ]
+        if report := director(self.cluster).latest_report():
+            texts.append(report.story.sentence)
+        scene = current_scene(self.cluster.run)
         found = verdicts(self.cluster)
         failed = [one.line() for one in found if not one]
         passed = f"All {len(found)} checks hold: {'; '.join(x.claim for x in found)}."
-        opening = [_retold(first, text) for text in (warning, problem) if text]
-        closing = [_retold(last, text) for text in failed or [passed] if found]
-        return [*opening, *slides, *closing]
+        texts += failed if failed or problems else [passed]
+        return [DrawnSlide(text, scene, Slide(text, {})) for text in texts]
 
     def _find_given_places(self) -> dict[str, Position]:
         """Return the first position that a slide gives each node."""
@@ -185,10 +169,9 @@ class GuidedRun:
         changed = [
             f"{name} = {value}"
             for name, value in self._guide.options.items()
-            if hasattr(self.cluster.config, name) and name not in self._edited_settings
+            if hasattr(self.cluster.config, name)
         ]
         action = getattr(self._guide.action, "__name__", "run")
-        action = action if self._is_confirmed else "run again"
         return {
             "title": self._about.title,
             "action": self._guide.action and action.replace("_", " ").capitalize(),

@@ -49,7 +49,7 @@ def test_opens_at_the_first_duplicate_of_a_flood_without_threads(monkeypatch):
     assert any(one.startswith("came_from[") and "→" in one for one in new[index][1])
     assert (len(old[index][2]), len(new[index][2])) == (7, 13)
     assert f"- {DROPS}\n+ if False:" in repr(view)
-    assert "holds (1 of 1) | FAILS (holds for 0 of 1)" in repr(view)
+    assert "search returns no results instead of 1 result" in repr(view)
 
 
 @pytest.mark.parametrize(
@@ -66,6 +66,7 @@ def test_other_lines_with_the_same_effects_are_no_difference(greeted, old, new, 
 
     assert headline.startswith("No difference in this run")
     assert why in headline
+    assert headline.endswith("Tried on 3 nodes for 1.52 s: greet.")
 
 
 @pytest.mark.slow
@@ -81,7 +82,9 @@ def test_runs_with_the_edited_default_of_a_setting():
 def test_says_that_a_call_overrides_an_edited_default():
     kind = edited_flooding("ttl: int = 7", "ttl: int = 1")
 
-    text = repr(code_view(kind, original=Flooding))
+    with small(Flooding) as cluster:
+        cluster[0].search("x", ttl=3)
+        text = repr(code_view(kind, original=cluster))
 
     assert "it calls search with ttl = 3, so the edited default is unused" in text
 
@@ -151,7 +154,7 @@ def test_stops_an_edit_that_fails_or_never_ends(greeted, monkeypatch, old, new, 
     [
         (DROPS, "if False:", f"- {DROPS}\n+ if False:"),
         ("return bool(wanted) and", "return not wanted and", "+ return not wanted"),
-        (r"[^\W_]+", "x", "FAILS (holds for 0 of 1)"),
+        (r"[^\W_]+", "x", "returns no results"),
     ],
 )
 def test_compares_a_cell_with_itself_before_an_edit(old, new, edit):
@@ -163,7 +166,7 @@ def test_compares_a_cell_with_itself_before_an_edit(old, new, edit):
 
     assert text.startswith("The runs first differ")
     assert edit in text
-    assert "the search finds the file: holds (1 of 1) | FAILS" in text
+    assert 'search("birch") != []: holds | FAILS' in text
     assert notebook.runs == [1, 1]
 
 
@@ -298,3 +301,27 @@ def test_shows_only_the_changed_line_of_an_overriding_method():
         ["-", "return Pong(loud(message.text))"],
         ["+", "return Pong(message.text)"],
     ]
+
+
+def test_a_still_has_the_answer_and_both_pictures_before_the_lines():
+    view = code_view(edited_flooding("ttl: int = 7", "ttl: int = 1"), original=Flooding)
+
+    shown, folded = view.still()._repr_html_().split("<details>")
+
+    assert "reaches 2 nodes instead of 22" in shown
+    assert shown.count("<img") == 2
+    assert "Edited</b>: 2 messages" in shown
+    assert "cluster.kill(12)" in shown
+    assert "self._on_query(None, query)" in folded
+
+
+def test_a_warm_cache_is_no_difference():
+    cell = ECHO.replace("def loud", "import functools\n@functools.cache\ndef loud")
+    with small(run_cells(cell).Echo) as cluster:
+        cluster[0].greet("hi")
+        view = code_view(edited(cell, APPENDS, "pass").Echo, original=cluster)
+
+    story = view._code.story
+    _, step = story["chapters"][-1]["steps"][1]
+    rows = story["sides"][1]["rows"]
+    assert [rows[row][1].strip() for row in step["only"]] == ["pass"]

@@ -270,3 +270,15 @@ def test_names_what_changed_in_an_attribute(old, new, texts):
     changes = changes_between(before, attributes_of(node))
 
     assert [one.text(value_text) for one in changes] == texts
+
+
+def test_looks_at_a_node_do_not_displace_its_steps():
+    cell = f"{ECHO}\n    def count(self):\n        return len(self.heard)\n"
+    with small(run_cells(cell).Echo) as cluster:
+        cluster[0].greet("hi")
+        for _ in range(6):
+            cluster[1].inspect()
+            cluster[1].count()
+
+        with code_view(cluster) as view:
+            assert steps_of(view)[0][0] == "n00.greet(text='hi') is called"

@@ -10,7 +10,6 @@ from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
     ON_LIGHT,
-    WIDTH,
     Sheet,
     Spot,
     box,
@@ -79,7 +78,7 @@ def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
     if count > MAX_IDLE_NODES or count != len(names):  # some have come or gone since
         return
     left = 2 * MARGIN + text_width(label, 12)
-    pitch = min(27, (WIDTH - MARGIN - left) / len(names))
+    pitch = min(27, (sheet.width - MARGIN - left) / len(names))
     for index, name in enumerate(names):
         x = left + (index + 0.5) * pitch
         sheet.node(Spot(name, None, x, y, 0.45 * pitch), "idle")
@@ -95,7 +94,7 @@ def _draw_tree(sheet: Sheet) -> bool:
     labels, left = _row_labels(sheet.story, TOP, step)
     first = min(branch.x - branch.half_width for branch in branches)
     last = max(branch.x + branch.half_width for branch in branches)
-    pitch = (WIDTH - MARGIN - left) / (last - first)
+    pitch = (sheet.width - MARGIN - left) / (last - first)
     if pitch < MIN_PITCH_PX:
         return False
     sheet.ground += labels
@@ -105,7 +104,7 @@ def _draw_tree(sheet: Sheet) -> bool:
         branch.radius = min(MAX_RADIUS, 0.47 * pitch, 0.4 * step)
     next_x: dict[int, float] = {}
     for branch in sorted(branches, key=lambda branch: -branch.x):
-        room = next_x.get(branch.row, WIDTH) - branch.x - branch.radius
+        room = next_x.get(branch.row, sheet.width) - branch.x - branch.radius
         next_x[branch.row] = branch.x - min(branch.half_width * pitch, MAX_RADIUS)
         if branch.copies:
             _draw_pile(sheet, branch, 1.8 * branch.half_width * pitch, 0.7 * step)
@@ -236,7 +235,7 @@ def _draw_bars(sheet: Sheet) -> None:
     step = (BOTTOM - TOP) / (story.by_hop[-1].hop + 0.5)
     labels, left = _row_labels(story, TOP, step)
     note = "Too many messages to draw each: a bar shows those of a hop."
-    sheet.ground += [*labels, text(left, 12, note, anchor="start")]
+    sheet.ground += [*labels, text(sheet.width - MARGIN, 12, note, anchor="end")]
     longest = max(sum(hop.messages for hop in row) for row in rows)
     height = min(26, 0.7 * step * len(rows[0]))
     forward = story.forward
@@ -246,7 +245,7 @@ def _draw_bars(sheet: Sheet) -> None:
         y = TOP + _middle(row) * step - height / 2
         for role, color in ROLE_COLORS.items():
             if copies := [copy for copy in sent if copy.role == role]:
-                width = (WIDTH - MARGIN - left) * len(copies) / longest
+                width = (sheet.width - MARGIN - left) * len(copies) / longest
                 bar = box(x, y, width, height, color)
                 if text_width(count := f"{len(copies):,}", 11) < width:
                     bar += text(x + width / 2, y + height / 2, count, 11, ON_LIGHT)
@@ -263,7 +262,7 @@ def _draw_lanes(sheet: Sheet) -> bool:
         return False
     top = TOP + 6
     left = 64
-    step = min(200, (WIDTH - left - 44) / depth)
+    step = min(200, (sheet.width - left - 44) / depth)
     lane = (BOTTOM - top) / len(starts)
     radius = min(MAX_RADIUS + 2, 0.37 * step, 0.44 * lane)
     spots = {0: Spot(sheet.story.origin, None, 34, (top + BOTTOM) / 2, MAX_RADIUS)}
@@ -283,7 +282,7 @@ def _draw_lanes(sheet: Sheet) -> bool:
     for number, spot in spots.items():
         room = step - 2 * radius - 12
         if number not in passed_on and not sheet.is_prominent(spot):
-            room = WIDTH - spot.x - radius
+            room = sheet.width - spot.x - radius
         sheet.node(spot, room=room if lane >= 11 else 0)
     labels_y = top + lane / 2 - radius - 14
     for hop in range(depth, 0, -ceil(60 / step)):

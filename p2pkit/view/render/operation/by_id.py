@@ -18,7 +18,6 @@ from p2pkit.view.render.operation.sheet import (
     MUTED,
     PALE,
     PAPER,
-    WIDTH,
     Curve,
     Sheet,
     Spot,
@@ -92,12 +91,21 @@ def _between(start: Position, end: Position, share: float) -> Position:
     return x + (end[0] - x) * share, y + (end[1] - y) * share
 
 
+def _ring_shape(sheet: Sheet) -> tuple[Position, Position]:
+    """Return the center and the radii; a wide sheet lists the requests on the left."""
+    middle = HEIGHT / 2
+    if sheet.is_narrow:
+        return (sheet.width / 2, middle), (0.38 * sheet.width, middle - 32)
+    return RING_CENTER, RING_RADII
+
+
 def draw_ring(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     """Draw the nodes clockwise by id, moved apart so that none hides another."""
     spots = _spots(sheet.story)
     shown = ids if len(ids) <= MAX_RING_NODES else {name: ids[name] for name in spots}
+    center, radii = _ring_shape(sheet)
     key_spot = Spot("", radius=7)
-    length = tau * min(RING_RADII)
+    length = tau * min(radii)
     small = min(11.0, 0.2 * length / len(shown))
     for spot in spots.values():
         spot.radius = min(17.0, 0.22 * length / len(spots))
@@ -109,8 +117,8 @@ def draw_ring(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     gaps = [1.1 * (a.radius + b.radius) / length for a, b in adjacent]
     exact = [turns[spot] for spot in order]
     for spot, turn in zip(order, spread_on_circle(exact, gaps) or exact, strict=True):
-        spot.x = RING_CENTER[0] + RING_RADII[0] * sin(tau * turn)
-        spot.y = RING_CENTER[1] - RING_RADII[1] * cos(tau * turn)
+        spot.x = center[0] + radii[0] * sin(tau * turn)
+        spot.y = center[1] - radii[1] * cos(tau * turn)
     _draw_ring_ground(sheet, (key_spot.x, key_spot.y))
     for spot in idle:
         sheet.node(spot, "idle")
@@ -120,19 +128,21 @@ def draw_ring(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
         ends = spots[message.source], spots[message.target]
         start, end = ((spot.x, spot.y) for spot in ends)
         pull = 0.7 if message.role == "lost" else 0.55
-        bends = _between(start, RING_CENTER, pull), _between(end, RING_CENTER, pull)
-        rim = _between(end, RING_CENTER, (ends[1].radius + 3) / dist(end, RING_CENTER))
+        bends = _between(start, center, pull), _between(end, center, pull)
+        rim = _between(end, center, (ends[1].radius + 3) / dist(end, center))
         _draw_request(sheet, message, ends, (start, *bends, rim))
-    _list_requests(sheet)
+    if not sheet.is_narrow:
+        _list_requests(sheet)
 
 
 def _draw_ring_ground(sheet: Sheet, key_at: Position) -> None:
-    shape = 'cx="{}" cy="{}" rx="{}" ry="{}"'.format(*RING_CENTER, *RING_RADII)
+    center, radii = _ring_shape(sheet)
+    shape = 'cx="{}" cy="{}" rx="{}" ry="{}"'.format(*center, *radii)
     diamond = "M{:.1f},{:.1f} m0,-8 l7,8 -7,8 -7,-8z".format(*key_at)
     sheet.ground += [
         f'<ellipse {shape} fill="none" stroke="{PALE}" stroke-width="2"/>',
         f'<path d="{diamond}" fill="{HUES["green"]}"/>',
-        text(*_between(RING_CENTER, key_at, 1.15), "key", 13, INK),
+        text(*_between(center, key_at, 1.15), "key", 13, INK),
         text(14, HEIGHT - 9, "The ring of ids, clockwise.", 11, anchor="start"),
     ]
 
@@ -194,7 +204,7 @@ def draw_id_tree(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     root = _Subtree(sorted(bits, key=bits.__getitem__), 0, is_nearest=True)
     _unfold(root, bits, int(key * 2**ID_BITS), set(spots))
     leaves = root.leaves()
-    pitch = (WIDTH - 28) / len(leaves)
+    pitch = (sheet.width - 28) / len(leaves)
     radius = min(22.0, 0.45 * pitch)
     for index, leaf in enumerate(leaves):
         leaf.x = 14 + (index + 0.5) * pitch
@@ -210,7 +220,7 @@ def draw_id_tree(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     y = LEAVES_Y + radius + 3
     for message in _requests(sheet.story):
         source, target = spots[message.source], spots[message.target]
-        low = y + 42 + 92 * abs(target.x - source.x) / WIDTH
+        low = y + 42 + 92 * abs(target.x - source.x) / sheet.width
         low += 8 if message.role == "lost" else 0
         curve = (source.x, y - 3), (source.x, low), (target.x, low), (target.x, y)
         _draw_request(sheet, message, (source, target), curve)
@@ -249,6 +259,6 @@ def _draw_branches(sheet: Sheet, root: _Subtree, pitch: float, bottom: float) ->
         sheet.ground.insert(0, shade)
         label = f"{len(nearest.names):,} nearest the key"
     half_width = 3.5 * len(label)
-    x = min(max(nearest.x, half_width), WIDTH - half_width)
+    x = min(max(nearest.x, half_width), sheet.width - half_width)
     pill = box(x - half_width, y - 8, 2 * half_width, 16, PAPER, 8)
     sheet.ground += [pill, text(x, y, label, 12, INK)]

@@ -33,6 +33,7 @@ from p2pkit.view.render.operation.sheet import (
 from p2pkit.view.render.svg import svg_image
 from p2pkit.view.text import escape
 
+NARROW_WIDTH = 440
 BAR_HEIGHT = 46
 SENTENCE_CHARS = 98
 SENTENCE_GROUND = "#e5eefb"
@@ -82,10 +83,10 @@ class Figure(NamedTuple):
         return svg_image(self.svg(), self.sentence)
 
 
-def _image(content: str, height: int, label: str) -> str:
+def _image(content: str, height: int, label: str, width: int = WIDTH) -> str:
     return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" '
-        f'width="{WIDTH}" height="{height}" font-family="sans-serif" role="img" '
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" '
+        f'width="{width}" height="{height}" font-family="sans-serif" role="img" '
         f'aria-label="{escape(label)}">{content}</svg>'
     )
 
@@ -95,27 +96,52 @@ def draw_figure(story: Story, graph: Any, hints: Iterable[str | None]) -> Figure
 
     `hints` are the protocol's layout and the kinds of its edges, see `ID_SPACES`.
     """
-    if not (forward := story.forward):
+    if not story.forward:
         return None
     sheet = Sheet(story)
-    involved = {name for sent in forward for name in (sent.source, sent.target)}
+    bits = id_bits(graph)
+    ids = {name: id_fraction(graph, name, bits) for name in graph}
+    _draw_route(sheet, ids, bits, _alive(graph), hints)
+    return Figure(story.sentence, arrow_tips() + sheet.svg(), _cost_bar(story))
+
+
+def narrow_route(
+    story: Story,
+    ids: Mapping[str, int],
+    bits: int,
+    alive: Iterable[str],
+    hints: Iterable[str | None],
+) -> str:
+    """Return only the route, as an image that fits a phone or half of a cell."""
+    sheet = Sheet(story, NARROW_WIDTH)
+    fractions = {name: node_id / 2**bits for name, node_id in ids.items()}
+    _draw_route(sheet, fractions, bits, alive, hints)
+    content = box(0, 0, NARROW_WIDTH, HEIGHT, PAPER) + arrow_tips() + sheet.svg()
+    return _image(content, HEIGHT, story.sentence, NARROW_WIDTH)
+
+
+def _draw_route(
+    sheet: Sheet,
+    ids: Mapping[str, float],
+    bits: int,
+    alive: Iterable[str],
+    hints: Iterable[str | None],
+) -> None:
+    story = sheet.story
+    involved = {name for sent in story.forward for name in (sent.source, sent.target)}
     involved.add(story.origin)
     spaces = (ID_SPACES[hint] for hint in hints if hint in ID_SPACES)
     fits = story.shape == "lookup" and len(involved) <= MAX_ASKED
-    has_ids = story.key is not None and involved <= set(graph)
-    alive = _alive(graph)
-    if fits and has_ids and (draw := next(spaces, None)):
-        bits = id_bits(graph)
-        ids = {
-            name: id_fraction(graph, name, bits) for name in sorted({*alive, *involved})
-        }
-        key = story.key or 0
-        draw(sheet, ids, key / 2**bits)
+    has_ids = story.key is not None and involved <= ids.keys()
+    if not (fits and has_ids and (draw := next(spaces, None))):
+        draw_by_hop(sheet, [str(name) for name in alive])
+        return
+    key = story.key or 0
+    shown = {name: ids[name] for name in sorted({*alive, *involved})}
+    draw(sheet, shown, key / 2**bits)
+    if not sheet.is_narrow:
         label = f"key {short(key, bits)}"
         sheet.ground.append(text(WIDTH - 14, HEIGHT - 9, label, 11, anchor="end"))
-    else:
-        draw_by_hop(sheet, [str(name) for name in alive])
-    return Figure(story.sentence, arrow_tips() + sheet.svg(), _cost_bar(story))
 
 
 def count_members(graph: Any, hops: Iterable[Hop]) -> int:

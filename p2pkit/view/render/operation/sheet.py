@@ -56,8 +56,10 @@ class Spot:
 class Sheet:
     """The SVG elements of one story, in layers."""
 
-    def __init__(self, story: Story) -> None:
+    def __init__(self, story: Story, width: int = WIDTH) -> None:
         self.story = story
+        self.width = width
+        self.is_narrow = width < WIDTH  # it has no room for details
         self.ground: list[str] = []
         self._links: list[str] = []
         self._marks: list[str] = []

@@ -1,33 +1,34 @@
 // The code view: one step at a time, with the lines that ran and what they did; two sides if it compares.
+// A comparison opens on its answer, and shows the steps on request.
 // It draws a story of `view/code/story.py`. Users' source and values are only ever set as text.
 
-import { drawStep } from "./code_picture.js";
+import { answerPanel } from "./answer.js";
 import { box, button, make, precise, setText } from "./dom.js";
+import { mergedLooks, StepView } from "./step_view.js";
 
 const { ResizeObserver } = globalThis;
 
 const STEPS = { ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1, Home: -Infinity, End: Infinity };
 const NO_STEP = "No node has taken a step yet. Press Next, or call a method in a cell.";
 const ROW_PX = 18; // of a line of source, with room for some that wrap
-const DEAD_KEY = ["p2p-key-down", "dead"];
 
 const div = (className, ...children) => make("div", { className }, ...children);
 
 // One run: its picture, what the step did, and its source.
 class Side {
-  constructor(side) {
+  constructor(side, picture) {
     this.side = side;
-    this.picture = div("p2p-code-picture");
+    this.picture = picture;
     const name = side.title || "This step";
     this.facts = make("div", { className: "p2p-code-facts", tabIndex: 0, role: "status", "aria-label": name });
     this.source = make("div", { className: "p2p-code-source", tabIndex: 0, role: "group" });
     this.source.setAttribute("aria-label", `${name}: source`);
-    this.element = div("p2p-code-side", this.picture, this.facts, this.source);
+    this.element = div("p2p-code-side", picture.element, this.facts, this.source);
   }
 
   show(step, earlier, isWhole, absence) {
     const { side, picture } = this;
-    picture.replaceChildren(drawStep(side, step, earlier, [picture.clientWidth || 200, picture.clientHeight || 150]));
+    picture.show({ dead: earlier.at(-1)?.dead, ...step, ...mergedLooks(step ? [...earlier, step] : earlier) });
     const when = step
       ? `${step.follows_gap ? "after steps that were not recorded, " : ""}at ${precise(step.at_s)}`
       : "";
@@ -75,8 +76,8 @@ class Side {
 }
 
 export class CodeView {
-  constructor({ root, port, me }) {
-    Object.assign(this, { root, port, me, isWhole: false, remark: "" });
+  constructor({ root, port, me, constructor: View }) {
+    Object.assign(this, { root, port, me, View, pictures: [], isWhole: false, remark: "" });
     this.sizes = new ResizeObserver(() => this.update());
   }
 
@@ -99,6 +100,7 @@ export class CodeView {
     if (!isKnown) {
       this.story = code;
       [this.number, this.index] = code.opens;
+      this.showsAnswer = Boolean(code.answer);
       this.arrange();
     }
     this.update();
@@ -117,7 +119,9 @@ export class CodeView {
     if (call >= 0) this.index = chapter.steps.length + call;
     else if (wasLast && isAsked) this.index = chapter.steps.length;
     chapter.steps.push(...fresh);
-    const dropped = chapter.steps.splice(0, Math.max(0, chapter.steps.length - story.max_steps)).length;
+    const dropped = Math.max(0, chapter.steps.length - story.max_steps);
+    Object.assign(chapter.steps[dropped][0], mergedLooks(chapter.steps.slice(0, dropped + 1).flat()));
+    chapter.steps.splice(0, dropped);
     chapter.first += dropped;
     this.index = Math.max(0, this.index - dropped);
     this.say("");
@@ -134,9 +138,61 @@ export class CodeView {
   }
 
   arrange() {
-    const { story, root } = this, compares = story.sides.length > 1;
-    const hadFocus = root.contains(root.ownerDocument.activeElement);
-    this.sides = story.sides.map((side) => new Side(side));
+    const { root } = this, hadFocus = root.contains(root.ownerDocument.activeElement);
+    this.close();
+    const body = this.showsAnswer ? this.answerBody() : this.stepsBody();
+    root.replaceChildren(body);
+    root.setAttribute("aria-label", this.showsAnswer ? "The result of the run" : "The lines that ran");
+    root.dataset.drawn = "yes";
+    // A page of its own takes the keys at once; one in a frame must not take the focus.
+    if (hadFocus || (this.port.isPage && globalThis.top === globalThis.self)) body.focus({ preventScroll: true });
+  }
+
+  toggle() {
+    this.showsAnswer = !this.showsAnswer;
+    this.arrange();
+    this.update();
+  }
+
+  newPicture(side) {
+    this.pictures.push(new StepView(this.View, side));
+    return this.pictures.at(-1);
+  }
+
+  heading(text) {
+    return make(this.port.isPage ? "h1" : "h2", {}, text);
+  }
+
+  editLines() {
+    const line = ([sign, text]) =>
+      make("code", { className: sign === "-" ? "p2p-removed" : "p2p-added" }, `${sign} ${text}`);
+    return div("p2p-code-edit", ...this.story.edit.map(line));
+  }
+
+  answerBody() {
+    const { answer, sides, note } = this.story;
+    const panels = sides.map((side, i) =>
+      answerPanel(side.title, answer.panels[i], (state) => {
+        const picture = this.newPicture(side);
+        picture.show(state);
+        return picture.element;
+      })
+    );
+    return make(
+      "div",
+      { className: "p2p-code p2p-result", tabIndex: -1 },
+      this.heading(answer.headline),
+      make("p", { className: "p2p-code-note" }, note),
+      div("p2p-result-panels", ...panels),
+      this.editLines(),
+      button("Show the lines that ran", "Step through the run", () => this.toggle()),
+      this.outcomes(),
+    );
+  }
+
+  stepsBody() {
+    const { story } = this, compares = story.sides.length > 1;
+    this.sides = story.sides.map((side) => new Side(side, this.newPicture(side)));
     this.count = make("span", { className: "p2p-note" });
     this.note = make("p", { className: "p2p-code-note", role: "status" });
     this.back = button("Back", "The step before (←)", () => this.step(-1));
@@ -151,38 +207,36 @@ export class CodeView {
       this.isWhole = isOn;
       this.update();
     });
-    const heading = make(this.port.isPage ? "h1" : "h2", {}, story.title);
-    const edit = story.edit.map(([sign, text]) =>
-      make("code", { className: sign === "-" ? "p2p-removed" : "p2p-added" }, `${sign} ${text}`)
-    );
+    const result = story.answer && button("Result", "Back to the pictures", () => this.toggle());
     const body = make(
       "div",
       { className: compares ? "p2p-code p2p-compares" : "p2p-code", tabIndex: -1 },
-      make("header", {}, heading, ...this.tabs, this.slider, this.count, this.back, this.next),
-      edit.length ? div("p2p-code-edit", ...edit) : null,
+      make(
+        "header",
+        {},
+        this.heading(story.title),
+        result,
+        ...this.tabs,
+        this.slider,
+        this.count,
+        this.back,
+        this.next,
+      ),
+      this.editLines(),
       this.note,
       div("p2p-code-sides", ...this.sides.map((side) => side.element)),
       this.legend(compares, whole),
-      this.outcomes(),
+      story.answer ? null : this.outcomes(),
     );
     body.addEventListener("keydown", (event) => this.onKey(event));
-    root.replaceChildren(body);
-    root.setAttribute("aria-label", "The lines that ran");
-    root.dataset.drawn = "yes";
-    this.sizes.disconnect();
-    this.sizes.observe(this.sides[0].picture);
-    // A page of its own takes the keys at once; one in a frame must not take the focus.
-    if (hadFocus || (this.port.isPage && globalThis.top === globalThis.self)) body.focus({ preventScroll: true });
+    this.sizes.observe(this.sides[0].source);
+    return body;
   }
 
   legend(compares, control) {
     const entries = [
-      ["p2p-key-runs", "runs now"],
-      ["p2p-key-changed", "changed since the call"],
-      ...(this.story.chapters.some(({ steps }) => steps.flat().some((one) => one?.dead.length)) ? [DEAD_KEY] : []),
       ["p2p-key-in", "received"],
       ["p2p-key-out", "sent"],
-      ["p2p-key-passed", "earlier messages"],
       ["p2p-key-ran", "line ran"],
       ...(compares ? [["p2p-key-differs", "only on this side"]] : []),
     ];
@@ -190,8 +244,8 @@ export class CodeView {
   }
 
   outcomes() {
-    const { outcomes, agreed, sides } = this.story;
-    if (!outcomes.length && !agreed) return null;
+    const { outcomes, agreed, sides, scenario } = this.story;
+    if (!outcomes.length && !agreed && !scenario) return null;
     const cell = ([text, ok]) => make("td", { className: ok === false ? "p2p-error" : "" }, text);
     const titles = ["Outcome", ...sides.map((side) => side.title)].map((text) => make("th", { scope: "col" }, text));
     const rows = outcomes.map(([subject, ...cells]) =>
@@ -200,13 +254,14 @@ export class CodeView {
     return make(
       "div",
       { className: "p2p-code-outcomes", tabIndex: 0, role: "group", "aria-label": "Outcomes" },
+      scenario ? make("code", {}, scenario) : null,
       rows.length ? make("table", {}, sides.length > 1 ? make("tr", {}, ...titles) : null, ...rows) : null,
       agreed ? make("p", {}, agreed) : null,
     );
   }
 
   update() {
-    if (!this.story) return;
+    if (!this.story || this.showsAnswer) return;
     const { chapter: { first, steps, total = first + steps.length }, index } = this;
     setText(this.note, this.noteText());
     const absence = this.sides.length > 1
@@ -261,6 +316,7 @@ export class CodeView {
   }
 
   close() {
+    for (const picture of this.pictures.splice(0)) picture.remove();
     this.sizes.disconnect();
   }
 }

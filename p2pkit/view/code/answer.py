@@ -1,0 +1,173 @@
+"""What a comparison shows first: one line on what changed, and both operations."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from p2pkit.protocols.wording import counted, listed
+from p2pkit.view.code.comparison import PHASE_CLAIMS, Side
+from p2pkit.view.code.pictures import DrawnOperation
+from p2pkit.view.code.story import Narrator
+from p2pkit.view.model.picture import ROLE_COLORS
+
+MAX_CLAUSES = 2
+"""Of the headline; the table of outcomes has the rest."""
+
+NOTABLE_SHARE = 0.2
+"""A smaller change of a duration or of the other traffic is not in the headline."""
+
+
+def operations_shown(sides: Sequence[Side]) -> list[DrawnOperation | None]:
+    """Return each side's version of the call that differs most; else of the last."""
+
+    def contrast(number: int) -> tuple[bool, float, bool, int]:
+        old, new = (side.operations.get(number) for side in (sides[0], sides[-1]))
+        if old is None or new is None:
+            return False, 0.0, True, number
+        change = _change(len(old.story.messages), len(new.story.messages))
+        return _outcome(old) != _outcome(new), change, old.route != new.route, number
+
+    numbers = {number for side in sides for number in side.operations}
+    chosen = max(numbers, key=contrast, default=0)
+    return [side.operations.get(chosen) for side in sides]
+
+
+def _change(old: float, new: float) -> float:
+    return abs(new - old) / (max(old, new) or 1)
+
+
+def _outcome(operation: DrawnOperation) -> str:
+    story = operation.story
+    return "an error" if story.error else story.result or "None"
+
+
+def _reach(operation: DrawnOperation) -> int:
+    """Return how many other nodes it asked or reached, as its sentence does."""
+    story = operation.story
+    counts = (
+        sent for sent in story.forward if sent.is_first or story.shape == "lookup"
+    )
+    return len({sent.target for sent in counts} - {story.origin})
+
+
+def _duration(took_s: float) -> str:
+    return f"{1000 * took_s:.3g} ms" if took_s < 1 else f"{took_s:.3g} s"
+
+
+def headline(original: Side, edited: Side) -> str:
+    """Return the weightiest differences between two outcomes; empty if none."""
+    if (stop := edited.stop_reason) and stop != original.stop_reason:
+        return f"With the edit, {stop.removesuffix('.')}."
+    old, new = operations_shown([original, edited])
+    clauses = []
+    if old and new and (changes := list(_operation_changes(old, new))):
+        call = f"{new.story.origin}'s {new.story.title}"
+        clauses.append(f"{call} {' and '.join(changes[:MAX_CLAUSES])}")
+    is_result_told = bool(old and new and _outcome(old) != _outcome(new))
+    if not is_result_told and (finding := next(_new_findings(original, edited), "")):
+        clauses.insert(0, finding)
+    if not clauses or (old and new and _is_traffic_notable(original, edited, old, new)):
+        clauses += _traffic_changes(original, edited)
+    return f"With the edit, {'; '.join(clauses[:MAX_CLAUSES])}." if clauses else ""
+
+
+def _operation_changes(old: DrawnOperation, new: DrawnOperation) -> Iterator[str]:
+    if _outcome(old) != _outcome(new):
+        yield f"returns {_outcome(new)} instead of {_outcome(old)}"
+    if _reach(old) != _reach(new):
+        verb = "asks" if new.story.shape == "lookup" else "reaches"
+        yield f"{verb} {counted(_reach(new), 'node')} instead of {_reach(old)}"
+    before, after = (len(operation.story.messages) for operation in (old, new))
+    if before != after:
+        yield f"costs {counted(after, 'message')} instead of {before:,}"
+    elif old.story.wire_bytes != new.story.wire_bytes:
+        size = counted(new.story.wire_bytes, "byte")
+        yield f"costs {size} instead of {old.story.wire_bytes:,}"
+    if _change(old.took_s, new.took_s) > NOTABLE_SHARE:
+        yield f"takes {_duration(new.took_s)} instead of {_duration(old.took_s)}"
+
+
+def _new_findings(original: Side, edited: Side) -> Iterator[str]:
+    """Yield the checks with another verdict, and the calls with another result."""
+    for subject, new in edited.findings.items():
+        old = original.findings.get(subject)
+        claim = PHASE_CLAIMS.get(subject, subject)
+        if new.text.startswith(("returns", "raises")) and new != old:
+            before = f" (before, it {old.text})" if old else ""
+            yield f"{subject} {new.text.removesuffix('.')}{before}"
+        elif new.ok is False and (old is None or old.ok):
+            yield f"the check “{claim}” fails"
+        elif new.ok and old and old.ok is False:
+            yield f"the check “{claim}” now holds"
+
+
+def _is_traffic_notable(
+    original: Side, edited: Side, old: DrawnOperation, new: DrawnOperation
+) -> bool:
+    """Return whether the messages besides those of the drawn call changed much."""
+    before = original.messages - len(old.story.messages)
+    after = edited.messages - len(new.story.messages)
+    return _change(before, after) > NOTABLE_SHARE
+
+
+def _traffic_changes(original: Side, edited: Side) -> Iterator[str]:
+    if original.messages != edited.messages:
+        total = counted(edited.messages, "message")
+        yield f"the whole run costs {total} instead of {original.messages:,}"
+
+
+def state_headline(original: Side, edited: Side) -> str:
+    """Return a sentence on the attributes that differ in the end; empty if none do."""
+    if original.operation.end is None or edited.operation.end is None:
+        return ""
+    nodes = Counter[str]()
+    for old, new in zip(
+        original.operation.end[1], edited.operation.end[1], strict=False
+    ):
+        nodes.update(name for name in old | new if old.get(name) != new.get(name))
+    where = [f"{name} at {counted(count, 'node')}" for name, count in nodes.items()]
+    return f"With the edit, the final state differs: {listed(where)}." if where else ""
+
+
+def panels(sides: Sequence[Side], narrators: Sequence[Narrator]) -> list[Any]:
+    """Return each side's sentence, cost and route; or the state, if only it differs."""
+    operations = operations_shown(sides)
+    states = list(map(_final_state, sides, narrators))
+    routes = {operation and operation.route for operation in operations}
+    shows_state = len(routes) == 1 and states[0]["looks"] != states[-1]["looks"]
+    most_bytes = max((it.story.wire_bytes for it in operations if it), default=0)
+    found = []
+    for operation, state in zip(operations, states, strict=True):
+        panel = {"sentence": "No call to draw: these are the nodes in the end."}
+        panel |= _cost(operation, most_bytes)
+        if operation and operation.route and not shows_state:
+            found.append({**panel, "route": operation.route})
+        else:
+            found.append({**panel, "state": state})
+    return found
+
+
+def _final_state(side: Side, narrator: Narrator) -> dict[str, Any]:
+    narrator.skip_to(side.operation.tracer.steps, None)
+    return narrator.step(side.last_step)
+
+
+def _cost(operation: DrawnOperation | None, most_bytes: int) -> dict[str, Any]:
+    """Return the sentence, the cost, and its parts as shares of `most_bytes`."""
+    if operation is None:
+        return {"cost": "", "bar": []}
+    story = operation.story
+    messages = counted(len(story.messages), "message")
+    duration = _duration(operation.took_s).replace(" ", "\N{NO-BREAK SPACE}")
+    cost = f"{messages}, {story.wire_bytes:,} bytes, {duration}"
+    return {
+        "sentence": story.sentence,
+        "cost": f"at least {cost}" if story.is_lower_bound else cost,
+        "bar": [
+            [part.label, ROLE_COLORS[part.role], part.wire_bytes / most_bytes]
+            for part in story.bar
+            if part.wire_bytes
+        ],
+    }
