@@ -17,6 +17,7 @@ from math import log
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
+from p2pkit.core.addresses import _id_text
 from p2pkit.core.state import UNREADABLE, state_of
 from p2pkit.observe.refusals import (
     NO_LOOKUP,
@@ -216,7 +217,7 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
             }
     detail = ""
     if first:
-        detail = f"{first['node']}, asked for {short(first['key'])}, was wrong."
+        detail = f"{first['node']}, asked for {_id_text(first['key'])}, was wrong."
     return Verdict(claim, exact, asked, detail, first)
 
 
@@ -460,7 +461,7 @@ def key_gaps(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
         for key, version in place["items"].items():
             _, owner_name, owner = places[owner_of(ids, key)]
             if owner["items"].get(key, 0) < version and not owner["is_full"]:
-                found[name] = f"{name} has not handed {short(key)} to {owner_name}"
+                found[name] = f"{name} has not handed {_id_text(key)} to {owner_name}"
     return found
 
 
@@ -494,10 +495,12 @@ def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
         before = places[index - 1].id if len(places) > 1 else None
         if got != want:
             wrong = next(i for i, one in enumerate(want) if got[i : i + 1] != [one])
-            text = f"{place.node} lacks {short(want[wrong])} as successor {wrong + 1}"
+            text = (
+                f"{place.node} lacks {_id_text(want[wrong])} as successor {wrong + 1}"
+            )
             found.setdefault(place.node, text)
         elif has_predecessors and len(places) > 1 and place.predecessor != before:
-            text = f"{place.node} lacks {short(before or 0)} as predecessor"
+            text = f"{place.node} lacks {_id_text(before or 0)} as predecessor"
             found.setdefault(place.node, text)
     return found
 

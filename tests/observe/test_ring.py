@@ -84,7 +84,7 @@ def test_skipped_node_is_reported_as_appendage(ring):
     assert check.ring(ring).evidence["wrong"] == {"n00": "is followed by 78, not by 32"}
     assert check.appendages(ring).evidence["appendages"] == ["n01"]
     assert set(check.symmetry(ring).evidence["wrong"]) == {"n00"}
-    assert gaps(ring.snapshot(), 8)["n00"] == "n00 lacks 00000000 as successor 1"
+    assert gaps(ring.snapshot(), 8)["n00"] == "n00 lacks 00000032 as successor 1"
 
 
 def test_ring_check_reports_a_split_chord_ring_as_two_cycles(ring):

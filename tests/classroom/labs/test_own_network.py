@@ -102,6 +102,7 @@ def test_chord_satisfies_the_lectures_oracles_after_a_crash(options: Any) -> Non
         net.wait_ready()
 
         assert check.ring(net)
+        assert f"{net[0].id:08x}" in repr(net[1].lookup(net[0].id))
         net.wait_until(lambda _: check.fingers(net))
         assert check.owners(net, range(0, 2**16, 9999))
 

@@ -62,7 +62,8 @@ def test_k_closest_matches_a_full_sort(some, target, k):
 def test_id_parses_equally_from_int_bytes_and_hex(number):
     assert Id.parse(number) == Id.parse(number.to_bytes(20, "big")) == number
     assert Id.parse(Id(number).hex()) == number
-    assert repr(Id(number)) == f"Id({Id(number).hex()[:8]}…)"
+    shown = f"{number:08x}" if number < 2**32 else f"{Id(number).hex()[:8]}…"
+    assert repr(Id(number)) == f"Id({shown})"
 
 
 near_or_far = st.one_of(ids, st.integers(1, 300).map(lambda i: OWN ^ i))

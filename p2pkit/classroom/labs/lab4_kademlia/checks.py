@@ -649,9 +649,9 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
         seen_in(
             world.node,
             ask(
-                "get finds it, and reports it once",
+                "get finds it, and returns it",
                 found == [DATA],
-                "one Ended with it",
+                "the value",
                 _describe_reports(found),
                 "the lookup must ask for the value, with FindValue requests",
                 2.0,
@@ -660,11 +660,11 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
         seen_in(
             without.node,
             ask(
-                "if no node has the value, get reports that",
+                "if no node has the value, get returns None",
                 nothing == [None],
-                "one Ended with value None",
+                "None",
                 _describe_reports(nothing),
-                "the lookup then ends with None: report that as well",
+                "the lookup then ends with None: return that as well",
             ),
         ),
         seen_in(
@@ -672,7 +672,7 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
             ask(
                 "a value stored here needs no lookup",
                 mine == [DATA] and not asked,
-                "one Ended, and no message",
+                "the value, and no message",
                 f"{_describe_reports(mine)}; {pluralize(len(asked), 'message')}",
                 "look at your own values first",
             ),
@@ -682,8 +682,8 @@ def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
 
 def _describe_reports(values: list[bytes | None]) -> str:
     if not values:
-        return "nothing was reported"
-    return f"{pluralize(len(values), 'report')}: {values}"
+        return "no result"
+    return f"{pluralize(len(values), 'result')}: {values}"
 
 
 # Overlays in virtual time, lookups in them, and their expected results.
