@@ -169,7 +169,24 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
         detail or f"correct in {len(right)} messages",
         "tick with the received clock, and tick again before sending",
     )
-    return verdict_on(run, [finding, _check_pong_clock(subject, case)], _picture(run))
+    rules = _check_pong_clock(subject, case), _check_retry_clock(subject, case)
+    return verdict_on(run, [finding, *rules], _picture(run))
+
+
+def _check_retry_clock(subject: Subject, case: Case) -> Finding:
+    node = _single_node(subject, case)
+    node.ask("ping", 1, 5)
+    sent = node.wait(1.5 * wire.config_of(case).timeout_s)
+    clocks = [ping.message.clock for ping in sent]
+    finding = ask(
+        "a retransmission has a higher clock too",
+        clocks == sorted(set(clocks)),
+        "a clock that grows with each try",
+        clocks,
+        "tick, and make a new Ping, for each try",
+        0.25,
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_pong_clock(subject: Subject, case: Case) -> Finding:

@@ -28,6 +28,7 @@ FINDS = "`get_peers` gives the announced peer"
 INVALID = (
     b"", b"x", b"e", b"ie", b"i-0e", b"i03e", b"i 1e", b"i1_0e", b"i1", b"5:abc", b"l",
     b"-1:", b"li1e", b"d1:ae", b"di1ei2ee", b"d1:ai1e", b"i1ei2e", b"99999999999:a",
+    b"i+1e",
 )  # fmt: skip
 
 
@@ -61,17 +62,32 @@ def _most(claim: str, good: int, total: int, share: float, hint: str) -> Finding
     return ask(claim, good >= share * total, f"{share:.0%} of {total}", good, hint)
 
 
-def _contacts(client: KrpcPeer, key: int, method: bytes = b"find_node") -> list[str]:
+def _contacts(
+    client: KrpcPeer, key: int, method: bytes = b"find_node", **more: bytes
+) -> list[str]:
     """Return the addresses of the nodes that the node names in response to a query."""
     argument = "target" if method == b"find_node" else "info_hash"
-    reply = parse(bencode(client.ask(method, b"", **{argument: key.to_bytes(20)})))
+    arguments = {argument: key.to_bytes(20), **more}
+    reply = parse(bencode(client.ask(method, b"", **arguments)))
     return [format_address(x.address) for x in getattr(reply, "nodes", None) or ()]
 
 
 def _misnamed(bed: Testbed, method: bytes, kept: list[Any], *keys: int) -> str:
     """Describe how the nodes named for a key differ from the closest of `kept`."""
-    named = {key: _contacts(bed.client(), key, method) for key in keys}
+    # The client's bucket is full, so that it cannot become one of the closest.
+    far_id = (bed.node.me.id ^ 1 << 159).to_bytes(20)
+    named = {key: _contacts(bed.client(), key, method, id=far_id) for key in keys}
     return max(_differs(named[key], bed.closest(key, kept)) for key in keys)
+
+
+def _names_silent_peer(bed: Testbed) -> str:
+    """Query the node from a bucket that has room, and respond to nothing."""
+    silent_id = bed.node.me.id ^ 1 << 99
+    silent = bed.puppet(node_id=silent_id)
+    silent.send(krpc.write(Ping(b"bb", silent_id, False)))
+    bed.wait(5.0)
+    named = _contacts(bed.client(), silent_id)
+    return f"{where(silent)} was returned" if where(silent) in named else ""
 
 
 def _token(client: KrpcPeer, key: bytes) -> Any:
@@ -151,7 +167,9 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     claim = "pings with a node that pings back come to an end"
     heard = len(new.inbox)
     findings.append(ask(claim, heard <= 20, "at most 20 datagrams in 5 s", heard))
-    findings += _conform(bed, "never responds", "missing argument")
+    claim = "a peer that never responds is not returned as a contact"
+    findings.append(_rule(claim, _names_silent_peer, bed))
+    findings += _conform(bed, "missing argument")
     return verdict_on(bed.run, essential(findings, 0))
 
 

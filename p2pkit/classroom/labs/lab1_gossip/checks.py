@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from itertools import product
-from math import ceil, exp, log
+from math import ceil, exp
 from statistics import fmean
 from typing import Any
 
@@ -61,6 +61,9 @@ RUMOR_2 = b"ice on the river"
 
 NEIGHBORS = 8
 
+PUSH_TRIES = 80
+"""Two independent draws of a peer differ in all these tries with probability 2e-5."""
+
 PUSH_DURATION_S = 0.5
 """Simulated time allowed for a push to finish: 50 hops of 10 ms."""
 TOO_FEW_REACHED = (
@@ -82,7 +85,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
     sent = node.hear(0, Tell(RUMOR, 4))
     tells = [one for one in sent if isinstance(one.message, Tell)]
-    peers = {one.to for one in tells}
+    different, at_random = _check_recipients(push, case)
     listing = listed(sent, node)
     findings = (
         ask(
@@ -92,13 +95,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
             listing,
             "send one copy to each chosen peer, as many as the fanout",
         ),
-        ask(
-            "they are different peers, all of them contacts",
-            len(peers) == len(tells) > 0 and peers <= set(node.neighbors),
-            "different neighbors",
-            listing,
-            "self.pick draws without repeating; a loop of self.pick(1) may repeat",
-        ),
+        different,
         ask(
             "the text stays as it was, and hops grow by one",
             bool(tells) and all(one.message == Tell(RUMOR, 5) for one in tells),
@@ -113,7 +110,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
             node.ctx.events or "no event",
             "emit the event with the id, and the hop count that arrived",
         ),
-        _is_random(push, case),
+        at_random,
         apart(
             "with a single neighbor it sends one copy",
             lambda: _check_few_peers(push, case),
@@ -261,24 +258,31 @@ def _knows_is_correct(run: Run) -> bool:
     )
 
 
-def _is_random(push: type, case: Case) -> Finding:
-    """Check that every neighbor is chosen as a recipient at least once.
-
-    With this many tries, a correct solution misses one with probability 1e-4.
-    """
-    chosen = set()
-    left_out = max(0.01, 1 - case["fanout"] / NEIGHBORS)
-    tries = ceil(log(1e-4 / NEIGHBORS) / log(left_out))
-    for seed in seeds_of(case.seed, tries):
+def _check_recipients(push: type, case: Case) -> tuple[Finding, Finding]:
+    """Check over many tries that recipients differ, and that every neighbor is one."""
+    chosen = set[Address]()
+    tries = []
+    for seed in seeds_of(case.seed, PUSH_TRIES):
         node = OneNode(push, config_of(case), NEIGHBORS, seed)
-        chosen |= {node.name_of(one.to) for one in node.hear(0, Tell(RUMOR, 0))}
-    return ask(
+        sent = node.hear(0, Tell(RUMOR, 0))
+        peers = [one.to for one in sent if isinstance(one.message, Tell)]
+        chosen.update(peers)
+        different = ask(
+            "they are different peers, all of them contacts",
+            len(set(peers) & set(node.neighbors)) == len(peers) > 0,
+            "different neighbors",
+            listed(sent, node),
+            "self.pick draws without repeating; a loop of self.pick(1) may repeat",
+        )
+        tries.append(seen_in(node, different))
+    at_random = ask(
         "the recipients are chosen at random",
         len(chosen) == NEIGHBORS,
-        f"each of {NEIGHBORS} neighbors at one time or another, of {tries}",
+        f"each of {NEIGHBORS} neighbors at one time or another, of {PUSH_TRIES}",
         f"{len(chosen)} of them",
         "use self.pick, which draws with self.ctx.rng",
     )
+    return worst(tries, lambda finding: finding.share), at_random
 
 
 def _check_few_peers(push: type, case: Case) -> Finding:
@@ -336,8 +340,9 @@ COST_BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
 def sends_each_round(subject: Subject, case: Case) -> Verdict:
     node = _new_node(subject, "Monger", case)
     at_once = node.hear(0, Tell(RUMOR, 2))
-    rounds = _run_rounds(node, case, ROUNDS)
-    tells = [one for one in rounds if one.message == Tell(RUMOR, 3)]
+    rounds = _run_own_rounds(node, case, ROUNDS)
+    tells = [one for one in rounds if _is_copy(one.message)]
+    miscounted = [tell for tell in tells if tell.message.hops != 3]
     again = node.hear(3, Tell(RUMOR, 9))
     peers = {one.to for one in tells}
     known = Known(rumor_id(RUMOR))
@@ -351,7 +356,7 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
             "wait for the next round before the first copy too",
         ),
         ask(
-            "it is sent to one peer per round, with one more hop",
+            "it is sent to one peer per round",
             len(rounds) == len(tells) == ROUNDS,
             f"{ROUNDS} copies in {ROUNDS} rounds",
             f"{len(tells)}, and {pluralize(len(rounds) - len(tells), 'other message')}",
@@ -364,6 +369,16 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
             f"several of {NEIGHBORS} neighbors",
             f"{len(peers)} of them",
             "draw anew each round: self.pick()",
+        ),
+        deduction(
+            ask(
+                "the hop count grows by one",
+                not miscounted,
+                "Tell(body, hops=3) for what came with hops=2",
+                listed(miscounted[:1], node),
+                "a copy has traveled one hop more than the message that arrived",
+                2.0,
+            )
         ),
         ask(
             "only the sender of a duplicate gets Known",
@@ -404,7 +419,7 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     give_known(node, case, k - 1)
-    before = _texts(_run_rounds(node, case, 3))
+    before = _texts(_run_own_rounds(node, case, 3))
     give_known(node, case, 1)
     after = _run_rounds(node, case, ROUNDS)
     again = node.hear(6, Tell(RUMOR)) + _run_rounds(node, case, 3)
@@ -532,6 +547,19 @@ def _run_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
     return node.wait(count * config_of(case).round_s)
 
 
+def _run_own_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
+    """Run `count` rounds from the node's next message on, whatever their phase."""
+    round_s = config_of(case).round_s
+    for _ in range(2 * STEPS_PER_ROUND):
+        if first := node.wait(round_s / STEPS_PER_ROUND):
+            break
+    return first + node.wait((count - 0.5) * round_s)
+
+
+def _is_copy(message: Any) -> bool:
+    return isinstance(message, Tell) and message.body == RUMOR
+
+
 def _next_recipient(
     node: OneNode, case: Case, within_s: float, is_wanted: Callable[[Any], bool]
 ) -> Address | None:
@@ -546,12 +574,8 @@ def _next_recipient(
 
 def _reply_known(node: OneNode, case: Case, times: int) -> None:
     """Answer the next copies of `RUMOR` with `Known`, each before it times out."""
-
-    def is_copy(message: Any) -> bool:
-        return isinstance(message, Tell) and message.body == RUMOR
-
     for _ in range(times):
-        peer = _next_recipient(node, case, config_of(case).round_s, is_copy)
+        peer = _next_recipient(node, case, config_of(case).round_s, _is_copy)
         node.hear(peer or 0, Known(rumor_id(RUMOR)))
 
 
@@ -637,7 +661,7 @@ def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
         node,
         ask(
             UNKNOWN_RUMOR,
-            bool(sent) and all(one.message == Tell(RUMOR, 1) for one in sent),
+            bool(sent) and all(_is_copy(one.message) for one in sent),
             "only the hot rumor is sent",
             listed(sent, node),
             "count only replies about a rumor that you spread",
@@ -723,8 +747,21 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     answered = _check_want(node, case)
     node._begin_case()
     findings += [seen_in(node, one) for one in _check_digest_reply(node, held_ids)]
-    findings.append(answered)
+    findings += [answered, _check_digest_recipients(subject, case)]
     return Verdict(essential(findings, 2), case.seed, node.last_events())
+
+
+def _check_digest_recipients(subject: Subject, case: Case) -> Finding:
+    node = _new_node(subject, "Repair", case)
+    sent = node.wait(ROUNDS * config_of(case).repair_s)
+    finding = ask(
+        "the digests go to random peers",
+        len(sent) < ROUNDS or len({digest.to for digest in sent}) > 1,
+        f"several of {NEIGHBORS} neighbors",
+        listed(sent, node),
+        "draw anew each period: self.pick()",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_want(node: OneNode, case: Case) -> Finding:

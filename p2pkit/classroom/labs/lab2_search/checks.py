@@ -10,7 +10,7 @@ import msgspec
 import networkx as nx
 
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
-from p2pkit.classroom.labs.check import Case, check, essential, exact, near
+from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
@@ -579,6 +579,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     on = node.hear(0, Walk(TITLE, ORIGIN, 2, 6))
     node.ask("share", TITLE)
     at_holder = node.hear(1, Walk(TITLE, ORIGIN, 5, 3))
+    at_last = node.hear(1, Walk(TITLE, ORIGIN, 1, 3))
     asker = _walker(subject, case, seed_of(case.seed, "asker"))
     sent = _start_search(asker)
     me = asker.ctx.me.address
@@ -596,6 +597,15 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
             "one Hit(text, hops=4) to the asker, and no walker",
             listed(at_holder, node),
             "count the link on which the walker arrived",
+        ),
+        deduction(
+            ask(
+                "it finds the title with its last step too",
+                any(isinstance(one.message, Hit) for one in at_last),
+                "a Hit for what came with steps=1",
+                listed(at_last, node),
+                "look at the shelf first, and then at the steps",
+            )
         ),
         seen_in(
             asker,

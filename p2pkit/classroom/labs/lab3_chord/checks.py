@@ -10,6 +10,8 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
+from msgspec.structs import replace
+
 from p2pkit.classroom.labs._runs import on_sockets, resized, success_rate, verdict_on
 from p2pkit.classroom.labs.check import (
     Case,
@@ -230,6 +232,9 @@ FAKE_PEERS = 12
 STEP_S = 0.1
 STEPS = 20
 
+LATE_REPLY_S = 0.3
+"""Longer than between two calls of `fix_fingers`, shorter than a lookup's timeout."""
+
 
 class Harness:
     """A test harness: one member on the ring, surrounded by simulated contacts.
@@ -411,7 +416,10 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
         if harness is last:  # where the fingers wrap around
             findings[:0] = _check_fingers(harness, asked, case["bits"])
         known = {harness.after[0].id, *harness.table()["fingers"].values()}
-        for far in (3, 6, 11):
+        ids = [member.id for member in harness.after]
+        # In every ring, the first two targets are fingers and the last is not.
+        for distance in (harness.size // 4, harness.size // 2, ids[-1] - harness.id):
+            far = ids.index(owner_of((harness.id + distance) % harness.size, ids))
             target = harness.after[far]
             for key, name in ((target.id, "just its id"), (target.id + 1, "one more")):
                 right = _closest(harness, key, known)
@@ -424,6 +432,7 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
                 findings.append(
                     _expect_message(claim, got, harness, passed, right, 0.5)
                 )
+    findings.append(_check_refresh(middle, case["bits"]))
     # Required: correct fingers, and their use for a distant key.
     return Verdict(essential(findings, 1, 6), case.seed, last.node.last_events())
 
@@ -553,9 +562,26 @@ def _check_predecessor(member: type[Any], case: Case) -> Finding:
     return seen_in(harness.node, finding)
 
 
-def _answer_fingers(harness: Harness, bits: int) -> list[int]:
+def _check_refresh(harness: Harness, bits: int) -> Finding:
+    """Give all members but the successor new ids, and answer each lookup late."""
+    harness.after[1:] = [Contact(x.id - 1, x.address) for x in harness.after[1:]]
+    harness.node._peer_ids = {member.address: member.id for member in harness.after}
+    harness.node._begin_case()
+    asked = _answer_fingers(harness, bits, LATE_REPLY_S)
+    _, owners = _check_fingers(harness, asked, bits)
+    finding = replace(
+        owners,
+        claim="the fingers follow a change of the ring, also if replies are late",
+        hint="refresh all fingers in turn, forever; keep the finger's number in a "
+        "local variable, since the next call may come before the reply",
+    )
+    return deduction(finding)
+
+
+def _answer_fingers(harness: Harness, bits: int, delay_s: float = 0.0) -> list[int]:
     """Answer the member's finger lookups; return the keys that it looked up."""
     asked: list[int] = []
+    replies: list[tuple[float, wire.Found]] = []  # with the time when each is due
     ids = {one.id: one for one in [*harness.after, harness.me]}
     for _ in range(6 * bits):
         for one in harness.node.wait(STEP_S):
@@ -563,15 +589,17 @@ def _answer_fingers(harness: Harness, bits: int) -> list[int]:
             if isinstance(message, wire.Find) and message.asker == harness.me:
                 asked.append(message.key)
                 owner = ids[owner_of(message.key, ids)]
-                harness.node.hear(
-                    owner.address, wire.Found(message.tag, message.key, owner, 2)
-                )
+                found = wire.Found(message.tag, message.key, owner, 2)
+                replies.append((one.at_s + delay_s, found))
             elif isinstance(message, wire.Ask):
                 first = harness.after[0]
                 reply = wire.Neighbors(
                     message.tag, first, harness.me, tuple(harness.after[1:3])
                 )
                 harness.node.hear(first.address, reply)
+        while replies and replies[0][0] <= harness.node.ctx.now_s:
+            _, found = replies.pop(0)
+            harness.node.hear(found.owner.address, found)
     return asked
 
 

@@ -189,16 +189,44 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
             ),
         )
     )
-    findings.append(_check_lost_ping(subject, case))
+    findings += [_check_lost_ping(subject, case), _check_evictions(subject, case)]
     return Verdict(essential(findings, 3), case.seed, harness.node.last_events())
 
 
-def _check_lost_ping(subject: Subject, case: Case) -> Finding:
-    """Check that a ping is retransmitted; another finding checks the first one."""
+def _with_full_bucket(subject: Subject, case: Case) -> Harness:
     harness = Harness(subject.protocol("Table", SPEC), case)
     for _ in range(case["k"]):
         harness.ping_from(harness.new_contact(BUCKET))
     harness.node._begin_case()
+    return harness
+
+
+def _check_evictions(subject: Subject, case: Case) -> Finding:
+    """Let three newcomers arrive while the ping of one dead contact is pending."""
+    harness = _with_full_bucket(subject, case)
+    held = harness.bucket()
+    old = [contact for contact in harness.contacts.values() if contact.id in held]
+    sent = []
+    for _ in range(3):
+        sent += harness.ping_from(harness.new_contact(BUCKET))
+    sent += harness.node.wait(5.0)
+    pinged = {ping.to for ping in sent}
+    unpinged = {contact.id for contact in old if contact.address not in pinged}
+    lost = sorted(unpinged.difference(harness.bucket()))
+    finding = ask(
+        "several newcomers at once evict no contact that was not pinged",
+        not lost,
+        "only a contact that missed its pings is evicted",
+        f"evicted without a ping: {text(lost)}",
+        "evict the contact that you pinged, if it is still in the bucket",
+        4.0,
+    )
+    return seen_in(harness.node, deduction(finding))
+
+
+def _check_lost_ping(subject: Subject, case: Case) -> Finding:
+    """Check that a ping is retransmitted; another finding checks the first one."""
+    harness = _with_full_bucket(subject, case)
     first = harness.ping_from(harness.new_contact(BUCKET))
     later = harness.node.wait(4 * config_of(case).answer_s)
     pings = [one for one in first if isinstance(one.message, Ping)]
@@ -371,15 +399,20 @@ class FakeOverlay:
     """A node under test, in an overlay that the check simulates.
 
     `node` is the result of `Subject.protocol`; `case` determines ids and settings. The
-    `silent` peers closest to the target do not respond.
+    `silent` peers closest to the target do not respond. The target is random, or at
+    `distance` from the node.
     """
 
-    def __init__(self, node: type[Any], case: Case, silent: int = 0) -> None:
+    def __init__(
+        self, node: type[Any], case: Case, silent: int = 0, distance: int | None = None
+    ) -> None:
         self.harness = Harness(node, case)
         self.node = self.harness.node
         self.k = case["k"]
         self.alpha = case["alpha"]
         self.target = self.harness.rng.getrandbits(32)
+        if distance is not None:
+            self.target = self.harness.id ^ distance
         buckets = [31, 31, 30, 30, 29] * (POPULATION // 5)
         self.peers = [self.harness.new_contact(bucket) for bucket in buckets]
         self.by_address = {one.address: one for one in self.peers}
@@ -390,6 +423,7 @@ class FakeOverlay:
             self.harness.ping_from(one)
         self.known = sorted(self.harness.held(), key=lambda one: one ^ self.target)
         self.asked: list[int] = []
+        self.answered: set[int] = set()  # before the lookup ended
         self.max_in_flight = 0
         self.in_flight = 0
 
@@ -404,6 +438,8 @@ class FakeOverlay:
         one = self.by_address[question.to]
         message = question.message
         self.in_flight -= 1
+        if not self.ended():
+            self.answered.add(one.id)
         if value is not None:
             reply: Any = Value(message.tag, one, value)
         else:
@@ -512,13 +548,13 @@ def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
     right = [one.id for one in world.closest[: world.k]]
     ended = world.ended()
     found = list(ended[0].closest) if ended else []
-    skipped = sum(one not in world.asked for one in found)
+    skipped = sum(one not in world.answered for one in found)
     return [
         ask(
             f"it ends once, with the {world.k} closest of all, the closest first",
             len(ended) == 1 and found == right and not skipped,
-            f"{text(right)}, all queried",
-            f"{text(found)}, {skipped} not queried" if ended else "it did not end",
+            f"{text(right)}, after all have answered",
+            f"{text(found)}, {skipped} yet to answer" if ended else "it did not end",
             "it is done when the k closest that you know have all answered",
             3.0,
         ),
@@ -576,23 +612,37 @@ def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
 )  # fmt: skip
 def stores_values(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
-    world = FakeOverlay(kademlia, case)
+    far = FakeOverlay(kademlia, case, distance=2**BITS - 1)
+    near = FakeOverlay(kademlia, case, distance=1)
+    findings = (
+        _check_put(far, f"put stores it at the {far.k} closest, once each"),
+        deduction(_check_put(near, "also for a key next to the node's own id")),
+        *_check_find_value(kademlia, case),
+        *_check_get(kademlia, case),
+    )
+    return Verdict(essential(findings, 0), case.seed, far.node.last_events())
+
+
+def _check_put(world: FakeOverlay, claim: str) -> Finding:
+    """Check where a value goes; the node may count itself among the closest, or not."""
+    me = world.harness.me
     stored = world.answer_all(world.begin("put", DATA))
-    right = [
-        (one.address, Store(world.harness.me, world.target, DATA))
-        for one in world.closest[: world.k]
-    ]
-    sent = [(one.to, one.message) for one in stored]
-    put = ask(
-        f"put stores it at the {world.k} closest, once each",
-        sorted(sent, key=repr) == sorted(right, key=repr),
-        f"{world.k} Store messages, after the lookup",
-        listed(stored, world.harness.node),
+    others = world.closest[: world.k]
+    with_me = sorted([me, *others], key=lambda node: node.id ^ world.target)[: world.k]
+    allowed = [others, with_me]
+    if world.node.ask("holds", world.target):  # its own copy needs no message
+        allowed.append([node for node in with_me if node != me])
+    recipients = sorted(store.to for store in stored)
+    finding = ask(
+        claim,
+        any(recipients == sorted(node.address for node in nodes) for nodes in allowed)
+        and all(store.message == Store(me, world.target, DATA) for store in stored),
+        f"{world.k} copies, after the lookup",
+        listed(stored, world.node),
         "look up the key first, then send the value to each node found",
         2.0,
     )
-    findings = (put, *_check_find_value(kademlia, case), *_check_get(kademlia, case))
-    return Verdict(essential(findings, 0), case.seed, world.harness.node.last_events())
+    return seen_in(world.node, finding)
 
 
 def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:

@@ -14,7 +14,13 @@ from p2pkit.classroom.labs._runs import (
     resized,
     verdict_on,
 )
-from p2pkit.classroom.labs.check import Case, answer_finding, check, essential
+from p2pkit.classroom.labs.check import (
+    Case,
+    answer_finding,
+    check,
+    deduction,
+    essential,
+)
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab5_failure_detection import wire
 from p2pkit.classroom.labs.wording import pluralize
@@ -245,8 +251,8 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     ping = direct.probe()
     sent: list[Said] = []
     if ping is not None:
-        direct.ack(ping)
-        sent = without_updates(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
+        sent = without_updates(direct.ack(ping))
+        sent += without_updates(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
         direct.node.wait(direct.config.period_s - direct.config.ack_s - 3 * STEP_S)
     asked = relayed.probe()
     if asked is not None:
@@ -348,8 +354,25 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             "; ".join(listed(one, node) for one in again),
             "one request gets one reply",
         ),
+        _check_silent_target(subject, case),
     )
     return Verdict(findings, case.seed, node.last_events())
+
+
+def _check_silent_target(subject: Subject, case: Case) -> Finding:
+    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
+    node = harness.node
+    sent = node.hear(0, wire.PingReq(7, node.neighbors[5]))
+    sent += node.wait(2 * harness.config.period_s)
+    acks = [one for one in sent if isinstance(one.message, wire.Ack)]
+    finding = ask(
+        "if the target is silent, the requester gets no ack",
+        not acks,
+        "no Ack",
+        listed(acks, node),
+        "an Ack says that the target is alive: send none after a timeout",
+    )
+    return seen_in(node, deduction(finding))
 
 
 @check(

@@ -97,7 +97,9 @@ def reads_frames(subject: Subject, case: Case) -> Verdict:
 def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "odd")
     plain = capture(case["dht_nodes"], case.seed)
-    some = rng.sample(plain, 12)
+    udp = [frame for frame in plain if frame.parts["protocol"] == "udp"]
+    tcp = [frame for frame in plain if frame.parts["protocol"] == "tcp"]
+    some = rng.sample(udp, 8) + rng.sample(tcp, 4)
     first, second = some[0].frame, some[1].frame
     arp = first[:12] + b"\x08\x06" + first[14:]
     icmp = second[:23] + b"\x01" + second[24:]
@@ -108,7 +110,7 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
             "the low four bits of the first byte count words of four bytes",
         ),
         "TCP headers with options are as long as they say": (
-            [with_tcp_options(x, rng) for x in plain if x.parts["protocol"] == "tcp"],
+            [with_tcp_options(frame, rng) for frame in tcp],
             "the high four bits of byte 12 count words of four bytes",
         ),
         "padding belongs to Ethernet, not to the payload": (
@@ -467,13 +469,13 @@ def splits_stream(subject: Subject, case: Case) -> Verdict:
     messages = stream_messages(rng)
     stream = length_prefixed(messages)
     short = [b"", b"a", b""]
-    inside = len(stream) - rng.randint(1, len(messages[-1]) + 3)
+    last = length_prefixed([b"cut short"])
     rows = {
         "every message, in order": (stream, messages),
         "an empty message is a message": (length_prefixed(short), short),
-        "an incomplete message is left out": (stream[:inside], messages[:-1]),
+        "an incomplete message is left out": (stream + last[:-1], messages),
         "an empty stream has none": (b"", []),
-        "an incomplete length prefix gives none": (stream[:3], []),
+        "an incomplete length prefix gives none": (last[:3], []),
     }
     findings = _each_apart(partial(_check_split, subject), rows)
     return Verdict(essential(findings, 0), case.seed)

@@ -6,7 +6,15 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
-from p2pkit.classroom.labs.check import Case, as_number, check, essential, exact, near
+from p2pkit.classroom.labs.check import (
+    Case,
+    as_number,
+    check,
+    deduction,
+    essential,
+    exact,
+    near,
+)
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
@@ -653,8 +661,10 @@ def _check_dead_oldest(subject: Subject, case: Case) -> Finding:
 def _check_newcomers(subject: Subject, case: Case) -> Finding:
     node, old, new = _full_bucket(subject, case)
     pings = 0
-    for one in new:
-        asked = _pings(node.hear(one.address, Ping(1, one.id)))
+    for at in range(0, len(new), 2):
+        asked = []
+        for one in new[at : at + 2]:  # the second arrives while a ping is pending
+            asked += _pings(node.hear(one.address, Ping(1, one.id)))
         pings += len(asked)
         _answer(node, old, asked)
         later = _pings(node.wait(STALE_S))
@@ -666,7 +676,7 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
         0 < pings <= 2 * len(new) and table == set(old),
         f"{len(old)} old contacts, for a ping or two each time",
         f"{len(table)} old contacts left, {pings} pings",
-        "is a rejected contact queued and admitted later?",
+        "leave the bucket as it is during the ping, and forget a rejected contact",
     )
     return seen_in(node, finding)
 
@@ -730,8 +740,11 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     node.take()
     node._peer_ids = {address: one.id for address, one in peers.items()}
     node._begin_case()
-    node.ask("read", rng.getrandbits(32))
+    key = rng.getrandbits(32)
+    node.ask("read", key)
     asked, _ = _answer_finds(node, peers, ())
+    by_distance = sorted(peers, key=lambda address: peers[address].id ^ key)
+    skipped = set(by_distance[: len(set(asked))]).difference(asked)
     k = config.k
     findings = (
         ask(
@@ -756,6 +769,15 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
             f"{DISJOINT * k} peers",
             f"{len(set(asked))}",
             "return all remaining contacts, closest first",
+        ),
+        deduction(
+            ask(
+                "the paths begin with the closest contacts that are left",
+                not skipped,
+                "no closer contact is skipped",
+                f"{len(skipped)} skipped",
+                "sort the routing table by distance to the key",
+            )
         ),
     )
     return Verdict(essential(findings, 0, 1), case.seed, node.last_events())

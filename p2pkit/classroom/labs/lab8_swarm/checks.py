@@ -11,10 +11,11 @@ from p2pkit.classroom.labs.check import (
     Case,
     Check,
     check,
+    deduction,
     essential,
     together,
 )
-from p2pkit.classroom.labs.evidence import worst
+from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab8_swarm.wire import (
     SPEC,
     Ask,
@@ -40,6 +41,7 @@ from p2pkit.harness import (
     Scenario,
     Subject,
     Verdict,
+    apart,
     ask,
     listed,
     play_whole,
@@ -345,8 +347,12 @@ def _verdict(finding: Finding, run: Run) -> Verdict:
 
 # Turns observed, enough that one of seven peers is missed with probability 1e-6; and
 # warm-up turns before the best uploaders are known.
-TURNS = 90
+TURNS = 200
+"""The lecture's choker draws in every third turn: it misses one of five peers with
+probability 5 (4/5)^65, or 3e-6."""
+
 WARMUP_TURNS = 4
+SLOTS_ARE_USED = "slots that nobody has earned are used too"
 
 MIN_RIDER_SLOWDOWN = 1.1
 """Minimum slowdown of free riders: 1.2 to 1.5 with tit for tat, and 0.8 to 1.1 without
@@ -400,8 +406,30 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
             f"{len(set().union(*trials))} of them",
             "draw it at random, among the other peers that lack a piece",
         ),
+        deduction(apart(SLOTS_ARE_USED, lambda: _check_unearned_slots(subject, case))),
     )
     return Verdict(essential(findings, 0, 2), case.seed, node.last_events())
+
+
+def _check_unearned_slots(subject: Subject, case: Case) -> Finding:
+    """Let nobody upload, and one more neighbor lose interest in each turn."""
+    node, file = _new_peer(subject, "Trader", case)
+    node.ask("share", [(0, file[0])])
+    for interested in range(NEIGHBORS, 0, -1):
+        node._begin_case()
+        slots = [one for one in node.wait(1.0) if isinstance(one.message, Slot)]
+        due = min(interested, case["slots"] - 1)  # without the optimistic unchoke
+        if len(slots) < due:
+            break
+        node.hear(interested - 1, Have((0,)))
+    finding = ask(
+        SLOTS_ARE_USED,
+        len(slots) >= due,
+        f"at least {due} unchoked, of {interested} interested",
+        len(slots),
+        "rank all interested neighbors, also those that have uploaded nothing",
+    )
+    return seen_in(node, finding)
 
 
 class FreeRider(Peer):

@@ -392,8 +392,8 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     points=8, kind="one peer", names=BANKER_DEPS, needs=("1.1",),
 )  # fmt: skip
 def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
-    node = _new_server(subject, "Banker", case)
-    quorum = case["quorum"]
+    quorum = max(case["quorum"], 3)  # of two claims, the lowest is also a median
+    node = _new_server(subject, "Banker", case, quorum=quorum)
     least = 20 + case.seed % 50
     for unit in range(quorum):  # the lowest claim arrives once in each position
         node.ask("assign", unit, NEIGHBORS)
