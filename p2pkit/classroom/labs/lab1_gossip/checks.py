@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from itertools import product
-from math import ceil, exp
+from math import ceil, exp, log
 from statistics import fmean
 from typing import Any
 
@@ -60,9 +60,6 @@ RUMOR = b"storm from the west"
 RUMOR_2 = b"ice on the river"
 
 NEIGHBORS = 8
-
-PUSH_TRIES = 80
-"""Two independent draws of a peer differ in all these tries with probability 2e-5."""
 
 PUSH_DURATION_S = 0.5
 """Simulated time allowed for a push to finish: 50 hops of 10 ms."""
@@ -259,18 +256,25 @@ def _knows_is_correct(run: Run) -> bool:
 
 
 def _check_recipients(push: type, case: Case) -> tuple[Finding, Finding]:
-    """Check over many tries that recipients differ, and that every neighbor is one."""
+    """Check over many tries that recipients differ, and that every neighbor is one.
+
+    With this many tries, a correct solution misses one with probability below 1e-4.
+    """
+    left_out = max(0.01, 1 - case["fanout"] / NEIGHBORS)
+    count = ceil(log(1e-4 / NEIGHBORS) / log(left_out))
+    fanout = max(case["fanout"], 4)  # so that independent draws usually repeat a peer
+    config = Config.of(config_of(case), fanout=fanout)
     chosen = set[Address]()
     tries = []
-    for seed in seeds_of(case.seed, PUSH_TRIES):
-        node = OneNode(push, config_of(case), NEIGHBORS, seed)
+    for seed in seeds_of(case.seed, count):
+        node = OneNode(push, config, NEIGHBORS, seed)
         sent = node.hear(0, Tell(RUMOR, 0))
         peers = [one.to for one in sent if isinstance(one.message, Tell)]
         chosen.update(peers)
         different = ask(
             "they are different peers, all of them contacts",
             len(set(peers) & set(node.neighbors)) == len(peers) > 0,
-            "different neighbors",
+            f"different neighbors, with a fanout of {fanout}",
             listed(sent, node),
             "self.pick draws without repeating; a loop of self.pick(1) may repeat",
         )
@@ -278,7 +282,7 @@ def _check_recipients(push: type, case: Case) -> tuple[Finding, Finding]:
     at_random = ask(
         "the recipients are chosen at random",
         len(chosen) == NEIGHBORS,
-        f"each of {NEIGHBORS} neighbors at one time or another, of {PUSH_TRIES}",
+        f"each of {NEIGHBORS} neighbors at one time or another, of {count}",
         f"{len(chosen)} of them",
         "use self.pick, which draws with self.ctx.rng",
     )
