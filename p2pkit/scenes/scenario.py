@@ -171,7 +171,10 @@ class ScenarioRun:
         return None
 
     def text_of(self, statement: ast.stmt) -> str:
-        """Return a statement's first line; of an assertion, only the condition."""
+        """Return a statement's first line; of an assertion, its message or its test."""
+        match statement:
+            case ast.Assert(msg=ast.Constant(str(message))):
+                return message
         node = statement.test if isinstance(statement, ast.Assert) else statement
         return (ast.get_source_segment(self._text, node) or "").partition("\n")[0]
 

@@ -108,7 +108,7 @@ def dht_edit(*values):
         dht_edit("chord", 2, False, "closest alive nodes hold aaf4c61d” fails"),
         ("gossip", 0, True, "reaches 10 nodes instead of 12"),
         ("gossip", 1, True, "reaches 1 node instead of 12"),
-        ("gossip", 2, True, "reaches 14 nodes instead of 12"),
+        ("gossip", 2, False, "“all nodes stop” fails"),
         ("flooding", 0, True, "returns 17 results instead of 1"),
         ("flooding", 1, True, "costs 75 messages instead of 55"),
         ("flooding", 2, False, "returns no results"),

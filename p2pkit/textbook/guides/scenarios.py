@@ -6,7 +6,7 @@ value for every seed.
 """
 
 KADEMLIA = """\
-cluster = Cluster(Kademlia, 17, carrier="virtual", seed=SEED, port=6888)
+cluster = Cluster(Kademlia, 16, carrier="virtual", seed=SEED, port=6888)
 cluster.wait_ready()
 key = cluster[14].put(b"hello")
 cluster.kill([3, 4])  # the two nodes closest to the key
@@ -28,7 +28,8 @@ cluster = Cluster(Rumor, 16, carrier="virtual", seed=SEED)
 cluster.wait_ready()
 cluster.kill(5)
 cluster[0].publish(b"hello")
-cluster.advance(10)
+cluster.advance(12)
+assert not any(node.inspect()["hot"] for node in cluster.alive), "all nodes stop"
 """
 
 _SEARCH = """\

@@ -138,7 +138,7 @@ def panels(sides: Sequence[Side], narrators: Sequence[Narrator]) -> list[Any]:
     routes = {operation and operation.route for operation in operations}
     shows_state = len(routes) == 1 and states[0]["looks"] != states[-1]["looks"]
     most_bytes = max((it.story.wire_bytes for it in operations if it), default=0)
-    found = []
+    found: list[dict[str, Any]] = []
     for operation, state in zip(operations, states, strict=True):
         panel = {"sentence": "No call to draw: these are the nodes in the end."}
         panel |= _cost(operation, most_bytes)

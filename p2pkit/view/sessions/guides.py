@@ -117,6 +117,7 @@ class GuidedRun:
         self._about = describe(kind)
         seed = self._guide.options.get("seed", DEFAULT_SEED) if seed is None else seed
         is_confirmed = behaves_as_listing(kind, seed)
+        problems: list[str] = []
         if is_confirmed:
             self.cluster = guide_cluster(kind, self._guide, seed)
         else:
