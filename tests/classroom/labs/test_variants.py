@@ -107,7 +107,7 @@ def test_variants_earn_their_points(slug: str) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1800)  # a dozen answers, each for all students
 @pytest.mark.parametrize(("slug", "check_id"), one_peer_checks() + CHEAP_CHECKS)
 def test_all_students_earn_the_same_points(slug: str, check_id: str) -> None:
     full = find(slug)[check_id].points

@@ -556,8 +556,8 @@ def _run_own_rounds(node: OneNode, case: Case, count: int) -> list[Said]:
     round_s = config_of(case).round_s
     for _ in range(2 * STEPS_PER_ROUND):
         if first := node.wait(round_s / STEPS_PER_ROUND):
-            break
-    return first + node.wait((count - 0.5) * round_s)
+            return first + node.wait((count - 0.5) * round_s)
+    return _run_rounds(node, case, count - 2)  # it is too slow, or silent
 
 
 def _is_copy(message: Any) -> bool:

@@ -415,21 +415,21 @@ def _check_unearned_slots(subject: Subject, case: Case) -> Finding:
     """Let nobody upload, and one more neighbor lose interest in each turn."""
     node, file = _new_peer(subject, "Trader", case)
     node.ask("share", [(0, file[0])])
+    turns = []
     for interested in range(NEIGHBORS, 0, -1):
         node._begin_case()
         slots = [one for one in node.wait(1.0) if isinstance(one.message, Slot)]
         due = min(interested, case["slots"] - 1)  # without the optimistic unchoke
-        if len(slots) < due:
-            break
+        finding = ask(
+            SLOTS_ARE_USED,
+            len(slots) >= due,
+            f"at least {due} unchoked, of {interested} interested",
+            len(slots),
+            "rank all interested neighbors, also those that have uploaded nothing",
+        )
+        turns.append(seen_in(node, finding))
         node.hear(interested - 1, Have((0,)))
-    finding = ask(
-        SLOTS_ARE_USED,
-        len(slots) >= due,
-        f"at least {due} unchoked, of {interested} interested",
-        len(slots),
-        "rank all interested neighbors, also those that have uploaded nothing",
-    )
-    return seen_in(node, finding)
+    return worst(turns, lambda finding: finding.share)
 
 
 class FreeRider(Peer):
