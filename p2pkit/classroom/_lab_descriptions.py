@@ -72,6 +72,7 @@ GOSSIP = Description(
         combine=spread_drawing.draw_broadcast,
     ),
     colors=("Tell", "Known", "Digest", "Want"),
+    _narration=_Narration(sentences.rumor),
 )
 
 SEARCH = Description(

@@ -86,6 +86,15 @@ def test_kademlia_satisfies_the_lectures_oracles(options: Any) -> None:
             farthest.get("song")
 
 
+def test_pings_do_not_multiply_when_replies_are_late() -> None:
+    with Cluster(solved("lab4_kademlia"), 20, carrier="virtual", seed=1, k=2) as net:
+        net.link(latency=0.6)
+        net.advance(15)
+        sent = {kind: tally.messages for kind, tally in net.counters.sent.items()}
+
+    assert 0 < sent["Ping"] <= 2 * (sent["FindNode"] + sent["Nodes"])
+
+
 def test_a_get_records_its_key_and_its_route() -> None:
     with Cluster(solved("lab4_kademlia"), 8, carrier="virtual", seed=1) as net:
         net[0].get(77)
@@ -102,7 +111,7 @@ def test_chord_satisfies_the_lectures_oracles_after_a_crash(options: Any) -> Non
         net.wait_ready()
 
         assert check.ring(net)
-        assert f"{net[0].id:08x}" in repr(net[1].lookup(net[0].id))
+        assert f"{net[0].id:08x}" in str(net[1].lookup(net[0].id))
         net.wait_until(lambda _: check.fingers(net))
         assert check.owners(net, range(0, 2**16, 9999))
 

@@ -164,7 +164,7 @@ class KademliaProtocol(LabProtocol):
         """Dispatch a message to its handler."""
         if message.me.id == self.me.id:
             return
-        self.heard(Contact(message.me.id, sender))
+        self.__note_sender(sender, message)
         match message:
             case Ping():
                 self.ctx.send(sender, Pong(message.tag, self.me))
@@ -273,7 +273,18 @@ class KademliaProtocol(LabProtocol):
 
     def _note_reply(self, sender: Address, reply: Any) -> None:
         if reply.me.id != self.me.id:
-            self.heard(Contact(reply.me.id, sender))
+            self.__note_sender(sender, reply)
+
+    def __note_sender(self, sender: Address, message: Any) -> None:
+        """Call `heard`; in a cluster, not for the ping or pong of an unknown peer.
+
+        With full buckets each would cause further pings, which multiply once a busy
+        machine lets them time out. The checks introduce new peers by pings.
+        """
+        peer = Contact(message.me.id, sender)
+        may_chain = isinstance(message, (Ping, Pong)) and not self._is_examined
+        if not may_chain or peer in self.knows():
+            self.heard(peer)
 
     def _on_timeout(self, tag: int) -> None:
         then = self._pending.pop(tag, None)
