@@ -116,12 +116,46 @@ async function load(script) {
   }
 }
 
+// Whether Jupyter has just run this cell for a reader who still looks at it; Shift+Enter selects the next one.
+function isAttended(cell) {
+  const { top, bottom } = cell.getBoundingClientRect();
+  return cell.matches(".jp-mod-active, :has(+ .jp-mod-active)") && bottom > 0 && top < globalThis.innerHeight;
+}
+
+// Jupyter scrolls before a cell has output, so a new view would play below the window's edge.
+// Keep it in sight while it grows, until the reader acts. Returns a function that stops this.
+function keepInSight(element) {
+  const listening = new AbortController();
+  let cell; // known once the element is on the page
+  const reveal = () => {
+    if (listening.signal.aborted) return;
+    if (!cell) {
+      cell = element.closest(".jp-Cell");
+      if (cell) observer.observe(cell); // what it prints later moves the view too
+    }
+    if (cell && isAttended(cell)) element.scrollIntoView({ block: "nearest" });
+  };
+  const { ResizeObserver, requestAnimationFrame } = globalThis;
+  const observer = new ResizeObserver(() => requestAnimationFrame(reveal)); // after Jupyter's own scrolling
+  const stop = () => {
+    observer.disconnect();
+    listening.abort();
+  };
+  observer.observe(element);
+  for (const event of ["wheel", "pointerdown", "keydown"]) {
+    addEventListener(event, stop, { capture: true, passive: true, signal: listening.signal });
+  }
+  return stop;
+}
+
 async function render({ model, el }) {
+  const stopScrolling = loading ? null : keepInSight(el); // not when it is displayed anew
   el.textContent = "Loading the view…";
   const { mount } = await (loading ??= load(model.get("script")));
   el.replaceChildren();
   const port = new WidgetPort(model), view = mount(el, port);
   return () => {
+    stopScrolling?.();
     port.close();
     view.close();
   };
