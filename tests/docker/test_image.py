@@ -69,14 +69,8 @@ def test_the_tour_runs_in_a_browser_and_edits_survive_a_restart(project, visitor
     tab.keyboard.press("Control+Enter")
     view = tab.locator(".p2pkit[data-drawn]").first
     view.wait_for()
-    next_step = view.get_by_role("button", name="Next", exact=True)
-    while next_step.count():
-        next_step.click()
-    view.get_by_role("button", name="Take the controls").click()
-    view.get_by_role("button", name="All controls").click()
-    view.get_by_role("button", name="Pause", exact=True).wait_for()
-    first = view.screenshot()
-    assert any(view.screenshot() != first for _ in range(200)), "the view stands still"
+    view.get_by_role("button", name="Add node").click()
+    view.get_by_text("33 nodes").first.wait_for()
     with tab.expect_response(
         lambda reply: reply.request.method == "PUT" and "start_here" in reply.url
     ):

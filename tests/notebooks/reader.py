@@ -27,10 +27,10 @@ def _names(source):
     return defined, {one.id for one in nodes if isinstance(one, ast.Name)} - defined
 
 
-def cells_of_view(lecture):
-    """Return the first cell with a view, after the cells that it needs."""
+def cells_of_view(lecture, text):
+    """Return the first cell with this text, after the cells that it needs."""
     sources = [one.source for one in cells(lecture, "code") if not is_check(one)]
-    last = next(at for at, source in enumerate(sources) if "watch(" in source)
+    last = next(at for at, source in enumerate(sources) if text in source)
     needed = [sources[last]]
     missing = _names(sources[last])[1]
     for source in reversed(sources[:last]):
@@ -42,8 +42,8 @@ def cells_of_view(lecture):
 
 
 @contextmanager
-def open_view(lecture):
-    """Yield a lecture's first view, served as a page."""
+def open_view(lecture, text):
+    """Yield the view of a lecture's first cell with this text, served as a page."""
     views = []
     names = {"__name__": "__main__"}
     watch = p2pkit.watch
@@ -54,14 +54,14 @@ def open_view(lecture):
 
     with ExitStack() as stack, mock.patch.object(p2pkit, "watch", serve):
         stack.enter_context(mock.patch.dict(linecache.cache))
-        for number, source in enumerate(cells_of_view(lecture)):
+        for number, source in enumerate(cells_of_view(lecture, text)):
             # As in a kernel, so that a view of code finds the lines of a class.
             cell = f"<cell {number}>"
             linecache.cache[cell] = len(source), None, source.splitlines(True), cell
             exec(compile(source, cell, "exec"), names)  # the lecture's own code
-        [view] = views
+        view = views[-1]
         clusters = [x for x in names.values() if isinstance(x, p2pkit.Cluster)]
-        for one in (*clusters, view.cluster, view):
+        for one in (*clusters, view.cluster, *views):
             stack.callback(one.close)
         yield view
 

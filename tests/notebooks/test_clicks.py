@@ -11,10 +11,13 @@ from tests.notebooks.reader import Reader, open_view
 
 INSTRUCTION = re.compile(r"\b(?:press|click) (\*[^*]+\*|\w+ \w+)", re.I)
 
-NOT_IN_A_VIEW = {"whatever you", "*Start over*"}
-"""No control; and a widget's button, which ``test_widgets_in_browser.py`` presses."""
+NOT_IN_A_VIEW = {"*Start over*"}
+"""A widget's button, which ``test_widgets_in_browser.py`` presses."""
 
 IN_CI = {"02", "03"}
+
+LATER_VIEWS = {"04b": "code=True"}
+"""Text in the cell whose view the instructions mean, if that is not the first view."""
 
 STEPS = {}
 """By the start of a lecture's name: what its text names, and the steps that do it."""
@@ -50,11 +53,13 @@ def _(reader):
     reader.finish_guide()
 
 
-@follows("00", "*Next*", "*Take the controls*")
+@follows("00", "a node", "*Replay*")
 def _(reader):
-    reader.finish_guide()
-    reader.press("Take the controls")
-    reader.sees(".p2p-sentence", "Your turn")
+    reader.click_node("n12")
+    reader.sees(".p2p-body", "k-buckets")
+    reader.cluster[3].put(b"hello")
+    reader.sees(".p2p-told", "put returned")
+    reader.press("Replay")
 
 
 @follows("01", "*Replay*", "*Overlay*")
@@ -66,12 +71,13 @@ def _(reader):
     reader.sees(".p2p-caption", "40 nodes")
 
 
-@follows("02", "*Step*", "a node")
+@follows("02", "*Overlay*", "a node")
 def _(reader):
-    reader.press("Step")
-    reader.sees(".p2p-status", "received")
+    reader.sees(".p2p-told", "search")
+    reader.press("Overlay")
+    reader.sees(".p2p-caption", "24 nodes")
     reader.click_node("n03")
-    reader.sees(".p2p-body", "k-buckets")
+    reader.sees(".p2p-body", next(iter(reader.cluster.graph()["n03"])))
 
 
 @follows("03", "*Next*")
@@ -86,8 +92,8 @@ def _(reader):
 
 @follows("04", "*Heal*")
 def _(reader):
+    assert not is_one_ring(reader.cluster)
     reader.press("Heal")
-    reader.play("16")
     reader.until(lambda: is_one_ring(reader.cluster))
 
 
@@ -275,7 +281,7 @@ def test_each_instruction_to_click_or_press_has_steps_here(lecture):
 def test_a_reader_can_follow_the_instructions(lecture, visitor):
     named, follow = STEPS[prefix(lecture)]
     visitor.tab.set_viewport_size({"width": 1280, "height": 720})
-    with open_view(lecture) as view:
+    with open_view(lecture, LATER_VIEWS.get(prefix(lecture), "watch(")) as view:
         reader = Reader(visitor, view)
         follow(reader)
 

@@ -184,7 +184,10 @@ def test_prose_says_probability_instead_of_odds(lecture):
 def test_first_code_cell_has_all_imports_and_the_seed(lecture):
     first, *others = cells(lecture, "code")
 
-    assert first.source.startswith("# Setup: ")
+    if lecture == LECTURES[0]:
+        assert "watch(" in first.source, "the tour's first cell shows a network"
+    else:
+        assert first.source.startswith("# Setup: ")
     assert re.search(r"(?m)^SEED = 7\b", first.source)
     for cell in others:
         may_import = is_check(cell) or is_textbook(cell)

@@ -1,26 +1,50 @@
-"""The tour works wherever a student has installed the kit."""
-
-import sys
-from pathlib import Path
+"""The tour's pictures are in sight, and its processes end with its kernel."""
 
 import pytest
 
-from p2pkit import Cluster
-from p2pkit.protocols import Kademlia
 from tests.notebooks.lectures import LECTURES, cells
+from tests.support.jupyterlab import START_MS, Lab, Notebook
+from tests.support.kernel import started
+from tests.support.leaks import descendants, gone, until
+
+pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+
+START, PUT, GET, *_ = (cell.source for cell in cells(LECTURES[0], "code"))
+
+LAPTOP = {"width": 1366, "height": 650}
+"""What a browser leaves of a screen of 1366 x 768."""
+
+IS_IN_SIGHT = """text => {
+    const view = [...document.querySelectorAll(".p2pkit[data-drawn]")].at(-1);
+    if (!view?.innerText.includes(text)) return false;
+    const inner = view.getBoundingClientRect();
+    const outer = view.closest(".jp-WindowedPanel-outer").getBoundingClientRect();
+    return inner.top > outer.top - 2 && inner.bottom < outer.bottom + 2;
+}"""
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need privileges")
-def test_a_new_process_joins_from_a_path_with_spaces(tmp_path, monkeypatch):
-    environment = tmp_path / "My Course"
-    environment.symlink_to(sys.prefix)
-    python = environment / Path(sys.executable).relative_to(sys.prefix)
-    setup, *others = (one.source for one in cells(LECTURES[0], "code"))
-    (join,) = (source for source in others if "sys.executable" in source)
+@pytest.mark.browser
+def test_each_picture_is_in_sight_after_shift_enter(browser, tmp_path):
+    with Lab(tmp_path) as lab, browser.new_page(viewport=LAPTOP) as tab:
+        lab.write("tour.ipynb", START, PUT, GET, "")
+        Notebook(lab, tab, "tour.ipynb").open()
+        tab.locator(".jp-Cell .jp-InputPrompt").first.click()
 
-    with Cluster(Kademlia, nodes=4, processes=1, progress="none") as network:
-        names = {"network": network, "key": network.wait_ready()[3].put(b"hello")}
-        monkeypatch.setattr(sys, "executable", str(python))
-        exec(f"{setup}\n{join}", names)
+        for text in ("32 nodes", "put returned", "get returned"):
+            tab.keyboard.press("Shift+Enter")
+            assert tab.wait_for_function(
+                IS_IN_SIGHT, arg=text, polling=200, timeout=START_MS
+            )
 
-    assert names["fetched"] == '"hello"'
+
+@pytest.mark.parametrize("ending", ["kill", "shut_down"])
+def test_no_process_outlives_the_kernel(ending, tmp_path):
+    with started(tmp_path) as kernel:
+        kernel.run(START, cell_id="start")
+        kernel.run("capture = network.capture()\ncapture.__enter__()")
+        processes = descendants(kernel.pid)
+        assert len(processes) >= 4
+
+        getattr(kernel, ending)()
+
+        until(lambda: gone(processes), limit_s=30)

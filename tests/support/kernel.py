@@ -10,6 +10,7 @@ from pathlib import Path
 from textwrap import dedent
 from typing import Any
 
+import psutil
 from jupyter_client.manager import start_new_kernel
 
 ROOT = Path(__file__).parents[2]
@@ -51,6 +52,18 @@ class Kernel:
     def value(self, expression: str) -> Any:
         """Return the value of an expression, which must print as a literal."""
         return ast.literal_eval(self.run(f"print(repr(({expression})))"))
+
+    @property
+    def pid(self) -> int:
+        return self.value("__import__('os').getpid()")
+
+    def kill(self) -> None:
+        """Kill only the kernel's own process, as a lack of memory would."""
+        psutil.Process(self.pid).kill()
+
+    def shut_down(self) -> None:
+        """Ask the kernel to exit, as JupyterLab does."""
+        self._client.shutdown()
 
 
 @contextmanager
