@@ -1,6 +1,6 @@
 """Your own protocol: a codec for its messages, a handler, and public methods.
 
-Run calls the first public method at node n00, one of eight. The view draws a node's
+The scenario calls the method greet at node n00 of eight. The view draws a node's
 attributes: a short text as its color, a number as its badge, an address as an arrow.
 """
 

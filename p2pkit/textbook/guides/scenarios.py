@@ -6,7 +6,7 @@ value for every seed.
 """
 
 KADEMLIA = """\
-cluster = Cluster(Kademlia, 16, carrier="virtual", seed=SEED, port=6888)
+cluster = Cluster(Kademlia, 17, carrier="virtual", seed=SEED, port=6888)
 cluster.wait_ready()
 key = cluster[14].put(b"hello")
 cluster.kill([3, 4])  # the two nodes closest to the key
