@@ -114,7 +114,7 @@ def test_value_may_overtake_a_cause_that_is_not_next_to_it() -> None:
 
 
 def test_list_in_place_of_a_call_fails_the_check() -> None:
-    edit = "  self.finish(call, newest[1])", "  self.finish(versions, call)"
+    edit = "  return newest[1]", "  self.finish(versions, call)"
 
     assert points("lab12_break_it", "setup repaired", "3.1", *edit) == {0}
 
