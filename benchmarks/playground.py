@@ -3,23 +3,34 @@
 The first run counts from the request for the page, over loopback, or from the start of
 a fresh interpreter. Playwright polls, which adds up to 0.5 s to a time in the browser.
 Needs `make playground`.
+
+With the path of another checkout, in which the playground is also built, it compares
+only the first result: the time until the page has the picture and the verdict of a run
+that is requested at once.
 """
 
 from __future__ import annotations
 
+import argparse
 import json
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from statistics import median
 
 from benchmarks.report import figure, line, run_benchmark, table
 from docs.book import PLAYGROUND, ROOT
 from docs.playground.catalog import CHOICES
 from tests.site.playground_tab import PAGE, PlaygroundTab
-from tests.site.server import serving
+from tests.site.server import Host, serving
 from tests.support.browser import CHROMIUM
 
-MAX_DOWNLOAD_MB = 25
+MAX_DOWNLOAD_MB = 19
+MAX_FIRST_RESULT_RATIO = 0.55  # beside release 0.5.0
+VISITS = 5
 ENGINE = """
 import sys
 from docs.playground.engine import Engine
@@ -28,6 +39,13 @@ for request in sys.stdin:
     engine.handle(request)
     print(file=sys.__stdout__, flush=True)
 """
+FIRST_RESULT = """() => new Promise((resolve) => {
+    document.getElementById("run").click();
+    const observer = new MutationObserver(() => resolve(performance.now()));
+    for (const id of ["verdict", "error"]) {
+        observer.observe(document.getElementById(id), {childList: true, subtree: true});
+    }
+})"""
 
 
 def runs() -> dict[str, tuple[str, str]]:
@@ -73,19 +91,50 @@ def in_browser(page: PlaygroundTab) -> list[float]:
     return took
 
 
-def main() -> None:
-    """Measure and report."""
-    if not (CHROMIUM and PAGE.is_file()):
-        line({"bench": "playground", "skipped": "needs Chromium and make playground"})
-        return
+@contextmanager
+def first_visit(checkout: Path) -> Iterator[tuple[PlaygroundTab, Host]]:
+    """Serve a checkout's playground to a new browser, which has nothing cached."""
     from playwright.sync_api import sync_playwright
 
-    with serving(PLAYGROUND.parent) as host, sync_playwright() as playwright:
+    folder = checkout / PLAYGROUND.parent.relative_to(ROOT)
+    with serving(folder) as host, sync_playwright() as playwright:
         browser = playwright.chromium.launch(
             executable_path=CHROMIUM, args=["--disable-gpu"]
         )
-        browser_s = in_browser(PlaygroundTab(browser, host))
+        yield PlaygroundTab(browser, host), host
         browser.close()
+
+
+def first_result_s(checkout: Path, name: str) -> float:
+    """Return the seconds from the request for the page to the result of a listing."""
+    with first_visit(checkout) as (page, _):
+        page.tab.goto(f"{page.url}#{name}")
+        page.tab.wait_for_selector("#edit-list button", state="attached")
+        took_ms = page.tab.evaluate(FIRST_RESULT)
+        if page.finish() is None:
+            sys.exit(f"{name} failed in {checkout}: {page.text('error')}")
+    return took_ms / 1000
+
+
+def compare_first_results(other: Path, name: str) -> None:
+    """Visit this checkout's playground and another's in turn."""
+    ratios = []
+    for _ in range(VISITS):
+        this_s = first_result_s(ROOT, name)
+        other_s = first_result_s(other, name)
+        times = {"this_s": round(this_s, 2), "other_s": round(other_s, 2)}
+        line({"bench": "playground", "run": f"first result of {name}", **times})
+        ratios.append(this_s / other_s)
+    ratio = median(ratios)
+    target = f"at most {MAX_FIRST_RESULT_RATIO} of the other checkout's time"
+    is_met = ratio <= MAX_FIRST_RESULT_RATIO
+    figure("playground: first result", target, f"{ratio:.2f}", ok=is_met)
+
+
+def compare_with_cpython() -> None:
+    """Time every listing and an edit of it, and count the bytes of the whole visit."""
+    with first_visit(ROOT) as (page, host):
+        browser_s = in_browser(page)
     rows = []
     for title, slow_s, fast_s in zip(runs(), browser_s, on_cpython(), strict=True):
         times = {"browser_s": round(slow_s, 2), "cpython_s": round(fast_s, 2)}
@@ -96,6 +145,22 @@ def main() -> None:
     target = f"at most {MAX_DOWNLOAD_MB} MB"
     is_met = size_mb <= MAX_DOWNLOAD_MB
     figure("playground: download", target, f"{size_mb:.1f} MB", ok=is_met)
+
+
+def main() -> None:
+    """Measure and report."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("other", nargs="?", type=Path, help="another checkout")
+    parser.add_argument("--listing", choices=CHOICES, default=next(iter(CHOICES)))
+    options = parser.parse_args()
+    if not (CHROMIUM and PAGE.is_file()):
+        line({"bench": "playground", "skipped": "needs Chromium and make playground"})
+    elif options.other is None:
+        compare_with_cpython()
+    elif (options.other / PAGE.relative_to(ROOT)).is_file():
+        compare_first_results(options.other, options.listing)
+    else:
+        parser.error(f"{options.other} has no playground; run make playground there")
 
 
 if __name__ == "__main__":

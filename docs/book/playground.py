@@ -9,17 +9,16 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 from docs.book import PLAYGROUND, ROOT
+from docs.book.playground_bundles import write_bundles
 from docs.book.playground_packages import (
     DownloadError,
     browser_wheels,
     licenses,
     npm_packages,
-    write_archive,
 )
 from docs.playground import catalog, engine
 from p2pkit.view import browser
@@ -27,13 +26,6 @@ from p2pkit.view.sessions.messages import encode_json
 
 SOURCE = ROOT / "docs" / "playground"
 
-PYODIDE_FILES = (
-    "pyodide.mjs",
-    "pyodide.asm.mjs",
-    "pyodide.asm.wasm",
-    "pyodide-lock.json",
-    "python_stdlib.zip",
-)
 ACE_FILES = (
     "ace.js",
     "ext-searchbox.js",
@@ -50,17 +42,13 @@ def build() -> None:
     wheels = browser_wheels(catalog.WHEELS)
     folder = PLAYGROUND / "playground"
     shutil.copytree(SOURCE / "static", folder)
-    for name in PYODIDE_FILES:
-        shutil.copyfile(modules / "pyodide" / name, folder / name)
     ace = modules / "ace-builds" / "src-min-noconflict"
     scripts = [(ace / name).read_bytes() for name in ACE_FILES]
     (folder / "ace.js").write_bytes(b"\n".join(scripts))
-    write_archive(folder / "packages.zip", wheels, catalog.WORKER_FILES)
-    compiler = ["node", SOURCE / "bytecode.mjs", modules / "pyodide"]
-    subprocess.run([*compiler, folder / "packages.zip"], check=True)
+    sizes = write_bundles(folder, modules / "pyodide", wheels)
     (folder / "licenses.txt").write_text(licenses(modules, wheels), "utf-8")
     write_frames(folder)
-    write_catalog(folder)
+    write_catalog(folder, sizes)
     # Last, because this file says that the playground is complete.
     shutil.copyfile(SOURCE / "page.html", PLAYGROUND / "playground.html")
 
@@ -78,8 +66,8 @@ def write_frames(folder: Path) -> None:
     (folder / "view.html").write_text(browser.page(start, policy, "p2pkit"), "utf-8")
 
 
-def write_catalog(folder: Path) -> None:
-    """Write the listings, their recordings, and the sizes of the worker's files."""
+def write_catalog(folder: Path, sizes: dict[str, int]) -> None:
+    """Write the listings, their recordings, and the sizes of the worker's bundles."""
     (folder / "recorded").mkdir()
     choices = {}
     for name, choice in catalog.CHOICES.items():
@@ -92,8 +80,6 @@ def write_catalog(folder: Path) -> None:
         }
         recording = encode_json(engine.recorded(name))
         (folder / "recorded" / f"{name}.json").write_text(recording, "utf-8")
-    names = (*PYODIDE_FILES, "packages.zip")
-    sizes = {name: (folder / name).stat().st_size for name in names}
     text = json.dumps({"choices": choices, "sizes": sizes})
     (folder / "catalog.json").write_text(text, "utf-8")
 

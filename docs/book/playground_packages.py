@@ -7,12 +7,10 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterable
 from pathlib import Path
-from zipfile import ZIP_DEFLATED, ZipFile
+from zipfile import ZipFile
 
-from hatchling.builders.wheel import WheelBuilder
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -25,16 +23,9 @@ PYTHON_VERSION = "3.14"
 PLATFORM = "pyemscripten_2026_0_wasm32"
 """With `PYTHON_VERSION`, the target of the Pyodide that package.json pins."""
 
-UNUSED = re.compile(
-    r"^p2pkit/(aio|classroom|cli|course|harness|systems|view/static)/"
-    r"|^numpy/.*\.(pyi|[ach])$"
-    r"|^[^/]+\.data/"
-    r"|/tests/"
-)
-"""The paths in a wheel that no run needs."""
-
 PYODIDE_NOTICE = """\
-Pyodide is distributed unchanged, under the Mozilla Public License 2.0:
+Pyodide is distributed with parts of its library compiled to bytecode, and otherwise
+unchanged, under the Mozilla Public License 2.0:
 https://mozilla.org/MPL/2.0/
 Its source is at https://github.com/pyodide/pyodide
 It contains CPython, Copyright (c) 2001 Python Software Foundation, under the PSF
@@ -108,22 +99,6 @@ def _download(tool: str, command: list[str], folder: Path, pins: str) -> None:
         reason = f"{tool} could not download its packages; check the network"
         raise DownloadError(reason) from error
     (folder / "pins.txt").write_text(pins, "utf-8")
-
-
-def write_archive(path: Path, wheels: list[Path], files: Iterable[Path]) -> None:
-    """Write the worker's site-packages: our wheel, `wheels`, and repository `files`."""
-    with (
-        tempfile.TemporaryDirectory() as scratch,
-        ZipFile(path, "w", ZIP_DEFLATED) as archive,
-    ):
-        [ours] = WheelBuilder(str(ROOT)).build(directory=scratch, versions=["standard"])
-        for wheel in (ours, *wheels):
-            with ZipFile(wheel) as source:
-                for name in source.namelist():
-                    if not UNUSED.search(name):
-                        archive.writestr(name, source.read(name))
-        for file in files:
-            archive.write(file, file.relative_to(ROOT))
 
 
 def licenses(modules: Path, wheels: list[Path]) -> str:

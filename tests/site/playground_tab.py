@@ -9,6 +9,10 @@ LIMIT_MS = 180_000
 EDITOR = "ace.edit('editor')"
 
 
+def page_url(host):
+    return f"{host.url}/{PLAYGROUND.name}/{PAGE.name}"
+
+
 class PlaygroundTab:
     """`host` serves the folder above the playground, which so stands at a sub-path."""
 
@@ -16,7 +20,7 @@ class PlaygroundTab:
         options = {"viewport": {"width": 1280, "height": 720}} | options
         self.tab = browser.new_page(**options)
         self.tab.set_default_timeout(LIMIT_MS)
-        self.url = f"{host.url}/{PLAYGROUND.name}/{PAGE.name}"
+        self.url = page_url(host)
         self.errors = []
         self.refused = []
         self.tab.on("pageerror", lambda error: self.errors.append(str(error)))

@@ -1,5 +1,6 @@
-"""The playground in Chromium, with other hosts refused (`make playground-test`)."""
+"""The playground in browsers, with other hosts refused (`make playground-test`)."""
 
+import json
 import os
 
 import pytest
@@ -8,7 +9,8 @@ from axe_playwright_python.sync_playwright import Axe
 from docs.book import PLAYGROUND
 from docs.playground import engine
 from docs.playground.catalog import CHOICES
-from tests.site.playground_tab import EDITOR, LIMIT_MS, PAGE, PlaygroundTab
+from tests.site import other_browsers
+from tests.site.playground_tab import EDITOR, LIMIT_MS, PAGE, PlaygroundTab, page_url
 from tests.site.server import serving
 from tests.support.browser import CHROMIUM
 
@@ -23,7 +25,7 @@ pytestmark = [
     ),
 ]
 
-MAX_DOWNLOAD_BYTES = 25_000_000
+MAX_DOWNLOAD_BYTES = 19_000_000
 EMPTY = CHOICES["empty"].source
 
 # Tries to leave the sandbox, and returns the names of the ways that are open.
@@ -65,6 +67,25 @@ js.eval("""(%s)("%s").then((open) => {
     onmessage = (event) => { onmessage = handle; report(); handle(event); };
 })""")
 '''
+
+# Runs a source that prints, in a browser that Playwright cannot drive.
+VISIT = """async (source) => {
+    const appearance = (selector) => new Promise((resolve) => {
+        setInterval(() => document.querySelector(selector) && resolve(), 100);
+    });
+    const byId = (id) => document.getElementById(id);
+    await appearance("#edit-list button");
+    ace.edit("editor").setValue(source);
+    byId("run").click();
+    await appearance("[data-state=finished], [data-state=failed]");
+    byId("overlay-tab").click();
+    await appearance(":is(#printed, #error):not(:empty)");
+    return JSON.stringify({
+        error: byId("error").textContent,
+        digest: byId("result").dataset.digest,
+        printed: byId("printed").textContent,
+    });
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -113,8 +134,8 @@ def digest_on_cpython(name, source, seed):
     return engine.replies(name, source, seed)[-1]["digest"]
 
 
-def test_the_first_visit_downloads_at_most_25_mb(page):
-    interpreter = PLAYGROUND / "playground" / "pyodide.asm.wasm"
+def test_the_first_visit_downloads_at_most_19_mb(page):
+    interpreter = PLAYGROUND / "playground" / "python.bin"
 
     assert interpreter.stat().st_size < page.downloaded_bytes <= MAX_DOWNLOAD_BYTES
 
@@ -198,6 +219,23 @@ def test_a_links_code_waits_for_run_and_stays_in_the_sandbox(page, other_host):
     assert page.text("error") == ""
     page.wait_for("printed", "open:")
     assert page.text("printed") == "<img src=x> open: []"
+    assert other_host.connections == 0
+
+
+@pytest.mark.parametrize("start", [other_browsers.webkit, other_browsers.firefox])
+def test_another_browser_runs_an_edit_in_the_sandbox(start, host, other_host, tmp_path):
+    choice = CHOICES["flooding"]  # its layout also loads numpy
+    edited = choice.source.replace(choice.edits[0].old, choice.edits[0].new)
+    source = edited + PROBE_IN_PYTHON % (PROBE, other_host.url)
+
+    with start(tmp_path, f"{page_url(host)}#flooding") as evaluate:
+        found = json.loads(evaluate(f"({VISIT})({json.dumps(source)})"))
+
+    assert found == {
+        "error": "",
+        "digest": digest_on_cpython("flooding", edited, choice.seed),
+        "printed": "<img src=x> open: []",
+    }
     assert other_host.connections == 0
 
 

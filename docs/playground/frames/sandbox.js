@@ -1,8 +1,8 @@
-// The script of sandbox.html: starts the worker, and relays text between it and the page.
+// The script of sandbox.html: starts the worker, and relays messages between it and the page.
 
 const { addEventListener, origin, parent, Worker } = globalThis;
 
-function start({ source, data: { script, files }, ports: [page] }) {
+function start({ source, data: { script }, ports: [page] }) {
   if (source !== parent) return;
   const worker = new Worker(`data:text/javascript,${encodeURIComponent(script)}`, { type: "module" });
   worker.onmessage = ({ data }) => typeof data === "string" && page.postMessage(data);
@@ -10,7 +10,6 @@ function start({ source, data: { script, files }, ports: [page] }) {
     page.postMessage(JSON.stringify({ type: "crash", text: message ?? "the browser refused to start a worker" }));
   };
   page.onmessage = ({ data }) => worker.postMessage(data);
-  worker.postMessage(files);
 }
 
 // Another site could embed this file without the sandbox attribute, and so run its code in our origin.

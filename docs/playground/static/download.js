@@ -32,16 +32,27 @@ export async function downloadJson(name) {
   return JSON.parse(await (await download(name)).text());
 }
 
-// `sizes` has each file's length in bytes, by name. Returns their buffers, by name.
-export async function downloadAll(sizes, onProgress) {
-  const total_bytes = Object.values(sizes).reduce((sum, size) => sum + size);
-  let loaded_bytes = 0;
-  const entries = Object.entries(sizes).map(async ([name, size]) => {
-    const blob = await download(name, (count) => onProgress(loaded_bytes += count, total_bytes));
-    if (blob.size !== size) throw new Error(`${name} has ${blob.size} bytes instead of ${size}`);
-    return [name, await blob.arrayBuffer()];
-  });
-  // All settle first, so that no progress is reported after a failure.
-  await Promise.allSettled(entries);
-  return Object.fromEntries(await Promise.all(entries));
+// Large files that are downloaded in order, and kept for the next time that they are read.
+export class Bundles {
+  // `sizes` has each file's length in bytes, by name.
+  constructor(sizes, onProgress) {
+    this.sizes = sizes;
+    this.onProgress = onProgress;
+    this.buffers = {};
+  }
+
+  async *[Symbol.asyncIterator]() {
+    const total_bytes = Object.values(this.sizes).reduce((sum, size) => sum + size);
+    let finished_bytes = 0;
+    for (const [name, size] of Object.entries(this.sizes)) {
+      if (!this.buffers[name]) {
+        let loaded_bytes = finished_bytes;
+        const blob = await download(name, (count) => this.onProgress(loaded_bytes += count, total_bytes));
+        if (blob.size !== size) throw new Error(`${name} has ${blob.size} bytes instead of ${size}`);
+        this.buffers[name] = await blob.arrayBuffer();
+      }
+      finished_bytes += size;
+      yield this.buffers[name];
+    }
+  }
 }

@@ -31,7 +31,9 @@ export async function start() {
     const wanted = await workspace.resolve(hash.slice(1));
     if (location.hash !== hash) return;
     workspace.open(wanted);
-    await runner.showRecording(wanted.choice);
+    await runner.showRecording(wanted.choice); // first, so that it does not wait behind Python's files
+    const { source, scenario, seed } = choices[wanted.choice]; // never a link's code, which waits for Run
+    if (location.hash === hash) runner.prepare({ choice: wanted.choice, source, scenario, seed });
   }
 
   function run() {
@@ -55,6 +57,5 @@ export async function start() {
   byId("run").onclick = run;
   addEventListener("keydown", onKey, { capture: true });
   addEventListener("hashchange", followAddress);
-  await followAddress(); // first, so that the recording does not wait behind Python's files
-  if (runner.python.state === "absent") runner.python.load();
+  await followAddress();
 }

@@ -1,7 +1,7 @@
 // Python in its sandbox: loads it, gives it one request at a time, and replaces it when it hangs or crashes.
 // engine.py describes the requests and the replies.
 
-import { download, downloadAll } from "./download.js";
+import { Bundles, download } from "./download.js";
 import { parseMessage, sandboxedFrame } from "./frame.js";
 
 const { document } = globalThis;
@@ -14,7 +14,7 @@ const MAX_START_S = 180;
 export class Python {
   // `listener` has onDownload(loaded_bytes, total_bytes), onStarting(), onReady(), onReply(message) and onLost(text).
   constructor(sizes, listener) {
-    this.sizes = sizes;
+    this.bundles = new Bundles(sizes, (...bytes) => listener.onDownload(...bytes));
     this.listener = listener;
     this.state = "absent"; // then "loading", and "idle" or "busy"
     this.requests = [];
@@ -24,27 +24,23 @@ export class Python {
   async load() {
     this.state = "loading";
     try {
-      this.opening ??= await this.downloadFiles();
+      this.script ??= await (await download("worker.js")).text();
+      this.sandbox = sandboxedFrame("sandbox.html", "Python", [], { script: this.script });
+      this.sandbox.frame.hidden = true;
+      document.body.append(this.sandbox.frame);
+      for await (const bundle of this.bundles) this.sandbox.port.postMessage(bundle);
     } catch ({ message }) {
       return this.giveUp(message);
     }
     this.listener.onStarting();
     this.startedAt = performance.now();
-    this.sandbox = sandboxedFrame("sandbox.html", "Python", [], this.opening);
+    // The port has kept what the worker sent meanwhile, so no progress is reported after a failure.
     this.sandbox.port.onmessage = ({ data }) => this.receive(parseMessage(data));
-    this.sandbox.frame.hidden = true;
-    document.body.append(this.sandbox.frame);
     this.watch(MAX_START_S, () => this.giveUp(`no answer for ${MAX_START_S} s`));
   }
 
-  async downloadFiles() {
-    const script = await (await download("worker.js")).text();
-    const files = await downloadAll(this.sizes, (...bytes) => this.listener.onDownload(...bytes));
-    return { script, files };
-  }
-
-  send(request) {
-    this.requests.push(request);
+  send(request, { isWanted = true } = {}) {
+    this.requests.push({ request, isWanted });
     if (this.state === "absent") this.load();
     else this.sendNext();
   }
@@ -58,8 +54,9 @@ export class Python {
   sendNext() {
     if (this.state !== "idle" || !this.requests.length) return;
     this.state = "busy";
-    this.isWanted = true;
-    this.sandbox.port.postMessage(JSON.stringify(this.requests.shift()));
+    const { request, isWanted } = this.requests.shift();
+    this.isWanted = isWanted;
+    this.sandbox.port.postMessage(JSON.stringify(request));
     this.watchProgress();
   }
 

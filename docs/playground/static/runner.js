@@ -39,12 +39,16 @@ export class Runner {
     }
   }
 
+  // Python keeps the original's run, with which every edit is compared. It makes that while the visitor reads.
+  prepare(original) {
+    if (!this.run) this.python.send({ type: "run", ...original }, { isWanted: false });
+  }
+
   start(request) {
     this.reset();
     this.run = { source: request.source, isRunning: true };
     byId("result").dataset.state = "running";
-    const text = this.python.state === "busy" ? "Waiting for the previous run to end" : "Running";
-    if (this.python.state !== "loading") showStatus(text, "unknown");
+    if (this.python.state !== "loading") showStatus("Running", "unknown");
     this.views.markOutdated();
     this.python.send({ type: "run", ...request });
     reveal("result");
