@@ -34,6 +34,16 @@ ACE_FILES = (
     "theme-github_light_default.js",
 )
 
+ALGORITHMS = {
+    "kademlia": "_find",
+    "chord": "_closest_preceding",
+    "gossip": "_learn",
+    "flooding": "_on_query",
+    "walks": "_on_walker",
+    "empty": "greet",
+}
+"""The method at which the editor opens each listing."""
+
 
 def build() -> None:
     """Write playground.html, and the folder of its files."""
@@ -75,6 +85,8 @@ def write_catalog(folder: Path, sizes: dict[str, int]) -> None:
         choices[name] = {
             "title": choice.title,
             "source": choice.source,
+            "algorithm": choice.source.index(f"def {ALGORITHMS[name]}("),
+            "scenario": choice.scenario,
             "seed": choice.seed,
             "edits": edits,
         }

@@ -34,14 +34,14 @@ UNUSED = re.compile(
 )
 """The paths in a wheel that no run needs."""
 
-LATE = re.compile(r"numpy")
+LATE = re.compile(r"networkx|numpy")
 """The paths that the engine's import does not need, and that download meanwhile."""
 
 Files = dict[str, bytes]
 
 
 def write_bundles(folder: Path, pyodide: Path, wheels: list[Path]) -> dict[str, int]:
-    """Write the bundles, and return their sizes in the order that the worker expects."""
+    """Write the bundles, and return their sizes in the order of their use."""
     with tempfile.TemporaryDirectory() as temporary:
         scratch = Path(temporary)
         for name in PYODIDE_FILES:

@@ -1,4 +1,4 @@
-"""Opens a page in the system's WebKit or Firefox; Playwright drives only its own builds.
+"""Opens a page in the system's WebKit or Firefox, which Playwright cannot drive.
 
 Each browser is a context that gives a function, which awaits a JavaScript expression.
 Every host but 127.0.0.1 is behind a proxy that refuses connections.

@@ -7,6 +7,7 @@ from docs.book import PLAYGROUND
 PAGE = PLAYGROUND / "playground.html"
 LIMIT_MS = 180_000
 EDITOR = "ace.edit('editor')"
+SCENARIO = "ace.edit('scenario')"
 
 
 def page_url(host):
@@ -63,8 +64,16 @@ class PlaygroundTab:
     def source(self, text):
         self.tab.evaluate(f"(text) => void {EDITOR}.setValue(text, -1)", text)
 
-    def marked_lines(self):
-        marks = self.tab.evaluate(f"{EDITOR}.session.getAnnotations()")
+    @property
+    def scenario(self):
+        return self.tab.evaluate(f"{SCENARIO}.getValue()")
+
+    @scenario.setter
+    def scenario(self, text):
+        self.tab.evaluate(f"(text) => void {SCENARIO}.setValue(text, -1)", text)
+
+    def marked_lines(self, editor=EDITOR):
+        marks = self.tab.evaluate(f"{editor}.session.getAnnotations()")
         return [one["row"] + 1 for one in marks]
 
     def suggest(self, number):

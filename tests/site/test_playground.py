@@ -1,7 +1,10 @@
 """The playground in browsers, with other hosts refused (`make playground-test`)."""
 
+import base64
+import gzip
 import json
 import os
+import re
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
@@ -10,7 +13,14 @@ from docs.book import PLAYGROUND
 from docs.playground import engine
 from docs.playground.catalog import CHOICES
 from tests.site import other_browsers
-from tests.site.playground_tab import EDITOR, LIMIT_MS, PAGE, PlaygroundTab, page_url
+from tests.site.playground_tab import (
+    EDITOR,
+    LIMIT_MS,
+    PAGE,
+    SCENARIO,
+    PlaygroundTab,
+    page_url,
+)
 from tests.site.server import serving
 from tests.support.browser import CHROMIUM
 
@@ -44,6 +54,9 @@ PROBE = """async (url) => {
         },
         database: () => settled(indexedDB.open("probe"), "onsuccess"),
         cache: () => caches.open("probe"),
+        pageCache: async () => {
+            if (!await caches.has("page")) throw Error("not shared");
+        },
         storage: () => localStorage.length,
         page: () => parent.document.title,
         // These fail on any static host, so only its count of connections tells.
@@ -68,12 +81,21 @@ js.eval("""(%s)("%s").then((open) => {
 })""")
 '''
 
+RECORD_REQUESTS = """() => {
+    const { postMessage } = MessagePort.prototype;
+    MessagePort.prototype.postMessage = function (data) {
+        if (typeof data === "string") console.log(data);
+        postMessage.call(this, data);
+    };
+}"""
+
 # Runs a source that prints, in a browser that Playwright cannot drive.
 VISIT = """async (source) => {
     const appearance = (selector) => new Promise((resolve) => {
         setInterval(() => document.querySelector(selector) && resolve(), 100);
     });
     const byId = (id) => document.getElementById(id);
+    await caches.open("page");
     await appearance("#edit-list button");
     ace.edit("editor").setValue(source);
     byId("run").click();
@@ -130,8 +152,8 @@ def without_python(browser, host):
     assert page.errors == []
 
 
-def digest_on_cpython(name, source, seed):
-    return engine.replies(name, source, seed)[-1]["digest"]
+def digest_on_cpython(name, source, seed, scenario=None):
+    return engine.replies(name, source, seed, scenario)[-1]["digest"]
 
 
 def test_the_first_visit_downloads_at_most_19_mb(page):
@@ -148,7 +170,7 @@ def test_a_listing_and_its_edit_send_the_same_messages_as_on_cpython(page, name)
     original = page.run()
     assert original == digest_on_cpython(name, choice.source, choice.seed)
     assert "checks hold" in page.text("verdict")
-    page.view("overlay").wait_for()
+    page.view("lines").wait_for()
 
     page.suggest(0)
     edited = page.run()
@@ -168,11 +190,13 @@ def test_the_live_view_takes_commands_with_the_visitors_seed(page):
     page.tab.press("#seed", "Control+Enter")
     assert page.finish() == digest_on_cpython("empty", EMPTY, 8)
 
+    page.tab.click("#overlay-tab")
     view = page.view("overlay")
     view.locator(".p2p-canvas").press("ArrowRight")
     view.get_by_role("button", name="Kill", exact=True).click()
 
-    view.locator(".p2p-caption", has_text="1 dead").wait_for(state="attached")
+    # The scenario has killed the other.
+    view.locator(".p2p-caption", has_text="2 dead").wait_for(state="attached")
     page.tab.click("#restore")
 
 
@@ -190,6 +214,43 @@ def test_an_error_marks_its_line(page, line, message):
 
     page.tab.click("#restore")
     assert page.marked_lines() == []
+
+
+def test_an_edited_scenario_is_run_and_its_error_is_marked_there(page):
+    choice = CHOICES["empty"]
+    scenario = f"{choice.scenario}cluster[3].greet('again')\n"
+    page.open("empty")
+    page.scenario = scenario
+
+    digest = page.run()
+    assert digest == digest_on_cpython("empty", EMPTY, choice.seed, scenario)
+    assert digest != digest_on_cpython("empty", EMPTY, choice.seed)
+
+    page.scenario = f"{scenario}clutser.kill(1)\n"
+    page.run()
+    assert "clutser" in page.text("error")
+    assert page.marked_lines(SCENARIO) == [scenario.count("\n") + 1]
+    assert page.marked_lines() == []
+
+    page.tab.click("#restore")
+    assert page.scenario == choice.scenario
+
+
+def test_before_run_python_gets_the_original_and_nothing_of_a_link(page):
+    page.open("empty")
+    page.source = "# from a link\n"
+    page.scenario = "# from a link\n"
+    fragment = page.link()
+    page.tab.click("#restore")
+    page.run()  # so that no request is waiting
+    page.tab.evaluate(RECORD_REQUESTS)
+
+    with page.tab.expect_console_message(lambda it: '"run"' in it.text) as sent:
+        page.open(fragment)
+
+    request = json.loads(sent.value.text)
+    assert request["source"] == EMPTY
+    assert request["scenario"] == CHOICES["empty"].scenario
 
 
 def test_a_run_that_fails_shows_its_own_lines_undimmed(page):
@@ -222,8 +283,17 @@ def test_a_links_code_waits_for_run_and_stays_in_the_sandbox(page, other_host):
     assert other_host.connections == 0
 
 
-@pytest.mark.parametrize("start", [other_browsers.webkit, other_browsers.firefox])
-def test_another_browser_runs_an_edit_in_the_sandbox(start, host, other_host, tmp_path):
+@pytest.mark.parametrize(
+    ("start", "open_ways"),
+    [
+        # WebKit gives each worker without an origin an empty cache of its own.
+        pytest.param(other_browsers.webkit, "cache", id="webkit"),
+        pytest.param(other_browsers.firefox, "", id="firefox"),
+    ],
+)
+def test_another_browser_runs_an_edit_in_the_sandbox(
+    start, open_ways, host, other_host, tmp_path
+):
     choice = CHOICES["flooding"]  # its layout also loads numpy
     edited = choice.source.replace(choice.edits[0].old, choice.edits[0].new)
     source = edited + PROBE_IN_PYTHON % (PROBE, other_host.url)
@@ -234,7 +304,7 @@ def test_another_browser_runs_an_edit_in_the_sandbox(start, host, other_host, tm
     assert found == {
         "error": "",
         "digest": digest_on_cpython("flooding", edited, choice.seed),
-        "printed": "<img src=x> open: []",
+        "printed": f"<img src=x> open: [{open_ways}]",
     }
     assert other_host.connections == 0
 
@@ -245,7 +315,7 @@ def test_a_loop_that_python_cannot_stop_is_stopped_and_the_next_run_works(page):
     page.tab.click("#run")
     page.wait_for("printed", "looping")
 
-    page.tab.clock.fast_forward(LIMIT_MS)
+    page.tab.clock.fast_forward(2 * LIMIT_MS)
 
     page.wait_for("error", "endless loop")
     page.tab.click("#restore")
@@ -254,10 +324,19 @@ def test_a_loop_that_python_cannot_stop_is_stopped_and_the_next_run_works(page):
 
 def test_the_probe_finds_the_ways_out_of_an_ordinary_page(visitor, other_host):
     visitor.tab.goto(other_host.url)
+    visitor.tab.evaluate("caches.open('page')")
 
     found = visitor.tab.evaluate(PROBE, other_host.url)
 
-    assert found == ["fetch", "worker", "database", "cache", "storage", "page"]
+    assert found == [
+        "fetch",
+        "worker",
+        "database",
+        "cache",
+        "pageCache",
+        "storage",
+        "page",
+    ]
     assert other_host.connections > 1
     assert "/module.js" in other_host.requests
 
@@ -292,22 +371,74 @@ def test_edits_survive_a_reload_and_a_link_does_not_replace_them(without_python)
     page = without_python
     page.open("chord")
     page.source = "# the lecturer's: é ✓\n"
+    page.scenario = "# the lecturer's scenario\n"
     page.tab.fill("#seed", "12")
     fragment = page.link()
     page.source = "# my own\n"
+    page.scenario = ""
     page.tab.fill("#seed", "3")
 
     page.open(fragment)
     assert page.source == "# the lecturer's: é ✓\n"
     assert page.tab.input_value("#seed") == "12"
+    assert page.scenario == "# the lecturer's scenario\n"
     page.source = "# my solution\n"
+    page.scenario = "# my scenario\n"
     page.reload()
+    assert page.scenario == "# my scenario\n"
     assert page.source == "# my solution\n"
 
     page.open(fragment[:-3])
     assert "damaged or cut off" in page.text("notice")
     assert page.source == "# my own\n"
+    assert page.scenario == ""
     assert page.tab.input_value("#seed") == "3"
+
+
+def test_a_link_and_a_draft_without_a_scenario_get_the_listings(without_python):
+    page = without_python
+    code = base64.urlsafe_b64encode(gzip.compress(b"# a link")).decode().rstrip("=")
+    key = f"/{PLAYGROUND.name}/playground#gossip"
+    draft = json.dumps({"source": "# a draft", "seed": "4"})
+
+    page.open(f"chord&seed=3&code={code}")
+    assert (page.source, page.scenario) == ("# a link", CHOICES["chord"].scenario)
+
+    page.tab.evaluate("(item) => localStorage.setItem(...item)", [key, draft])
+    page.open("gossip")
+    assert (page.source, page.scenario) == ("# a draft", CHOICES["gossip"].scenario)
+
+
+def test_the_editor_opens_at_the_algorithm_or_at_a_links_edit(without_python):
+    page = without_python
+    page.open("kademlia")
+    page.wait_for("editor", "def _find(")  # Ace renders only the lines in sight
+    page.source = f"{page.source}def repair(): ..."
+    fragment = page.link()
+    assert "def repair(" not in page.text("editor")
+
+    page.open(fragment)
+    page.reload()
+
+    page.wait_for("editor", "def repair(")
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_lines_wrap_between_words(without_python, width):
+    page = without_python
+    page.tab.set_viewport_size({"width": width, "height": 720})
+    page.open("kademlia")
+    lines = page.source.splitlines()
+
+    splits = page.tab.evaluate(
+        f"(lines) => lines.map((_, row) => {EDITOR}.session.getRowSplitData(row))",
+        lines,
+    )
+
+    rows = zip(lines, splits, strict=True)
+    breaks = [line[at - 1 : at + 1] for line, columns in rows for at in columns]
+    assert breaks
+    assert [pair for pair in breaks if re.fullmatch(r"\w\w", pair)] == []
 
 
 def test_a_reload_keeps_the_edit_of_its_own_tab(without_python):
@@ -326,12 +457,15 @@ def test_a_reload_keeps_the_edit_of_its_own_tab(without_python):
     assert page.source == "# this tab's\n"
 
 
-def test_on_a_phone_run_brings_its_status_into_view(without_python):
+def test_a_phone_opens_on_the_picture_and_run_returns_to_it(without_python):
     page = without_python
     page.tab.set_viewport_size({"width": 390, "height": 600})
-    page.tab.goto(page.url)  # a view is not drawn while it is out of sight
+    page.open("")
+    assert page.tab.locator("#views").bounding_box()["y"] < 200
     page.wait_for("error", "cannot download")
     page.tab.route("**/worker.js", lambda route: None)  # a slow download
+    page.tab.click("#to-source")
+    assert page.tab.locator("#status").bounding_box()["y"] < 0
 
     page.tab.click("#run")
 

@@ -1,15 +1,18 @@
-// The editor: Ace, set up for Python.
+// An editor: Ace, set up for Python.
 
 const { ace } = globalThis;
 
+const CONTEXT_LINES = 3;
+
 export class Editor {
-  constructor(element, onChange) {
+  // `options` are Ace's.
+  constructor(element, onChange, options) {
     this.onChange = onChange;
     this.ace = ace.edit(element, {
       showPrintMargin: false,
       showFoldWidgets: false,
       enableKeyboardAccessibility: true, // Escape leaves the editor, where Tab indents
-      textInputAriaLabel: "Python source",
+      ...options,
     });
     this.ace.renderer.setPadding(2);
     // These would load parts of Ace that the site does not have.
@@ -34,6 +37,7 @@ export class Editor {
     });
     this.clearError();
     this.ace.setSession(session);
+    this.ace.renderer.updateFull(true); // an editor that grows with its text takes its room before another scrolls
   }
 
   // Replaces the text as one step that can be undone.
@@ -50,6 +54,14 @@ export class Editor {
     const range = ace.Range.fromPoints(doc.indexToPosition(start), doc.indexToPosition(end));
     this.ace.selection.setRange(range);
     this.reveal(range.start.row);
+  }
+
+  // Puts the cursor at an index, and its line near the top.
+  startAt(index) {
+    const position = this.ace.session.doc.indexToPosition(index);
+    this.ace.selection.moveToPosition(position);
+    this.ace.resize(true);
+    this.ace.scrollToLine(Math.max(0, position.row - CONTEXT_LINES), false, false);
   }
 
   reveal(row) {

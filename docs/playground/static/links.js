@@ -1,9 +1,10 @@
-// The fragment of a link: `#chord` opens a listing, and `#chord&seed=7&code=...` carries code.
-// The code is UTF-8, gzip and then base64url. It comes last, so that gzip's checksum detects a truncated link.
+// The fragment of a link: `#chord` opens a listing, and `#chord&seed=7&scenario=...&code=...` carries code.
+// Both texts are UTF-8, gzip and then base64url. The code comes last, so that gzip's checksum detects a truncated link.
+// A link of release 0.5 has no scenario.
 
 const MAX_SOURCE_BYTES = 200_000;
 
-const WITH_CODE = /^\w+&seed=([^&]*)&code=([\w-]+)$/;
+const WITH_CODE = /^\w+&seed=([^&]*)(?:&scenario=([\w-]+))?&code=([\w-]+)$/;
 const DAMAGED = "This link is damaged or cut off. Ask for it again, and copy all of it.";
 const TOO_LONG = `A link carries at most ${MAX_SOURCE_BYTES / 1000} kB of code.`;
 
@@ -14,20 +15,24 @@ export function parseSeed(text) {
 
 export const choiceIn = (fragment) => fragment.split("&")[0];
 
-export async function writeFragment(choice, seed, source) {
+export async function writeFragment({ choice, seed, scenario, source }) {
+  return `${choice}&seed=${seed}&scenario=${await pack(scenario)}&code=${await pack(source)}`;
+}
+
+async function pack(source) {
   const text = new Blob([source]);
   if (text.size > MAX_SOURCE_BYTES) throw new Error(TOO_LONG);
   const packed = await new Response(text.stream().pipeThrough(new CompressionStream("gzip"))).arrayBuffer();
   const base64 = btoa(Array.from(new Uint8Array(packed), (byte) => String.fromCharCode(byte)).join(""));
-  return `${choice}&seed=${seed}&code=${base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "")}`;
+  return base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-// Returns the source and the seed that a fragment carries, or null if it only names a listing.
+// Returns the source, the seed and any scenario that a fragment carries, or null if it only names a listing.
 export async function readFragment(fragment) {
   if (fragment === choiceIn(fragment)) return null;
   try {
-    const [, seed, code] = WITH_CODE.exec(fragment);
-    return { seed: parseSeed(seed), source: await unpack(code) };
+    const [, seed, scenario, code] = WITH_CODE.exec(fragment);
+    return { seed: parseSeed(seed), scenario: scenario && await unpack(scenario), source: await unpack(code) };
   } catch (error) {
     throw new Error(error.message === TOO_LONG ? TOO_LONG : DAMAGED);
   }

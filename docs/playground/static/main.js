@@ -1,6 +1,6 @@
 // Connects the page's parts: the address chooses what the workspace shows, and Run gives that to the runner.
 
-import { byId, make } from "./dom.js";
+import { byId, make, reveal } from "./dom.js";
 import { downloadJson } from "./download.js";
 import { showError } from "./report.js";
 import { Runner } from "./runner.js";
@@ -9,12 +9,12 @@ import { Workspace } from "./workspace.js";
 
 const { addEventListener, document, location, matchMedia } = globalThis;
 
-function followTheme(scheme, editor) {
+function followTheme(scheme, editors) {
   const system = matchMedia("(prefers-color-scheme: dark)");
   system.onchange = () => {
     const isDark = scheme ? scheme === "slate" : system.matches;
     document.documentElement.style.colorScheme = isDark ? "dark" : "light";
-    editor.setDark(isDark);
+    for (const editor of editors) editor.setDark(isDark);
   };
   system.onchange();
 }
@@ -23,8 +23,8 @@ export async function start() {
   const { choices, sizes } = await downloadJson("catalog.json");
   const scheme = chosenScheme();
   const workspace = new Workspace(choices, () => runner.noteEdit());
-  const runner = new Runner(sizes, scheme, workspace.editor);
-  followTheme(scheme, workspace.editor);
+  const runner = new Runner(sizes, scheme, workspace);
+  followTheme(scheme, workspace.editors);
 
   async function followAddress() {
     const { hash } = location;
@@ -41,6 +41,7 @@ export async function start() {
       runner.start(workspace.read());
     } catch ({ message }) {
       showError(message);
+      reveal("error");
     }
   }
 

@@ -6,7 +6,7 @@ import { parseMessage, sandboxedFrame } from "./frame.js";
 
 const { document } = globalThis;
 
-// A run may report no progress for this long, or on a slow device as long as Python took to start.
+// A run may report no progress for this long, or on a slow device twice as long as Python took to start.
 // The engine itself stops most endless loops earlier, and names their line.
 const MAX_SILENCE_S = 20;
 const MAX_START_S = 180;
@@ -71,7 +71,7 @@ export class Python {
 
   receiveWhileLoading({ type, text }) {
     if (type !== "ready") return this.giveUp(text);
-    this.silence_s = Math.max(MAX_SILENCE_S, Math.round((performance.now() - this.startedAt) / 1000));
+    this.silence_s = Math.max(MAX_SILENCE_S, Math.round(2 * (performance.now() - this.startedAt) / 1000));
     this.listener.onReady();
     this.becomeIdle();
   }

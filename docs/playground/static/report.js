@@ -7,14 +7,15 @@ const MAX_CHECKS = 50;
 
 const clipped = (text) => String(text).slice(0, MAX_TEXT_LENGTH);
 
-// `share` fills the progress bar: from 0 to 1, or "unknown". Without it, there is no bar.
+// `share` fills the progress bar: from 0 to 1. If it is "unknown", a dot blinks instead,
+// because the animation of an indeterminate bar takes processor time from Python.
 export function showStatus(text, share) {
   const bar = byId("progress");
   const status = byId("status");
   if (status.textContent !== text) status.textContent = clipped(text);
-  bar.hidden = share === undefined;
-  if (typeof share === "number") bar.value = share;
-  else bar.removeAttribute("value");
+  status.classList.toggle("busy", share === "unknown");
+  bar.hidden = typeof share !== "number";
+  if (!bar.hidden) bar.value = share;
 }
 
 export function showError(text) {

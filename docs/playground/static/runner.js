@@ -1,6 +1,6 @@
 // Runs the visitor's code, and routes Python's replies to the views, the report and the editor.
 
-import { byId } from "./dom.js";
+import { byId, reveal } from "./dom.js";
 import { downloadJson } from "./download.js";
 import { Python } from "./python.js";
 import { clearReport, showError, showPrinted, showStatus, showVerdict } from "./report.js";
@@ -12,12 +12,9 @@ const TICK_MS = 50;
 const READY = "Python is ready. Press Run.";
 const OUTDATED = "Edited since this run. Press Run.";
 
-// On a narrow screen, the result is below the editor.
-const reveal = (id) => byId(id).scrollIntoView({ block: "nearest" });
-
 export class Runner {
-  constructor(sizes, scheme, editor) {
-    this.editor = editor;
+  constructor(sizes, scheme, workspace) {
+    this.workspace = workspace;
     this.python = new Python(sizes, this);
     this.views = new Views(scheme, (message) => this.isLive && this.python.send({ type: "view", message }));
     this.run = null; // the latest, with what is known about it
@@ -46,7 +43,7 @@ export class Runner {
 
   start(request) {
     this.reset();
-    this.run = { source: request.source, isRunning: true };
+    this.run = { request, isRunning: true };
     byId("result").dataset.state = "running";
     if (this.python.state !== "loading") showStatus("Running", "unknown");
     this.views.markOutdated();
@@ -58,7 +55,7 @@ export class Runner {
     this.python.cancel();
     this.endSession();
     this.run = null;
-    this.editor.clearError();
+    for (const editor of this.workspace.editors) editor.clearError();
     clearReport();
     delete byId("result").dataset.state;
     delete byId("result").dataset.digest;
@@ -125,16 +122,19 @@ export class Runner {
     }
   }
 
-  onError({ text, line }) {
+  onError({ text, line, in_scenario }) {
+    const { request } = this.run;
+    const editor = in_scenario ? this.workspace.scenario : this.workspace.editor;
+    const isUnchanged = editor.source === (in_scenario ? request.scenario : request.source);
     const hasLine = Number.isInteger(line) && line > 0;
-    showError(hasLine ? `Line ${line}: ${text}` : text);
-    if (hasLine && this.editor.source === this.run.source) this.editor.markError(line, String(text));
+    showError(hasLine ? `${in_scenario ? "Scenario, line" : "Line"} ${line}: ${text}` : text);
+    if (hasLine && isUnchanged) editor.markError(line, String(text));
     this.run.hasError = true;
   }
 
   onCode({ hello, is_edited }) {
     const { lines } = this.views;
-    lines.open(is_edited ? "What the edit changed" : "Lines that ran");
+    lines.open(is_edited ? "What the edit changed" : "Result");
     lines.deliver(hello);
     this.views.select(lines);
     Object.assign(this.run, { hasLines: true, isComparison: is_edited });
@@ -143,8 +143,7 @@ export class Runner {
   onOverlay() {
     this.recording = null;
     this.isLive = true;
-    this.views.overlay.open("Guide and live view");
-    if (!this.run.isComparison) this.views.select(this.views.overlay);
+    this.views.overlay.open("Live view");
     this.python.send({ type: "view", message: { type: "hello" } });
   }
 
@@ -157,6 +156,6 @@ export class Runner {
     if (!this.isLive) showStatus(run.hasLines ? "The run failed." : "The run failed. This is an earlier picture.");
     else if (run.isOutdated) showStatus(OUTDATED);
     else showStatus(run.hasError ? "Finished with an error." : "Finished.");
-    if (run.hasError) reveal("error");
+    if (run.hasError && !run.isComparison) reveal("error"); // a comparison tells of it in its first line
   }
 }

@@ -20,7 +20,8 @@ function read(storage, key) {
 export function loadDraft(fragment) {
   const key = draftKey(fragment);
   const draft = read("sessionStorage", key) ?? read("localStorage", key);
-  return typeof draft?.source === "string" && typeof draft.seed === "string" ? draft : null;
+  const texts = [draft?.source, draft?.seed, draft?.scenario ?? ""]; // a draft of release 0.5 has no scenario
+  return texts.every((text) => typeof text === "string") ? draft : null;
 }
 
 // Stores a draft, or removes it if that is null. Returns whether it worked.

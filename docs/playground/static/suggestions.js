@@ -1,6 +1,6 @@
 // The suggested edits of a listing, as buttons that apply them.
 
-import { byId, make } from "./dom.js";
+import { byId, make, reveal } from "./dom.js";
 
 const applied = (source, edit) => source.split(edit.old).join(edit.new);
 
@@ -37,7 +37,8 @@ export class Suggestions {
     const { current, editor } = this;
     const source = current ? this.listing : editor.source;
     if (source.split(edit.old).length !== 2) {
-      return this.say("The lines of this suggestion have changed. Restore the original to try it.");
+      this.say("The lines of this suggestion have changed. Restore the original to try it.");
+      return reveal("notice");
     }
     const isUndone = edit === current;
     const start = source.indexOf(edit.old);

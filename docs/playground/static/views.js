@@ -33,7 +33,7 @@ export class Views {
   // `onSend` gets the messages of the overlay's view. The other view is a finished story.
   constructor(scheme, onSend) {
     this.overlay = new Tab("overlay", "The guide and the live view", scheme, onSend);
-    this.lines = new Tab("lines", "The lines that ran", scheme, () => {});
+    this.lines = new Tab("lines", "The result of the scenario", scheme, () => {});
     this.tabs = [this.overlay, this.lines];
     for (const tab of this.tabs) tab.button.onclick = () => this.select(tab);
   }

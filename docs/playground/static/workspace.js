@@ -1,12 +1,14 @@
-// The left side: the code and the seed, which come from a listing, a link or a stored draft.
+// The left side: the code, the scenario and the seed, which come from a listing, a link or a stored draft.
 
-import { byId, make } from "./dom.js";
+import { byId, make, reveal } from "./dom.js";
 import { Editor } from "./editor.js";
 import { choiceIn, parseSeed, readFragment, writeFragment } from "./links.js";
 import { loadDraft, saveDraft } from "./storage.js";
 import { Suggestions } from "./suggestions.js";
 
 const { location, navigator } = globalThis;
+
+const SCENARIO_OPTIONS = { textInputAriaLabel: "Scenario", minLines: 3, maxLines: 12, highlightActiveLine: false };
 
 const NOT_STORED = "This browser does not store your edit, so a reload loses it. Copy link keeps it.";
 const FROM_LINK = "This code comes from a link. It runs only when you press Run, in a sandbox without network. ";
@@ -19,15 +21,26 @@ function say(...parts) {
   if (text !== notice.textContent) notice.replaceChildren(...parts);
 }
 
+// Returns the index of a source's first change to its listing, or else that of the listing's algorithm.
+function openingIndex(source, listing) {
+  if (source === listing.source) return listing.algorithm;
+  let index = 0;
+  while (source[index] === listing.source[index]) index += 1;
+  return index;
+}
+
 export class Workspace {
   constructor(choices, onEdit) {
     this.choices = choices;
     this.onEdit = onEdit;
-    this.editor = new Editor(byId("editor"), () => this.noteEdit());
+    this.editor = new Editor(byId("editor"), () => this.noteEdit(), { textInputAriaLabel: "Python source" });
+    this.scenario = new Editor(byId("scenario"), () => this.noteEdit(), SCENARIO_OPTIONS);
+    this.editors = [this.editor, this.scenario];
     this.suggestions = new Suggestions(this.editor, say);
     byId("seed").oninput = () => this.noteEdit();
     byId("restore").onclick = () => this.restore();
-    byId("share").onclick = () => this.share();
+    byId("share").onclick = () => this.share().then(() => reveal("notice"));
+    byId("to-source").onclick = () => byId("source").scrollIntoView();
   }
 
   // Returns what a fragment asks for. If it cannot be read, that is a listing, and a `problem` to show.
@@ -41,7 +54,9 @@ export class Workspace {
     }
     try {
       const original = await readFragment(fragment);
-      return original ? { choice, fragment, original, isLink: true } : listing(choice);
+      if (!original) return listing(choice);
+      original.scenario ??= this.choices[choice].scenario;
+      return { choice, fragment, original, isLink: true };
     } catch ({ message }) {
       return listing(choice, `${message} The code below is not the link's.`);
     }
@@ -50,26 +65,33 @@ export class Workspace {
   open({ choice, fragment, original, isLink, problem }) {
     Object.assign(this, { choice, fragment, original });
     const draft = loadDraft(fragment);
-    const { source, seed } = draft ?? original;
+    const { source, scenario, seed } = draft ?? original;
     byId("choice").value = choice;
     byId("seed").value = seed;
     this.editor.open(source);
+    this.scenario.open(scenario ?? original.scenario);
     this.suggestions.show(this.choices[choice]);
     const back = make("a", { href: `#${choice}`, textContent: "Leave the link" });
     this.lastingNotice = isLink ? [FROM_LINK, back] : [];
     say();
     if (isLink) say(draft ? FROM_LINK_EDITED : FROM_LINK, back);
     else say(problem ?? (draft ? "This is your edit from an earlier visit." : ""));
+    this.editor.startAt(openingIndex(this.editor.source, this.choices[choice]));
+  }
+
+  get draft() {
+    return { source: this.editor.source, scenario: this.scenario.source, seed: byId("seed").value };
   }
 
   // Throws if the seed is no number.
   read() {
-    return { choice: this.choice, source: this.editor.source, seed: parseSeed(byId("seed").value) };
+    const { choice, draft } = this;
+    return { ...draft, choice, seed: parseSeed(draft.seed) };
   }
 
   noteEdit() {
-    const draft = { source: this.editor.source, seed: byId("seed").value };
-    const isOriginal = draft.source === this.original.source && draft.seed === String(this.original.seed);
+    const { draft } = this;
+    const isOriginal = Object.entries(draft).every(([name, text]) => text === String(this.original[name]));
     const isStored = saveDraft(this.fragment, isOriginal ? null : draft);
     if (isStored || isOriginal) say(...this.lastingNotice); // any other, such as a copied link, is outdated
     else say(NOT_STORED);
@@ -80,15 +102,15 @@ export class Workspace {
   restore() {
     byId("seed").value = this.original.seed;
     this.editor.replace(this.original.source);
-    this.editor.select(0, 0);
-    say("The original is back. Ctrl+Z in the editor undoes this.");
+    this.scenario.replace(this.original.scenario);
+    this.editor.startAt(openingIndex(this.editor.source, this.choices[this.choice]));
+    say("The original is back. Ctrl+Z in each editor undoes this.");
   }
 
   async share() {
     const link = new URL(location);
     try {
-      const { choice, seed, source } = this.read();
-      link.hash = await writeFragment(choice, seed, source);
+      link.hash = await writeFragment(this.read());
     } catch ({ message }) {
       return say(message);
     }
