@@ -8,6 +8,8 @@ import { Suggestions } from "./suggestions.js";
 
 const { location, navigator } = globalThis;
 
+// With room below it, an edit of the last line stays in sight when a message makes the editor smaller.
+const SOURCE_OPTIONS = { textInputAriaLabel: "Python source", scrollPastEnd: 0.5 };
 const SCENARIO_OPTIONS = { textInputAriaLabel: "Scenario", minLines: 3, maxLines: 12, highlightActiveLine: false };
 
 const NOT_STORED = "This browser does not store your edit, so a reload loses it. Copy link keeps it.";
@@ -33,7 +35,7 @@ export class Workspace {
   constructor(choices, onEdit) {
     this.choices = choices;
     this.onEdit = onEdit;
-    this.editor = new Editor(byId("editor"), () => this.noteEdit(), { textInputAriaLabel: "Python source" });
+    this.editor = new Editor(byId("editor"), () => this.noteEdit(), SOURCE_OPTIONS);
     this.scenario = new Editor(byId("scenario"), () => this.noteEdit(), SCENARIO_OPTIONS);
     this.editors = [this.editor, this.scenario];
     this.suggestions = new Suggestions(this.editor, say);
