@@ -1,7 +1,6 @@
-"""Each core lecture is a deck of its guide, predictions, plots and summary."""
+"""Each core lecture is a deck of what a hall can see."""
 
 import json
-import re
 
 import pytest
 
@@ -9,7 +8,6 @@ from p2pkit.classroom.lectures.course import student_files
 from tests.notebooks.lectures import LECTURES, ROOT, is_check, read
 
 CORE = [one for one in LECTURES if one.stem[0].isdigit()]
-MUST_BE_SHOWN = re.compile(r"(?m)guided=True|^# (Predict|Plot|Diagram):")
 
 
 def slide_type(cell):
@@ -20,13 +18,17 @@ def slide_type(cell):
 def test_a_deck_runs_from_the_title_to_the_summary(lecture):
     book = read(lecture).cells
     slides = [one for one in book if slide_type(one) == "slide"]
-    left_out = [one for one in book[: book.index(slides[-1])] if one not in slides]
+    prose = [cell for cell in slides if cell.cell_type == "markdown"]
 
     # A cell without a type would be added to the slide before it.
     assert [one.source for one in book if slide_type(one) is None] == []
     assert slides[0] == book[0]
     assert slides[-1].source.startswith("## Summary")
-    assert [one.source for one in left_out if MUST_BE_SHOWN.search(one.source)] == []
+    assert prose == [slides[0], slides[-1]]
+    assert all(cell.outputs for cell in slides[1:-1])
+    assert all(cell in slides for cell in book if "guided=True" in cell.source)
+    # A prediction also brings the style sheet for large type.
+    assert any("Predict(" in cell.source for cell in slides)
     assert not any(map(is_check, slides))
 
 
