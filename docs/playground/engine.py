@@ -385,7 +385,10 @@ def replies(
 def recorded(name: str) -> Message:
     """Return the ``hello`` of a listing's guide, which plays without Python."""
     choice = CHOICES[name]
-    live = LiveRun(lambda _: None, choice.kind, choice.seed)
+    scenario = None
+    if not isinstance(describe(choice.kind).guide, Guide):
+        scenario = ScenarioRun(choice.scenario, choice.kind, choice.seed, [])
+    live = LiveRun(lambda _: None, choice.kind, choice.seed, scenario)
     try:
         return recording.hello_of(
             live.session, autoplay=False, guide=live.session.guide
