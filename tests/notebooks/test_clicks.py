@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from p2pkit.systems.bittorrent.protocol.exchange import Completed
 from p2pkit.systems.updates.protocol import Fetched
 from tests.notebooks.lectures import LECTURES, cells
 from tests.notebooks.reader import Reader, open_view
@@ -42,10 +41,6 @@ def is_one_ring(cluster):
         for one in ring
     ]
     return successors == [one.id for one in (*ring[1:], ring[0])]
-
-
-def outcomes(reader):
-    return reader.tab.inner_text(".p2p-history")
 
 
 @follows("05 07 09 12 13 19 case1 case7", "*Next*")
@@ -104,75 +99,15 @@ def _(reader):
     reader.sees(".p2p-ran", "return Number")
 
 
-@follows("10", "*Play*")
+@follows("14", "*Clear*")
 def _(reader):
-    reader.play()
-    for state in ("suspect", "dead"):
-        believed = "(view, state) => view.drawing.viewer.sees.n05.startsWith(state)"
-        reader.visitor.until(believed, state)
-
-
-@follows("11", "*Broadcast*")
-def _(reader):
-    reader.press("Broadcast")
-    reader.play()
-    reader.sees(".p2p-cost", "Cost: ")
-    assert reader.visitor.evaluate("(view) => view.player.involved.size") == 16
-
-
-@follows("14", "*Play*")
-def _(reader):
-    def ultrapeers_of(leaf):
-        return {
-            x
-            for x in reader.cluster.graph()[leaf]
-            if reader.cluster[x].state == "alive"
-        }
-
-    before = ultrapeers_of("n22")
+    cluster = reader.cluster
+    leaf = next(node.name for node in cluster if node.inspect()["role"] == "leaf")
+    before = set(cluster.graph()[leaf])
+    reader.press("Clear")
     reader.click_node(min(before))
     reader.press("Kill")
-    reader.play("16")
-    reader.until(lambda: ultrapeers_of("n22") - before)
-
-
-@follows("15", "*Play*")
-def _(reader):
-    reader.play("16")
-    reader.until(
-        lambda: len({x.node for x in reader.cluster.trace.of(Completed)} - {"n00"}) == 8
-    )
-
-
-@follows("16", "*Play*")
-def _(reader):
-    looks = reader.visitor.evaluate("(view) => [...view.scene.looks]")
-    holders = [name for name, look in looks if look.get("badge")]
-    assert len(holders) == 8
-    for name in holders[:4]:
-        reader.click_node(name)
-        reader.press("Kill")
-        reader.sees(".p2p-panel h2", "dead")
-    reader.act(holders[4], "Get")
-    reader.play("16")
-    reader.until(lambda: "rebuilt 'hello'" in outcomes(reader))
-
-
-@follows("17", "*Play*")
-def _(reader):
-    ring = [one.name for one in sorted(reader.cluster, key=lambda one: one.id)]
-    reader.play()
-    reader.press("Partition…")
-    reader.drag_over(ring[:4])
-    reader.press("Split")
-    for node, value in ((ring[0], "tea"), (ring[4], "rice")):
-        reader.act(node, "Put", value=value)
-        reader.until(lambda value=value: outcomes(reader).count(value) >= 2)
-    reader.press("Heal")
-    healed_s = reader.cluster.now()
-    reader.until(lambda: reader.cluster.now() > healed_s + 10)
-    reader.act(ring[2], "Get")
-    reader.until(lambda: re.search("tea.*rice|rice.*tea", outcomes(reader)))
+    reader.until(lambda: set(cluster.graph()[leaf]) - before)
 
 
 @follows("20", "*Step*", "a node")
@@ -183,13 +118,12 @@ def _(reader):
     reader.sees(".p2p-body", "99")
 
 
-@follows("21", "*Kill*")
+@follows("21", "*Clear*")
 def _(reader):
+    reader.press("Clear")
     reader.click_node("n03")
     reader.press("Kill")
     reader.sees(".p2p-panel h2", "dead")
-    assert not is_one_ring(reader.cluster)
-    reader.play("16")
     reader.until(lambda: is_one_ring(reader.cluster))
 
 

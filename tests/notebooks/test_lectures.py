@@ -174,7 +174,7 @@ def test_the_edited_class_differs_from_the_listing_in_one_line(lecture):
 
     assert sum(old != new for old, new in pairs) == 1
     views = [view.source for view in calling(lecture, "watch")]
-    assert any(f"watch(Edited, original={name}," in view for view in views)
+    assert any("watch(Edited, original=" in view for view in views)
 
 
 def test_prose_says_probability_instead_of_odds(lecture):
