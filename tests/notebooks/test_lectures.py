@@ -167,7 +167,7 @@ def test_the_edited_class_differs_from_the_listing_in_one_line(lecture):
         pytest.skip("no listing")
     source = listing(f"textbook.{module}").source
     (cell,) = calling(lecture, "class Edited")
-    _, name, original = definitions(source)
+    *_, original = definitions(source)
     *_, changed = definitions(f"{source}\n{cell.source}")
     ((method, edited),) = changed.items() - original.items()
     pairs = zip(original[method].splitlines(), edited.splitlines(), strict=True)
