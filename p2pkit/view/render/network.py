@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from importlib.util import find_spec
+from math import cos, sin, tau
 from typing import Any
 
 from p2pkit.core import short
@@ -65,8 +66,19 @@ def _nodes(picture: Picture) -> list[dict[str, Any]]:
     if picture.target is not None:
         key = NodeMarker(KEY_MARKER, picture.target, KEY_COLOR, "star", KEY_MARKER)
         dots.append(key._replace(label="key"))
+    if len(picture.dots) > 2 and len({dot.place[1] for dot in picture.dots}) == 1:
+        dots = _bent_to_circle(dots)
     size = max(3.0, min(10.0, 1000 / max(len(dots), 1)))
     return [_node_options(dot, size) for dot in dots]
+
+
+def _bent_to_circle(row: list[NodeMarker]) -> list[NodeMarker]:
+    """Bend a row, such as a tree's leaves, whose straight edges would all overlap."""
+    step = tau / len(row)
+    return [
+        dot._replace(place=(sin(index * step), -cos(index * step)))
+        for index, dot in enumerate(sorted(row, key=lambda dot: dot.place))
+    ]
 
 
 def _edges(picture: Picture) -> list[dict[str, Any]]:

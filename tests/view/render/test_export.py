@@ -6,7 +6,7 @@ from pyvis.network import Network
 
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Chord
-from p2pkit.textbook import Flooding
+from p2pkit.textbook import Flooding, Kademlia
 
 
 def test_a_pyvis_network_has_the_overlay_and_the_route(overlay, lookup):
@@ -27,6 +27,15 @@ def test_only_a_short_route_is_numbered(ttl, is_numbered):
         route = [edge for edge in view.to_pyvis().edges if "arrows" in edge]
 
     assert {bool(edge["label"]) for edge in route} == {is_numbered}
+
+
+def test_the_leaves_of_a_tree_are_not_exported_in_one_row():
+    cluster = Cluster(Kademlia, 16, carrier="virtual", seed=1, converged=True)
+    with cluster, watch(cluster.wait_ready(), where="still") as view:
+        cluster[3].put(b"song")
+        heights = {node["y"] for node in view.to_pyvis().nodes}
+
+    assert len(heights) >= 8
 
 
 @pytest.mark.browser
