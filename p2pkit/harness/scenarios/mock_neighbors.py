@@ -23,13 +23,14 @@ from p2pkit.core import (
 )
 from p2pkit.core.driver import NodeTimer, seeded
 from p2pkit.core.tasks import end_step
-from p2pkit.harness.scenarios._base_class import Returned, has_derived_spec
+from p2pkit.harness.scenarios._base_class import has_derived_spec
 from p2pkit.harness.scenarios.id_format import id_format_of
 from p2pkit.harness.scenarios.message_journal import shown
 from p2pkit.harness.scenarios.mock_log import LogEntry, line_of, told
 from p2pkit.harness.scenarios.playback import MAX_MESSAGES, Playback, mark_of
 from p2pkit.harness.scenarios.runner import COLLECTORS
 from p2pkit.harness.scenarios.student_errors import StudentError
+from p2pkit.harness.scenarios.student_protocol import _Returned
 from p2pkit.observe.frames import HUES, Mark, NodeFrame
 
 OWN_ADDRESS: Address = ("127.1.0.0", 7000)
@@ -214,7 +215,7 @@ class OneNode:
         if isinstance(self._result, Operation):
             return self._result.result if self._result.done else None
         events = reversed(self.ctx.events[self._events_before_call :])
-        values = (event.value for event in events if isinstance(event, Returned))
+        values = (event.value for event in events if isinstance(event, _Returned))
         return next(values, self._result)
 
     def wait(self, seconds: float) -> list[Said]:

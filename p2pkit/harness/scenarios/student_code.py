@@ -13,11 +13,12 @@ from typing import Protocol as Interface
 
 from p2pkit._aliases import getattr_for, with_moved_modules
 from p2pkit.core import LabError, Protocol
-from p2pkit.harness.scenarios._base_class import wrapped
+from p2pkit.harness.scenarios._base_class import spec_of
 from p2pkit.harness.scenarios.closed_modules import homes, is_within
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
+from p2pkit.harness.scenarios.student_protocol import examined
 
 
 class Subject(Interface):
@@ -83,7 +84,7 @@ class LocalSubject:
         found = self._lookup(name)
         if not isinstance(found, type):
             raise LabError(_missing_message(name, "class", found))
-        return wrapped(found, spec)
+        return examined(found, spec_of(spec))
 
     def call(self, name: str, *args: Any) -> Any:
         """Call a function defined in the notebook."""

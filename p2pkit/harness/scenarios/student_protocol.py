@@ -29,7 +29,7 @@ from p2pkit.core import (
 from p2pkit.core.async_methods import AsyncMethods
 from p2pkit.core.context import done
 from p2pkit.core.driver import require_ran
-from p2pkit.core.tasks import AsyncCall, end_step
+from p2pkit.core.tasks import AsyncCall, Canceled, end_step
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
@@ -38,6 +38,13 @@ from p2pkit.harness.scenarios.student_errors import StudentError
 REQUIRED_METHODS = ("bootstrap", "receive")
 STREAM_METHODS = ("on_connected", "on_closed")
 E = TypeVar("E", bound="Examined")
+
+
+class _Returned(Event, frozen=True):
+    """A method that had to wait has returned; an event also leaves the sandbox."""
+
+    method: str
+    value: Any
 
 
 class ExaminedContext:
@@ -189,8 +196,14 @@ class Examined(Protocol):
             return plain(result)
         if result.done:
             return plain(self._guard(verb, lambda: result.result))
-        result.then(partial(_require_no_result, verb))
+        result.then(partial(self._on_late_result, verb))
         return None
+
+    def _on_late_result(self, verb: str, ended: Operation[Any]) -> None:
+        if _Returned not in self.spec.events:
+            _require_no_result(verb, ended)
+        elif not isinstance(ended.error, Canceled):
+            self.ctx.emit(_Returned(verb, plain(ended.result)))
 
     def _report_result(
         self, args: tuple[Any, ...], earlier_events: int, result: object
