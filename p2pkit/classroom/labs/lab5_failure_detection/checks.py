@@ -460,8 +460,33 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
         ),
         *_check_refutation(swim, case),
         *_check_updates(swim, case),
+        _check_verdict(swim, case),
     ]
     return Verdict(essential(findings, 0), case.seed, node.last_events())
+
+
+def _check_verdict(swim: type[Any], case: Case) -> Finding:
+    """Check that a member spreads a death; another finding checks that it declares."""
+    harness = Harness(swim, case)
+    node = harness.node
+    sender, suspect = node.neighbors[:2]
+    node.hear(sender, wire.Ack(999, (wire.News(suspect, "suspect", 0),)))
+    states = set[str]()
+    wait_s = harness.config.suspicion_s + 3 * harness.config.period_s
+    for _ in range(round(wait_s / STEP_S)):
+        for sent in node.wait(STEP_S):
+            updates = getattr(sent.message, "news", ())
+            states.update(news.state for news in updates if news.about == suspect)
+            if isinstance(sent.message, wire.Ping) and sent.to != suspect:
+                node.hear(sent.to, wire.Ack(sent.message.tag))
+    finding = ask(
+        "the death of a suspect is spread",
+        "dead" in states or suspect not in harness.down,
+        "News(about, 'dead', 0) on the next messages",
+        f"updates about it: {sorted(states)}",
+        "your own verdict is an update like those that you receive",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
