@@ -82,7 +82,7 @@ class Keeper(LabProtocol):
         """Return the contacts from which to retry a failed lookup; by default, none."""
         return []
 
-    def on_find(self, asker: Contact, find: Find) -> None:
+    def on_find(self, asker: Contact, find: Find) -> Any:
         """Reply with the closest peers, and with the value if it is stored here."""
         near = [one for one in self.nearest(find.key) if one.id != asker.id]
         value = self.values.get(find.key, b"")
@@ -228,13 +228,13 @@ class Keeper(LabProtocol):
 
     def receive(
         self, sender: Address, message: Find | Found | Store | Ping | Pong
-    ) -> None:
+    ) -> Any:
         """Handle one message."""
         contact = Contact(message.me, sender)
         self.heard(contact)
         match message:
             case Find():
-                self.on_find(contact, message)
+                return self.on_find(contact, message)
             case Store():
                 self.on_store(contact, message)
             case Ping():
@@ -244,6 +244,12 @@ class Keeper(LabProtocol):
                 if address == sender and on_answer is not None:
                     del self.waiting[message.tid]
                     on_answer(message)
+        return None
+
+    def _as_reply(self, reply: Any, request: Any) -> Any:
+        if not isinstance(reply, Found) or reply.tid != 0:
+            return reply
+        return Found(request.tid, self.ctx.me.id, reply.peers, reply.value)
 
     # Joining.
 

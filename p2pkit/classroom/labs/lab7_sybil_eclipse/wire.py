@@ -46,11 +46,12 @@ class Find(Message, frozen=True):
 class Found(Message, frozen=True):
     """The reply to `Find`: the sender's closest contacts, and the value if stored.
 
-    An empty value means that the sender does not have it.
+    An empty value means that the sender does not have it. The node fills in `tid` and
+    `me` of a reply that `on_find` returns.
     """
 
-    tid: Tid
-    me: Id
+    tid: Tid = 0
+    me: Id = 0
     peers: Peers = ()
     value: Value = b""
 
