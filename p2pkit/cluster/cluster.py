@@ -1457,6 +1457,8 @@ class Cluster:
                 node.disk = b""
         with closing(progress(options.progress, "joining", len(nodes))) as bar:
             failed = join(self.run, nodes, options.outside, options.timeout_s, bar)
+        if getattr(self.protocol_class, "_has_short_ids", False):
+            _require_distinct_ids(self.alive)
         warn_of_failed_joins(failed)
         if self.run.is_virtual and len(nodes) >= MIN_NODES_FOR_GC:
             gc.collect()  # deferred during joining; it would stall a later call
@@ -1483,6 +1485,18 @@ class Cluster:
         if timeout_s is None:
             return self._options.timeout_s
         return duration("timeout_s", timeout_s)
+
+
+def _require_distinct_ids(nodes: Iterable[Node]) -> None:
+    names: dict[int, str] = {}
+    for node in nodes:
+        if node.id in names:
+            reason = (
+                f"{names[node.id]} and {node.name} have the same id {int(node.id):#x}: "
+                "use more bits, fewer nodes or another seed"
+            )
+            raise ClusterError(reason)
+        names[node.id] = node.name
 
 
 def _warn_of_hidden_methods(protocol_class: type[Any]) -> None:

@@ -55,6 +55,7 @@ class ChordProtocol(LabProtocol):
     Config = Config
     topology = None  # a new node is given a few contacts, and finds the rest
     description = "p2pkit.classroom._lab_descriptions:CHORD"
+    _has_short_ids = True  # a cluster refuses two nodes that have drawn the same
     _requests = (Ask,)
     _replies = (Neighbors,)
 
