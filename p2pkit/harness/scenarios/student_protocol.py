@@ -200,6 +200,8 @@ class Examined(Protocol):
         return None
 
     def _on_late_result(self, verb: str, ended: Operation[Any]) -> None:
+        if verb in getattr(self.inside, "_unread_results", ()) and ended.error is None:
+            return
         if _Returned not in self.spec.events:
             _require_no_result(verb, ended)
         elif not isinstance(ended.error, Canceled):

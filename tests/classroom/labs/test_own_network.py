@@ -11,7 +11,10 @@ from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.classroom.labs.lab0_wire import PingProtocol
+from p2pkit.classroom.labs.lab4_kademlia import checks as lab4
+from p2pkit.classroom.labs.lab4_kademlia.wire import SPEC, Store
 from p2pkit.core import Finished, Heard, MsgpackCodec, P2PError, Reply, Request
+from p2pkit.harness.scenarios.student_protocol import examined
 from p2pkit.observe import check
 from p2pkit.protocols.registry import describe
 from p2pkit.scenes.actions import actions_of
@@ -80,10 +83,44 @@ def test_kademlia_satisfies_the_lectures_oracles(options: Any) -> None:
         net.wait_until(lambda _: check.holders(net, 77))
 
         assert farthest.get(77) == b"song"
+        farthest.put(net[0].id, b"under an Id")
+        net.wait_until(lambda _: farthest.get(net[0].id) == b"under an Id")
         assert check.buckets(net)
         assert check.k_closest(net, lookups=5)
         with pytest.raises(P2PError, match="an integer from 0 to 2"):
             farthest.get("song")
+
+
+def kademlia_harness() -> lab4.Harness:
+    case = find("lab4_kademlia").case("2.1", "generic")
+    return lab4.Harness(examined(solved("lab4_kademlia"), SPEC), case)
+
+
+def test_a_node_keeps_the_value_that_it_sends_to_itself() -> None:
+    harness = kademlia_harness()
+
+    harness.node.hear(harness.me.address, Store(harness.me, 77, b"song"))
+
+    assert harness.node.ask("holds", 77)
+    assert harness.held() == []
+
+
+def test_a_newcomer_that_evicts_two_contacts_enters_once() -> None:
+    harness = kademlia_harness()
+    k = harness.node.node.config.k
+    *old, newcomer = (harness.new_contact(lab4.BUCKET) for _ in range(k + 1))
+
+    for sender in (*old, newcomer, old[0], newcomer):
+        harness.ping_from(sender)
+    harness.node.wait(2)
+
+    assert harness.bucket().count(newcomer.id) == 1
+
+
+@on_both_backends
+def test_chord_nodes_with_the_same_id_are_refused(options: Any) -> None:
+    with pytest.raises(P2PError, match="have the same id 0x3: use more bits"):
+        Cluster(solved("lab3_chord"), 8, bits=5, seed=3, **options).start()
 
 
 def test_pings_do_not_multiply_when_replies_are_late() -> None:

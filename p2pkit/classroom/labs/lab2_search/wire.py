@@ -114,6 +114,7 @@ class SearchProtocol(LabProtocol):
     codec = MsgpackCodec(Query, Walk, Hit)
     Config = Config
     description = "p2pkit.classroom._lab_descriptions:SEARCH"
+    _unread_results = ("search",)  # the lecture's returns its hits
     _tracing = _SearchTracing  # for pictures
 
     def __init__(self, ctx: Context, config: Any) -> None:

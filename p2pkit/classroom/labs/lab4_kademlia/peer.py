@@ -75,6 +75,7 @@ class KademliaProtocol(LabProtocol):
     _replies = (Pong, Nodes, Value)
     _hooks = ("ask", "done", "on_find_value", "ping", "request")
     _returning = ("get",)
+    _unread_results = ("put",)  # the lecture's returns its key
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
@@ -162,7 +163,7 @@ class KademliaProtocol(LabProtocol):
 
     def receive(self, sender: Address, message: Any) -> Any:
         """Dispatch a message to its handler."""
-        if message.me.id == self.me.id:
+        if message.me.id == self.me.id and not isinstance(message, Store):
             return
         self.__note_sender(sender, message)
         match message:
@@ -272,8 +273,7 @@ class KademliaProtocol(LabProtocol):
         return replace(message, tag=tag, me=self.me)
 
     def _note_reply(self, sender: Address, reply: Any) -> None:
-        if reply.me.id != self.me.id:
-            self.__note_sender(sender, reply)
+        self.__note_sender(sender, reply)
 
     def __note_sender(self, sender: Address, message: Any) -> None:
         """Call `heard`; in a cluster, not for the ping or pong of an unknown peer.
@@ -281,6 +281,8 @@ class KademliaProtocol(LabProtocol):
         With full buckets each would cause further pings, which multiply once a busy
         machine lets them time out. The checks introduce new peers by pings.
         """
+        if message.me.id == self.me.id:
+            return
         peer = Contact(message.me.id, sender)
         may_chain = isinstance(message, (Ping, Pong)) and not self._is_examined
         if not may_chain or peer in self.knows():

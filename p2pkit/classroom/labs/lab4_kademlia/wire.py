@@ -3,6 +3,7 @@
 from typing import Annotated, Any
 
 from msgspec import Meta
+from msgspec.structs import force_setattr
 
 from p2pkit.core import Contact, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
@@ -76,6 +77,10 @@ class Store(Message, frozen=True):
     me: Contact
     key: Id
     value: Data
+
+    def __post_init__(self) -> None:
+        if isinstance(self.key, int):  # a cluster's `node.id` would travel as bytes
+            force_setattr(self, "key", int(self.key))
 
 
 class Ended(Event, frozen=True):
