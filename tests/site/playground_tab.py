@@ -48,7 +48,7 @@ class PlaygroundTab:
 
     def view(self, name):
         frame = self.tab.frame_locator(f"#{name} iframe")
-        return frame.locator(".p2pkit[data-drawn]:not([data-outdated])")
+        return frame.locator(".p2pkit[data-drawn]:not([data-outdated])").first
 
     def wait_for(self, element, text):
         self.tab.locator(f"#{element}", has_text=text).wait_for()

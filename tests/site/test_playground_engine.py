@@ -146,6 +146,20 @@ def test_an_edit_that_breaks_the_repair_of_a_ring_fails(page):
     assert "_chord_look" not in str(story["sides"][0]["rows"])
 
 
+@pytest.mark.slow
+def test_an_edit_shows_although_it_only_acts_late_in_a_long_wait(page):
+    source = CHOICES["kademlia"].source.replace("await self.maintain()", "pass")
+    assert page.post("prepare", choice="kademlia", seed=7) == [{"type": "done"}]
+
+    [code] = of(page.run(source, "kademlia"), "code")
+
+    story = code["hello"]["code"]
+    assert "hold aaf4c61d” fails" in story["answer"]["headline"]
+    times_s = [old["at_s"] for old, _ in story["chapters"][-1]["steps"] if old]
+    assert times_s[-1] > 3700
+    assert not any(3600 <= at_s < 3700 for at_s in times_s)
+
+
 @pytest.mark.parametrize("code", ["1 +", "cluster[0].gret()", "cluster.kill(99)", "x"])
 def test_an_error_in_the_scenario_names_its_line(code):
     scenario = CHOICES["empty"].scenario + code

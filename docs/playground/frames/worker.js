@@ -5,10 +5,11 @@ const { postMessage } = globalThis;
 
 const FOLDER = "memory:/";
 const NEWLINE = 10;
+const ALLOCATIONS_PER_COLLECTION = 50_000; // a run keeps most of what it allocates
 
 const decode = (bytes) => new TextDecoder().decode(bytes);
 
-// Each stage of the start works on one bundle while the page downloads the next.
+// Each stage of the start works on one bundle while the next is downloaded and decompressed.
 const bundles = new ReadableStream({
   start(queue) {
     globalThis.onmessage = ({ data }) => queue.enqueue(data);
@@ -18,8 +19,7 @@ const bundles = new ReadableStream({
 // Returns the next bundle's files, by name. `write_bundle` in the build describes the format.
 async function nextBundle() {
   const { value } = await bundles.read();
-  const stream = new Response(value).body.pipeThrough(new DecompressionStream("gzip"));
-  const bytes = new Uint8Array(await new Response(stream).arrayBuffer());
+  const bytes = new Uint8Array(value);
   let offset = bytes.indexOf(NEWLINE) + 1;
   const files = {};
   for (const [name, size] of JSON.parse(decode(bytes.subarray(0, offset)))) {
@@ -67,6 +67,7 @@ async function startEngine() {
   gc.disable();
   const { Engine } = pyodide.pyimport("docs.playground.engine");
   gc.freeze();
+  gc.set_threshold(ALLOCATIONS_PER_COLLECTION);
   gc.enable();
   install(pyodide, await nextBundle());
   return Engine((text) => postMessage(text));

@@ -32,8 +32,7 @@ export async function start() {
     if (location.hash !== hash) return;
     workspace.open(wanted);
     await runner.showRecording(wanted.choice); // first, so that it does not wait behind Python's files
-    const { source, scenario, seed } = choices[wanted.choice]; // never a link's code, which waits for Run
-    if (location.hash === hash) runner.prepare({ choice: wanted.choice, source, scenario, seed });
+    if (location.hash === hash) runner.prepare(wanted.choice, choices[wanted.choice].seed);
   }
 
   function run() {

@@ -37,8 +37,8 @@ export class Runner {
   }
 
   // Python keeps the original's run, with which every edit is compared. It makes that while the visitor reads.
-  prepare(original) {
-    if (!this.run) this.python.send({ type: "run", ...original }, { isWanted: false });
+  prepare(choice, seed) {
+    if (!this.run) this.python.send({ type: "prepare", choice, seed }, { isWanted: false });
   }
 
   start(request) {

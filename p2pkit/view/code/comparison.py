@@ -53,6 +53,9 @@ JOINING_STEPS = 100
 STEPS_PER_STATEMENT = 200
 """Steps that are recorded of a scenario's start and of each later statement."""
 
+RECORDED_S = 600.0
+"""Virtual seconds that are recorded of a statement; the rest of a wait only runs."""
+
 MAX_DRAWN_CALLS = 20
 """How many of a cluster's last calls are followed, to draw one of them."""
 
@@ -250,6 +253,7 @@ class ScenarioExperiment(Experiment):
         for statement in self._run.statements:
             yield
             tracer.remaining = min(STEPS_PER_STATEMENT, MAX_STEPS - tracer.count)
+            tracer.until_s = cluster.now() + RECORDED_S
             subject = self._run.text_of(statement)
             if subject in side.findings:
                 subject += f", line {statement.lineno}"

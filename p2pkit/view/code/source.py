@@ -130,12 +130,16 @@ def _compiled(text: str) -> list[CodeType]:
 
 def _read(code: CodeType) -> list[str] | None:
     """Return the lines of a function; None if they are gone, or no longer its own."""
+    first = code.co_firstlineno
+    linecache.checkcache(code.co_filename)
     try:
-        lines, first = inspect.getsourcelines(code)
+        # `inspect` finds more sources, but first resolves the path of every module.
+        source = linecache.getlines(code.co_filename) or inspect.findsource(code)[0]
+        lines = inspect.getblock(source[first - 1 :])
     except (OSError, SyntaxError, tokenize.TokenError):
         return None
     last = max(number or 0 for *_, number in code.co_lines())
-    has_its_place = first == code.co_firstlineno and last < first + len(lines)
+    has_its_place = last < first + len(lines)
     head = "lambda" if code.co_name == "<lambda>" else f"def {code.co_name}"
     return lines if has_its_place and any(head in one for one in lines) else None
 

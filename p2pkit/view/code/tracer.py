@@ -15,8 +15,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from itertools import islice
+from math import inf
 from pathlib import Path
 from types import CodeType, FrameType
 from typing import Any, Literal, NamedTuple, Self
@@ -142,6 +143,8 @@ class LineTracer:
         The number of steps so far, including those that were dropped.
     remaining : int
         How many more steps are recorded; later ones run at full speed.
+    until_s : float
+        The time of the run at which `remaining` drops to zero.
     has_gap : bool
         Whether steps may have passed unrecorded since the latest one.
     functions : dict of int to code
@@ -166,6 +169,7 @@ class LineTracer:
         self.steps = deque[Step](maxlen=MAX_STEPS)
         self.count = 0
         self.remaining = MAX_STEPS_IN_A_ROW
+        self.until_s = inf
         self.has_gap = False
         self.functions: dict[int, CodeType] = {}
         self.inputs = 0
@@ -176,7 +180,7 @@ class LineTracer:
         self._on_step = on_step
         self._is_simulated = SimContext in contexts
         methods = methods_of(kind)
-        self._namespaces = [one.__globals__ for one in methods]
+        self._namespaces = {id(one.__globals__): one.__globals__ for one in methods}
         files = {Path(one.__code__.co_filename) for one in methods}
         self._folders = {one.parent for one in files if one.is_absolute()}
         # By the id of a code object, which is kept so that the id stays its own.
@@ -190,7 +194,8 @@ class LineTracer:
             self._hook(context.send, self._on_send)
             self._hook(context.after, self._on_after)
             self._hook(context.emit, self._on_emit)
-        self._cached = _cached_functions([*self._namespaces, *map(vars, kind.__mro__)])
+        namespaces = [*self._namespaces.values(), *map(vars, kind.__mro__)]
+        self._cached = _cached_functions(namespaces)
         self._cached_call: FrameType | None = None  # the outermost that is running
         self._looping: set[int] = set()  # the ids of the code with a loop statement
         self._is_in_look = False
@@ -275,8 +280,8 @@ class LineTracer:
         return self._on_look
 
     def _handler_of(self, frame: FrameType) -> Handler | None:
-        is_own = any(frame.f_globals is one for one in self._namespaces)
-        if is_own or Path(frame.f_code.co_filename).parent in self._folders:
+        is_own = id(frame.f_globals) in self._namespaces
+        if is_own or _folder_of(frame.f_code.co_filename) in self._folders:
             if _has_loop(frame.f_code):
                 self._looping.add(id(frame.f_code))
             may_spin = self._limits is not None and _jumps_to_itself(frame.f_code)
@@ -315,6 +320,7 @@ class LineTracer:
         self._begin_step(cause)
         self.inputs += 1
         self._entry = frame
+        frame.f_trace_lines = False
         return self._in_entry
 
     def _in_entry(self, frame: FrameType, event: str, _value: Any) -> Any:
@@ -417,11 +423,13 @@ class LineTracer:
         self.follow(frame.f_locals["self"])
 
     def _on_send(self, frame: FrameType) -> None:
-        context, to, message = _arguments(frame)
         if self._step is not None:
+            context, to, message = _arguments(frame)
             self._add(Effect("send", plain_copy(message), to), context)
 
     def _on_after(self, frame: FrameType) -> None:
+        if self._step is None:
+            return
         context, delay_s, call = _arguments(frame)
         is_timeout = getattr(call, "__module__", "") == "p2pkit.core.requests"
         delay_s = round(delay_s, 6) if isinstance(delay_s, float) else delay_s
@@ -451,9 +459,11 @@ class LineTracer:
 
     def _meet(self, instance: object) -> None:
         """Take an object as the open step's node, if it is one, before it changes."""
+        if self._step is None:
+            return
         if getattr(type(instance), "inside", None) is self.kind:  # a check's wrapper
             instance = getattr(instance, "_wrapped", None)
-        if self._step is not None and isinstance(instance, self.kind):
+        if isinstance(instance, self.kind):
             self._instance = instance
             if id(instance) not in self._copies:
                 self._copies[id(instance)] = instance, attributes_of(instance)
@@ -477,6 +487,8 @@ class LineTracer:
     def _begin_step(self, cause: Cause) -> None:
         self._end_step()
         self._on_step()
+        if self.remaining and self._now() > self.until_s:
+            self.remaining = 0
         if self.remaining:
             self._step = self.new_step(cause)
             return
@@ -522,6 +534,11 @@ def _cached_functions(namespaces: Iterable[Mapping[str, Any]]) -> set[int]:
     return {id(getattr(inspect.unwrap(value), "__code__", None)) for value in cached}
 
 
+@lru_cache(maxsize=512)
+def _folder_of(filename: str) -> Path:
+    return Path(filename).parent
+
+
 def _has_loop(code: CodeType) -> bool:
     numbers = {number for *_, number in code.co_lines() if number}
     lines = (linecache.getline(code.co_filename, number) for number in numbers)
@@ -542,7 +559,8 @@ def _receives(code: CodeType) -> bool:
 
 def _arguments(frame: FrameType) -> list[Any]:
     code = frame.f_code
-    return [frame.f_locals[name] for name in code.co_varnames[: code.co_argcount]]
+    values = frame.f_locals
+    return [values[name] for name in code.co_varnames[: code.co_argcount]]
 
 
 def _address_of(instance: object) -> Address | None:
