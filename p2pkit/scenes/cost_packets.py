@@ -127,6 +127,8 @@ class Selection:
         has_streams = self._messages.is_stream[list(self._roles)].any()
         if has_streams and self._capture.source == "tap":
             yield f"Note that {_TAP_REMARK}."
+        elif has_streams:
+            yield "Counted here, but not in a view: TCP's acknowledgments."
 
     def save(self, packets: Packets) -> None:
         """Write the file of `packets`, and its note without the nodes' counters."""

@@ -5,6 +5,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
+from msgspec import Struct
+
 from p2pkit.core import Address, Contact, Id, brief, short
 from p2pkit.protocols.wording import counted, listed
 from p2pkit.scenes.story import Story
@@ -31,8 +33,12 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
             return "no results"
         case list() if all(isinstance(item, Contact) for item in value):
             return _some([name_of(contact.address) for contact in value])
-        case list() if len(brief(value)) > MAX_RESULT_CHARS:
+        case list() if _is_long(value):
             return counted(len(value), "result")
+        case Struct() if _is_long(value) and len(value.__struct_fields__) > 1:
+            first = value.__struct_fields__[0]
+            shown = result_text(getattr(value, first), name_of, id_bits)
+            return f"{type(value).__name__}({first}={shown}, …)"
     return _cut(brief(value), MAX_RESULT_CHARS)
 
 
@@ -131,6 +137,10 @@ def _some(names: list[str]) -> str:
     if len(names) > MAX_NAMED:
         names = [*names[:MAX_NAMED], f"{len(names) - MAX_NAMED} more"]
     return listed(names)
+
+
+def _is_long(value: Any) -> bool:
+    return len(brief(value)) > MAX_RESULT_CHARS
 
 
 def _is_text(data: bytes) -> bool:

@@ -106,6 +106,7 @@ def test_counts_the_handshake_segments_and_acknowledgments_of_a_stream():
 
     assert len(cost.packets) == len(everything)
     assert cost.wire_bytes == tshark_bytes(cost) > 150_000
+    assert "not in a view: TCP's acknowledgments" in str(cost)
     assert "lack TCP's acknowledgments" in str(tapped.ledger())
     assert "lack TCP's acknowledgments" not in str(everything.ledger())
 

@@ -4,6 +4,7 @@ import pytest
 
 from p2pkit.cluster.control import operations
 from p2pkit.core import Heard
+from p2pkit.protocols import Dynamo
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Chord, Kademlia, Rumor
 from tests.scenes.stories import final_report, watched
@@ -33,6 +34,15 @@ def test_the_last_call_replaces_an_action_and_a_loop_and_outlives_close(backend)
     story = director(cluster).latest_report().story
     assert story.sentence.startswith("n04's get returned None; it asked 5 of 5 others")
     assert (story.packets, story.is_complete) == (10, True)
+
+
+def test_a_long_record_is_shortened_to_its_first_field():
+    with watched(Dynamo, 4) as cluster:
+        cluster[0].put(b"cart", b"tea")
+        cluster[1].get(b"cart")
+        story = final_report(cluster).story
+
+    assert story.result == "Reading(values=(b'tea',), …)"
 
 
 def test_calls_that_send_nothing_do_not_interrupt_a_rumor():
