@@ -23,10 +23,10 @@ MISSED = 2
 EFFORT = f"{SENDERS} nodes send and {MISSED} are missed, on {LINKS} links"
 
 WHY = OpenQuestion(
-    "If the file is popular, which search is cheaper, and at what price?",
+    "Without a TTL, what does a flood cost on n nodes and E links, and why?",
     [
-        "Random walks, or floods with a growing TTL: both stop soon after a hit.",
-        "The answer takes longer, and a rare file may be missed or cost more.",
+        "2E - n + 1 messages, however soon the file is found.",
+        "Each link is used both ways, but the n - 1 receivers skip their sender.",
     ],
 )
 

@@ -17,7 +17,7 @@ EFFORT = "packets of 2 sizes, each with 3 headers"
 WHY = OpenQuestion(
     "Why does UDP suit these requests better than TCP, and what must the DHT then do?",
     [
-        "TCP would open and close a connection to each peer, for a single exchange.",
+        "TCP needs a connection for a single exchange, or: its header is longer.",
         "It must handle loss itself: match replies, time out, retry or ask another.",
     ],
 )
