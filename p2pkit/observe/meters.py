@@ -10,6 +10,9 @@ from p2pkit.core import Contact
 ATTACKER = "attacker"
 """The role under which every picture shows a node added by `Cluster.add_attackers`."""
 
+VICTIM = "victim"
+"""The role of such a node that only stands for a target; a live view keeps it."""
+
 # How many of the latest calls each meter covers; a lookup yields k contacts.
 READ_WINDOW = 20
 LOOKUP_WINDOW = 5

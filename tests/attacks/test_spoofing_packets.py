@@ -255,3 +255,14 @@ def test_a_payload_cannot_redirect_to_the_port_of_a_closed_dial():
         cluster.forge([Forged(*cluster.addresses, Go(*freed))])
 
         cluster.wait_until(lambda it: refused(it) == 2)  # a datagram and a stream
+
+
+def test_a_live_view_tells_the_victim_from_the_attackers():
+    with Cluster(Kademlia, 4, seed=1, carrier="virtual") as net:
+        victim = add_victim(net)
+        (attacker,) = net.add_attackers(Eclipse, 1, near_bits=0, all_keys=True)
+        feed = net.frames()
+        net.advance(2)
+        roles = {node.name: node.role for frame in feed.take(0) for node in frame.nodes}
+
+    assert (roles[victim.name], roles[attacker.name]) == ("victim", "attacker")

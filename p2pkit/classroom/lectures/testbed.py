@@ -13,6 +13,7 @@ from p2pkit.cluster.processes.addresses import default_kind
 from p2pkit.cluster.processes.private import why_no_private_network
 from p2pkit.core import CaptureError, ClusterError, brief
 from p2pkit.observe.capture.packets import import_layers
+from p2pkit.observe.meters import VICTIM
 from p2pkit.protocols import Kademlia
 
 MAX_MESSAGES = 100_000
@@ -134,12 +135,17 @@ class Testbed:
         return [x for x in found if {(x.src, x.sport), (x.dst, x.dport)} == ends]
 
 
+class _Victim(KademliaProber):
+    def inspect(self) -> dict[str, Any]:
+        return {"role": VICTIM}
+
+
 def add_victim(cluster: Cluster) -> Node:
     """Add a host that runs no DHT and answers nothing.
 
     Packets may name only the cluster's own nodes, so a victim has to be one.
     """
-    return cluster.add_attackers(KademliaProber, 1)[0]
+    return cluster.add_attackers(_Victim, 1)[0]
 
 
 def _messages_handled(node: Node) -> int:

@@ -8,7 +8,7 @@ from typing import Any
 from p2pkit.cluster.telemetry import reporter as telemetry
 from p2pkit.core import Address, Contact, format_address
 from p2pkit.observe.frames import DownloadProgress, Link, NodeFrame
-from p2pkit.observe.meters import ATTACKER
+from p2pkit.observe.meters import ATTACKER, VICTIM
 
 MAX_EXTERNAL_PEERS = 1_000
 """Maximum external peers shown; edges to further ones are omitted."""
@@ -45,7 +45,8 @@ class Member:
             role = update.role
             quantities["degree"] += update.unlisted if self.state != "dead" else 0
             quantities |= {name: float(getattr(update, name)) for name in _TOTALS}
-        role = ATTACKER if self.is_attacker else role
+        if self.is_attacker and role != VICTIM:
+            role = ATTACKER
         return NodeFrame(self.name, self.id, self.address, self.state, role, quantities)
 
 

@@ -4,6 +4,7 @@
 const SCALE = 400; // units of vis-network from the middle of the drawing to its rim
 
 const SHAPES = { alive: "dot", paused: "diamond", dead: "dot", foreign: "square" };
+const ADDED_SHAPES = new Map([[ATTACKER, "star"], ["victim", "triangle"]]); // roles beside the protocol's own
 const ROLE_SHAPES = ["dot", "triangle", "star", "triangleDown", "hexagon"];
 
 const MESSAGE_SHAPES = ["dot", "diamond", "square", "triangle"];
@@ -92,9 +93,9 @@ class Looks {
   shape(node) {
     if (node.state !== "alive" || !node.role || this.drawing.view.guide) return SHAPES[node.state] ?? "dot";
     if (!this.roles.includes(node.role)) this.roles = [...this.roles, node.role].sort();
-    if (node.role === ATTACKER) return "star";
-    const shapes = this.roles.includes(ATTACKER) ? ROLE_SHAPES.filter((one) => one !== "star") : ROLE_SHAPES;
-    return shapes[this.roles.filter((one) => one !== ATTACKER).indexOf(node.role) % shapes.length];
+    if (ADDED_SHAPES.has(node.role)) return ADDED_SHAPES.get(node.role);
+    const shapes = ROLE_SHAPES.filter((shape) => !this.roles.some((role) => ADDED_SHAPES.get(role) === shape));
+    return shapes[this.roles.filter((one) => !ADDED_SHAPES.has(one)).indexOf(node.role) % shapes.length];
   }
 
   node(scene, node, settings, count) {
@@ -177,7 +178,7 @@ class Looks {
       if (!present.has(state) || (state === "dead" && !settings.show_dead)) continue;
       if (settings.color_by !== "state" && state === "alive") continue;
       if (state === "alive" && this.drawing.colorsAll) continue;
-      if (state === "alive" && roles.size > Number(roles.has(ATTACKER))) continue;
+      if (state === "alive" && [...roles].some((role) => !ADDED_SHAPES.has(role))) continue;
       const mark = state === "dead" ? "ghost" : SHAPES[state];
       const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : this.inks.muted;
       rows.push([mark, state === "dead" && this.drawing.isLarge ? this.inks.paper : color, STATES[state]]);
