@@ -10,31 +10,30 @@ permissions:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test, test-all, wheel-test, docker-test]
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - id: oldest
-        uses: actions/setup-python@v5
+      - uses: ./.github/actions/make
         with:
-          python-version: "3.11"
-      - id: newest
-        uses: actions/setup-python@v5
+          target: ${{ matrix.target }}
+
+  site:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
         with:
-          python-version: "3.15"
-      # Also for the containers of `make docker-test`: they run without Docker's
-      # AppArmor profile, so Ubuntu's restriction applies to them.
-      - name: Allow user namespaces, which private networks need
-        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - name: Run make test and make test-all, and build the site
-        env:
-          PYTHON: ${{ steps.oldest.outputs.python-path }}
-          P2PKIT_NEWEST_PYTHON: ${{ steps.newest.outputs.python-path }}
-        run: |
-          sudo git config --system --add safe.directory "$PWD"
-          sudo --preserve-env=PYTHON,P2PKIT_NEWEST_PYTHON .ci/run
+          persist-credentials: false
+      - uses: ./.github/actions/make
+        with:
+          target: docs
       - uses: actions/upload-pages-artifact@v3
         with:
           path: site
@@ -71,7 +70,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: test
+    needs: site
     runs-on: ubuntu-24.04
     concurrency: pages
     permissions:
