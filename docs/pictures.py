@@ -1,4 +1,4 @@
-"""Draw the README's animation and the gallery's thumbnails in Chromium.
+"""Draw the README's picture and the gallery's thumbnails in Chromium.
 
 ``python -m docs.pictures`` draws both and rewrites the grid in gallery.md. See
 ``--help`` for drawing only some. Pages play on a stepped clock, so a busy machine
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import io
+import re
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -20,17 +21,25 @@ from pathlib import Path
 from PIL import Image
 from playwright.sync_api import Browser, Page, sync_playwright
 
-from docs.book.scenes import record, record_guide, scenes_by_topic
+from docs.book.scenes import record, scenes_by_topic
+from tests.support.jupyterlab import Lab, Notebook
 
 DOCS = Path(__file__).parent
 THUMBNAILS = DOCS / "thumbnails"
 
-ANIMATED_GUIDE = "kademlia"
-ANIMATION_WINDOW_PX = (960, 560)
-LOOK_MS, WORD_MS = 1500, 200  # for each picture, and for each word of its sentence
-MID_FLIGHT_MS = 300  # so that a message is on its way
-GIF_COLORS = 128
-HAS_CRASH = "(root) => root.view.scene.names('dead').length > 0"
+CALL_IS_DRAWN = """() => {
+  const root = document.querySelector(".p2pkit");
+  return root?.innerText.includes("get returned") && root.view.player.cost &&
+    !root.view.player.isGrowing && !root.view.figure.isReplaying;
+}"""
+ONLY_CELL_AND_VIEW = """
+.jp-cell-toolbar, .jp-Collapser, .jp-OutputArea-child:not(:has(.p2pkit)), .p2p-time {
+  display: none !important;
+}
+.jp-Cell { --jp-code-font-size: 16px; }
+.p2pkit { height: 490px !important; min-height: 0 !important; }
+.p2p-middle { height: 330px !important; min-height: 0 !important; }
+"""
 
 THUMBNAIL_WINDOW_PX = (720, 540)
 THUMBNAIL_PX = (400, 300)  # twice the size at which the gallery shows it
@@ -86,31 +95,21 @@ def screenshot(tab: Page, after_ms: int) -> Image.Image:
     return Image.open(io.BytesIO(tab.screenshot())).convert("RGB")
 
 
-def draw_animation(browser: Browser) -> None:
-    """Save the normal case of a guide, up to its crash, as live.gif."""
-    width, height = ANIMATION_WINDOW_PX
-    frames, durations_ms = [], []
+def draw_cell(browser: Browser) -> None:
+    """Run the README's first example in JupyterLab, and save it as cluster.png."""
+    readme = (DOCS.parent / "README.md").read_text("utf-8")
+    example = re.findall(r"```python\n(.*?)\n```", readme, re.S)[0]
     with (
         tempfile.TemporaryDirectory() as folder,
-        browser.new_page(viewport={"width": width, "height": height}) as tab,
+        Lab(Path(folder)) as lab,
+        browser.new_page(viewport={"width": 1400, "height": 900}) as tab,
     ):
-        tab.clock.install()
-        tab.goto(record_guide(ANIMATED_GUIDE, Path(folder)).as_uri())
-        tab.wait_for_selector(".p2pkit[data-drawn]")
-        tab.add_style_tag(content=".p2pkit button { display: none; }")
-        while not tab.eval_on_selector(".p2pkit", HAS_CRASH):
-            frames.append(screenshot(tab, MID_FLIGHT_MS))
-            words = tab.inner_text(".p2p-sentence").split()
-            durations_ms.append(LOOK_MS + WORD_MS * len(words))
-            tab.keyboard.press("ArrowRight")
-    first, *rest = (x.quantize(GIF_COLORS, Image.Quantize.FASTOCTREE) for x in frames)
-    first.save(
-        DOCS / "live.gif",
-        save_all=True,
-        append_images=rest,
-        duration=durations_ms,
-        loop=0,
-    )
+        lab.write("example.ipynb", example)
+        notebook = Notebook(lab, tab, "example.ipynb").open()
+        tab.add_style_tag(content=ONLY_CELL_AND_VIEW)
+        notebook.run(0)
+        tab.wait_for_function(CALL_IS_DRAWN)
+        tab.locator(".jp-CodeCell").screenshot(path=DOCS / "cluster.png")
 
 
 def draw_thumbnail(browser: Browser, scene: str) -> None:
@@ -155,17 +154,17 @@ def main() -> None:
     """Draw the pictures that the command line names, or all."""
     scenes = list(scenes_by_topic())
     parser = argparse.ArgumentParser("python -m docs.pictures")
-    parser.add_argument("--animation", action="store_true")
+    parser.add_argument("--readme", action="store_true")
     parser.add_argument("--thumbnails", metavar="SCENE", choices=scenes, nargs="*")
     asked = parser.parse_args()
-    if not asked.animation and asked.thumbnails is None:
-        asked.animation, asked.thumbnails = True, scenes
+    if not asked.readme and asked.thumbnails is None:
+        asked.readme, asked.thumbnails = True, scenes
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(
             executable_path=shutil.which("chromium"), args=["--disable-gpu"]
         )
-        if asked.animation:
-            draw_animation(browser)
+        if asked.readme:
+            draw_cell(browser)
         if asked.thumbnails is not None:
             for scene in asked.thumbnails or scenes:
                 draw_thumbnail(browser, scene)

@@ -1,19 +1,14 @@
-"""The README states true sizes, and quotes the current source."""
+"""The README's examples run, and it and the table of layers state true sizes."""
 
 import re
+import subprocess
+import sys
 
 import pytest
 
 from tests.repository import tree
 
 TEXT = " ".join((tree.ROOT / "README.md").read_text("utf-8").split())
-FILES = sorted(tree.PACKAGE.rglob("*.py"))
-KIT = [
-    path
-    for path in FILES
-    if path.parent == tree.PACKAGE
-    or path.relative_to(tree.PACKAGE).parts[0] in tree.KIT
-]
 LISTINGS = [tree.ROOT / one for one in re.findall(r"p2pkit/textbook/\w+\.py", TEXT)]
 
 
@@ -21,15 +16,34 @@ def lines_of(files):
     return sum(map(tree.line_count, files))
 
 
-@pytest.mark.parametrize(
-    ("subject", "files"),
-    [("kit", KIT), ("whole package", FILES), ("five listings", LISTINGS)],
-    ids=["kit", "package", "listings"],
-)
-def test_code_size_stated_in_the_readme_is_a_fair_rounding(subject, files):
-    (stated,) = re.findall(rf"{subject} ha(?:s|ve) about ([\d,]+) lines", TEXT)
+def test_the_size_of_the_listings_is_a_fair_rounding():
+    (stated,) = re.findall(r"five listings have about (\d+) lines", TEXT)
 
-    assert int(stated.replace(",", "")) == pytest.approx(lines_of(files), rel=0.1)
+    assert int(stated) == pytest.approx(lines_of(LISTINGS), rel=0.1)
+
+
+def test_the_sizes_of_the_layers_are_fair_roundings():
+    page = (tree.ROOT / "docs/architecture.md").read_text("utf-8")
+    rows = re.findall(r"\| (?:kit|add-on) \| (.*?) \| (.*?) \|", page)
+
+    assert rows
+    for packages, stated in rows:
+        folders = [tree.PACKAGE / name for name in re.findall(r"\w+", packages)]
+        lines = sum(lines_of(folder.rglob("*.py")) for folder in folders)
+        assert int(stated.replace(",", "")) == pytest.approx(lines, rel=0.1), packages
+
+
+@pytest.mark.slow
+@pytest.mark.sockets
+def test_the_examples_run_one_after_the_other(tmp_path, monkeypatch):
+    readme = (tree.ROOT / "README.md").read_text("utf-8")
+    program = "".join(re.findall(r"```python\n(.*?)```", readme, re.S))
+    monkeypatch.setenv("BROWSER", "true")  # a command that opens nothing
+
+    printed = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path)
+
+    assert b"KRPC" in printed
+    assert "step-1" in (tmp_path / "route.html").read_text("utf-8")
 
 
 def test_the_excerpt_stands_in_the_textbook_file():
