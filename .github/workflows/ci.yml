@@ -63,7 +63,6 @@ jobs:
         run: |
           python -m venv .venv
           "$PYTHON" -m pip install -c constraints.txt -e ".[student]"
-          "$PYTHON" -m pip install -c constraints.txt pytest-timeout
       - name: Run the short list
         run: |
           "$PYTHON" -m pytest @tests/package/short_list.txt
