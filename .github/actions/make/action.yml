@@ -27,6 +27,13 @@ runs:
     - name: Let private networks read the checkout
       shell: bash
       run: chmod o+rx "$HOME"
+    # Ubuntu would start Alertmanager, etcd and others, on ports that the tests need.
+    - name: Keep installed packages from starting their services
+      shell: bash
+      run: |
+        printf '#!/bin/sh\nexit 101\n' | sudo tee /usr/sbin/policy-rc.d
+        sudo chmod +x /usr/sbin/policy-rc.d
+    # The runner's XDG folders stay set under sudo. Firefox refuses to run as root with them.
     - name: Make ${{ inputs.target }}
       shell: bash
       env:
@@ -36,4 +43,5 @@ runs:
       run: |
         sudo git config --system --add safe.directory "$PWD"
         sudo git config --system --add safe.directory "$PWD/.git"
-        sudo --preserve-env=PYTHON,P2PKIT_NEWEST_PYTHON .ci/run "$TARGET"
+        sudo --preserve-env=PYTHON,P2PKIT_NEWEST_PYTHON \
+          env -u XDG_RUNTIME_DIR -u XDG_CONFIG_HOME .ci/run "$TARGET"
