@@ -13,7 +13,6 @@ def test_the_short_list_passes_after_a_students_install(repository, uv, tmp_path
     wine.install_windows()
     wine.download_wheels(uv)
     wine.install_p2pkit(repository)
-    wine.pip_install("pytest-timeout")
 
     tests = ["@tests/package/short_list.txt", "tests/net/test_network.py"]
     tests += ["-k", "not non_local_address"]  # Wine binds it
