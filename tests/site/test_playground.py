@@ -245,12 +245,12 @@ def test_before_run_python_gets_the_original_and_nothing_of_a_link(page):
     page.run()  # so that no request is waiting
     page.tab.evaluate(RECORD_REQUESTS)
 
-    with page.tab.expect_console_message(lambda it: '"run"' in it.text) as sent:
+    with page.tab.expect_console_message(lambda it: '"prepare"' in it.text) as sent:
         page.open(fragment)
 
     request = json.loads(sent.value.text)
-    assert request["source"] == EMPTY
-    assert request["scenario"] == CHOICES["empty"].scenario
+    seed = CHOICES["empty"].seed
+    assert request == {"type": "prepare", "choice": "empty", "seed": seed}
 
 
 def test_a_run_that_fails_shows_its_own_lines_undimmed(page):
