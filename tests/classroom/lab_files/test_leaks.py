@@ -1,14 +1,11 @@
 """An author's mistake neither releases a solution nor destroys the source."""
 
-import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
-from p2pkit.classroom import labs
 from p2pkit.classroom.lab_files import Course, Mark, marked, release, released, write
 from p2pkit.classroom.lab_files.verify import require_unsolved
 from p2pkit.core import LabError
@@ -20,13 +17,9 @@ EXERCISE = {"nbgrader": Mark("extra", solution=True).metadata()}
 
 
 @pytest.fixture
-def course(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Course]:
-    monkeypatch.setattr(labs, "__path__", list(labs.__path__))
+def course(tmp_path: Path) -> Course:
     write_ring_lab(tmp_path, SLUG)
-    yield Course(tmp_path)
-    vars(labs).pop(SLUG, None)
-    for name in [one for one in sys.modules if SLUG in one]:
-        del sys.modules[name]
+    return Course(tmp_path)
 
 
 @pytest.mark.parametrize("metadata", [{}, LOCKED, EXERCISE])

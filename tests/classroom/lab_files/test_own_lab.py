@@ -5,14 +5,12 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import nbformat.v4
 import pytest
 
-from p2pkit.classroom import labs
 from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.visible import run_visible
@@ -79,18 +77,15 @@ def cell(name: str, source: str) -> Any:
 
 
 @pytest.fixture
-def course(tmp_path: Path) -> Iterator[Course]:
+def course(tmp_path: Path) -> Course:
     """A course with one lab, whose package is next to its source notebook."""
-    place, before = tmp_path / "source" / SLUG, list(labs.__path__)
+    place = tmp_path / "source" / SLUG
     (place / SLUG).mkdir(parents=True)
     for name, text in {"wire": WIRE, "checks": CHECKS, "__init__": PACKAGE}.items():
         (place / SLUG / f"{name}.py").write_text(text)
     cells = [cell(name, source) for name, source in CELLS.items()]
     write(nbformat.v4.new_notebook(cells=cells), place / f"{SLUG}.ipynb")
-    yield Course(tmp_path)
-    labs.__path__[:] = before
-    for name in [one for one in sys.modules if one.startswith(LAB_MODULE)]:
-        del sys.modules[name]
+    return Course(tmp_path)
 
 
 def test_custom_lab_passes_verification(course: Course) -> None:
