@@ -96,6 +96,7 @@ from p2pkit.faults.plan import Impairment
 from p2pkit.observe import Snapshot, Trace
 from p2pkit.observe.calls import History
 from p2pkit.observe.capture.packets import Packets
+from p2pkit.observe.meters import VICTIM
 from p2pkit.observe.snapshot import with_tuples
 
 if TYPE_CHECKING:
@@ -983,7 +984,16 @@ class Cluster:
         from p2pkit.observe.graph import _with_plain_attributes, overlay_graph
 
         graph = overlay_graph(self.run.snapshot(details=False))
+        self._mark_victims(graph)
         return _with_plain_attributes(graph) if plain else graph
+
+    def _mark_victims(self, graph: nx.DiGraph[str]) -> None:
+        """Give victims their role; a snapshot has every added node as an attacker."""
+        run = self.run
+        for node in run.records if run.has_attackers else ():
+            protocol_class = run.kinds[node.kind].protocol_class
+            if node.name in graph and getattr(protocol_class, "_is_victim", False):
+                graph.nodes[node.name]["role"] = VICTIM
 
     def snapshot(self, details: bool = False) -> Snapshot:
         """Return each node's neighbors and counters; `details` adds its state."""

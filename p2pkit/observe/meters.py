@@ -11,7 +11,7 @@ ATTACKER = "attacker"
 """The role under which every picture shows a node added by `Cluster.add_attackers`."""
 
 VICTIM = "victim"
-"""The role of such a node that only stands for a target; a live view keeps it."""
+"""The role of such a node that only stands for a target."""
 
 # How many of the latest calls each meter covers; a lookup yields k contacts.
 READ_WINDOW = 20

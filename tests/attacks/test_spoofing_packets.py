@@ -23,6 +23,7 @@ from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia.messages import Ping
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
+from p2pkit.view import still
 from tests.support.sizes import large, thorough
 from tests.support.trespasser import Errand, Go
 
@@ -266,3 +267,15 @@ def test_a_live_view_tells_the_victim_from_the_attackers():
         roles = {node.name: node.role for frame in feed.take(0) for node in frame.nodes}
 
     assert (roles[victim.name], roles[attacker.name]) == ("victim", "attacker")
+
+
+def test_the_graph_and_a_still_tell_the_victim_from_the_attackers():
+    with Cluster(Kademlia, 4, seed=1) as net:
+        victim = add_victim(net)
+        (attacker,) = net.add_attackers(Eclipse, 1, near_bits=0, all_keys=True)
+        graph = net.graph()
+        network = still(net).to_pyvis()
+
+    for node, role in (victim, "victim"), (attacker, "attacker"):
+        assert graph.nodes[node.name]["role"] == role
+        assert role in network.get_node(node.name)["title"]

@@ -136,6 +136,8 @@ class Testbed:
 
 
 class _Victim(KademliaProber):
+    _is_victim = True
+
     def inspect(self) -> dict[str, Any]:
         return {"role": VICTIM}
 

@@ -838,6 +838,8 @@ def overlay_of(shown: Any, is_bare: bool = False) -> Overlay:
         return _snapshot_graph(shown)
     if hasattr(shown, "snapshot"):
         graph = _snapshot_graph(shown.snapshot())
+        if hasattr(shown, "_mark_victims"):
+            shown._mark_victims(graph)
         bits = getattr(getattr(shown, "config", None), "id_bits", None)
         graph.graph.update({} if bits is None else {"id_bits": int(bits)})
         return graph
