@@ -38,7 +38,7 @@ USES = {
     "kademlia": (put_and_get, {"FindNode", "Store", "Answer"}, "looks up"),
     "chord": (put_and_get, {"FindSuccessor", "Store", "Fetch"}, "looks up"),
     "rumor": (publish, {"Tell"}, "told"),
-    "flooding": (search, {"Query", "QueryHit"}, "reached"),
+    "flooding": (search, {"Query", "QueryHit"}, "has seen the query"),
     "random_walk": (search, {"Query", "QueryHit"}, "reached"),
 }
 
