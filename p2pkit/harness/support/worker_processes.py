@@ -7,14 +7,14 @@ import sys
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import lru_cache
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
-from threading import Thread
+from threading import Lock, Thread
 from traceback import format_exception_only
 from types import ModuleType
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
 from p2pkit.core._debuggers import undebugged_children
@@ -51,6 +51,7 @@ def map_parallel(
     others = max(1, min(most or processor_count(), len(cases)) - here_too)
     with undebugged_children(), _safe_path():  # this starts the resource tracker
         pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
+    worker_ends = _worker_ends(pool)
     left = deque(enumerate(cases))
     running = dict[Future[bytes], int]()
     try:
@@ -69,12 +70,27 @@ def map_parallel(
     finally:
         # A worker may end in the middle of a message. While this process holds the
         # workers' ends of the pipes, the pool would wait for the rest for ever.
-        with suppress(AttributeError, OSError):  # a broken pool closes them itself
-            pool._call_queue._reader.close()  # type: ignore[attr-defined]
-            pool._result_queue._writer.close()  # type: ignore[attr-defined]
-        writer.close()
-        reader.close()
+        for pipe in (*worker_ends, writer, reader):
+            pipe.close()
         pool.shutdown(cancel_futures=True)
+
+
+def _worker_ends(pool: Any) -> list[Connection]:
+    """Return the workers' ends of a new pool's pipes, made safe to close at any time.
+
+    A broken pool closes the first in a thread of its own. Without a lock, both threads
+    could close its descriptor, which by then may belong to another file.
+    """
+    calls = pool._call_queue._reader
+    close = calls.close
+    lock = Lock()
+
+    def close_once() -> None:
+        with lock:
+            close()
+
+    calls.close = close_once
+    return [calls, pool._result_queue._writer]
 
 
 def processor_count() -> int:

@@ -5,6 +5,9 @@ import multiprocessing
 import os
 import signal
 import threading
+import time
+from concurrent.futures.process import BrokenProcessPool
+from multiprocessing.connection import Connection
 
 import pytest
 
@@ -51,6 +54,24 @@ def test_an_error_in_a_worker_names_its_cause(act, kind, said, monkeypatch):
 
     with pytest.raises(kind, match=said):
         Trial(Local, CALLS, [lambda _: os.getpid() == parent or act()]).seeds(2, 2)
+
+
+@pytest.mark.slow
+def test_a_crashed_worker_gets_no_pipe_closed_twice(monkeypatch):
+    closed = []
+    close = Connection._close
+
+    def close_slowly(pipe):
+        closed.append(pipe)
+        close(pipe)
+        time.sleep(0.1)  # the pipe counts as open until this returns
+
+    monkeypatch.setattr(Connection, "_close", close_slowly)
+
+    with pytest.raises(BrokenProcessPool):
+        list(map_parallel(os._exit, [0]))
+
+    assert len(closed) == len(set(closed))
 
 
 @pytest.mark.slow
