@@ -30,7 +30,10 @@ def page() -> list[tuple[Any, str]]:
     blocks = BLOCKS.findall(PAGE.read_text(encoding="utf-8"))
     cells = [nbformat.v4.new_code_cell(code) for code, _ in blocks]
     notebook = nbformat.v4.new_notebook(cells=cells)
-    NotebookClient(notebook, timeout=60, kernel_name="python3").execute()
+    # The kernel may send one printed line in several pieces.
+    NotebookClient(
+        notebook, timeout=60, coalesce_streams=True, kernel_name="python3"
+    ).execute()
     return [(cell, expected) for cell, (_, expected) in zip(cells, blocks, strict=True)]
 
 
