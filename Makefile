@@ -118,8 +118,9 @@ test-all: env
 	$(BIN)/pytest -m "alone and $(USUAL)"
 	$(MAKE) --no-print-directory course
 
+# Lectures often wait for real clusters, so three run at a time.
 course: env
-	$(BIN)/pytest -m "$(SLOW)" -n 2 --dist worksteal $(LECTURE_TESTS)
+	$(BIN)/pytest -m "$(SLOW)" -n 3 --dist worksteal $(LECTURE_TESTS)
 	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(filter-out $(FIRST_LAB),$(LABS))
 
 thorough: nbgrader $(VENV)/.raft
