@@ -5,7 +5,6 @@ import multiprocessing
 import os
 import signal
 import threading
-import time
 from concurrent.futures.process import BrokenProcessPool
 from multiprocessing.connection import Connection
 
@@ -59,19 +58,23 @@ def test_an_error_in_a_worker_names_its_cause(act, kind, said, monkeypatch):
 @pytest.mark.slow
 def test_a_crashed_worker_gets_no_pipe_closed_twice(monkeypatch):
     closed = []
+    closed_twice = threading.Event()
     close = Connection._close
 
     def close_slowly(pipe):
         closed.append(pipe)
+        if closed.count(pipe) > 1:
+            closed_twice.set()
         close(pipe)
-        time.sleep(0.1)  # the pipe counts as open until this returns
+        closed_twice.wait(0.1)  # the pipe counts as open until this returns
 
     monkeypatch.setattr(Connection, "_close", close_slowly)
 
     with pytest.raises(BrokenProcessPool):
         list(map_parallel(os._exit, [0]))
 
-    assert len(closed) == len(set(closed))
+    assert closed
+    assert not closed_twice.is_set()
 
 
 @pytest.mark.slow
