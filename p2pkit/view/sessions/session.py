@@ -124,7 +124,7 @@ class Session:
         return clock is not None and clock.is_running
 
     def _open(self, cluster: Any, places: Mapping[str, Position] | None = None) -> None:
-        feed = cluster.frames(marks_hz=MARKS_HZ)
+        feed = cluster.run.watching.open_feed(MARKS_HZ)
         with close_on_error(feed):
             desk = Controller(cluster, self._speed)
             first = feed.take(TIMEOUT_S)
@@ -221,7 +221,7 @@ class Session:
             rewinds = desk.cluster.journal.rewinds
             at_s = min(rewinds[self._rewinds :])
             self._rewinds = len(rewinds)
-            feed = desk.cluster.frames(marks_hz=MARKS_HZ)
+            feed = desk.cluster.run.watching.open_feed(MARKS_HZ)
             desk.on_rewind(at_s)
             with self._lock:
                 self._feed = feed
