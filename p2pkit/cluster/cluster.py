@@ -1036,7 +1036,9 @@ class Cluster:
         marks_hz : float
             Maximum messages shown per second of the run; the rest are only counted.
         """
-        return self.run.watching.open_feed(marks_hz)
+        feed = self.run.watching.open_feed(marks_hz)
+        feed._wants_steps = marks_hz > 0
+        return feed
 
     def messages(self, limit: int = DEFAULT_LIMIT) -> MessageWindow:
         """Return a window that records every message inside its ``with`` block.

@@ -154,7 +154,7 @@ def _latest(blocks: dict[str, BlockFrame]) -> dict[str, BlockFrame]:
 class Mark(msgspec.Struct, frozen=True, gc=False):
     """A transient arrow from one node to another, such as a message in flight."""
 
-    # Only older recordings have the other two: a lookup's request, and a receipt
+    # "step" is a request of a finished lookup. Only older recordings have "told".
     kind: Literal["message", "step", "told"]
     # Names of the two nodes
     source: str

@@ -21,13 +21,14 @@ from p2pkit.cluster.telemetry import reporter as telemetry
 from p2pkit.cluster.telemetry.looks import LookTracker
 from p2pkit.cluster.telemetry.overlay import Member, Names, OverlayTracker
 from p2pkit.cluster.telemetry.pacing import FramePacer
-from p2pkit.core import Address, ClusterError, Record
+from p2pkit.core import Address, ClusterError, Finished, Record
 from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import Closing
 from p2pkit.faults.plan import Impairment, Partition
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.frames import Frame, Mark, Note, Scene, merged
 from p2pkit.observe.meters import MEASURED_METHODS, AttackMeters, Meter
+from p2pkit.observe.paths import ANSWERED, UNANSWERED, forwarder
 
 MAX_MARKS = 4_000
 """Maximum message animations buffered for the next frame; the rest are counted."""
@@ -174,9 +175,12 @@ class FrameBuilder:
                 window(news.sightings)
 
     def on_record(self, record: Record) -> None:
-        """Keep an event for the drawing."""
+        """Keep an event for the drawing, and mark the steps of a lookup."""
         with self._lock:
             self._looks.on_record(record)
+            wants_steps = self.feeds and any(feed._wants_steps for feed in self.feeds)
+            if wants_steps and isinstance(record.event, Finished):
+                self._mark_steps(record.node, record.event)
 
     def copy_looks(
         self, alive: Collection[str]
@@ -292,8 +296,19 @@ class FrameBuilder:
     def _mark(self, mark: Mark) -> None:
         if len(self._marks) < MAX_MARKS:
             self._marks.append(mark)
-        else:
+        elif mark.kind == "message":
             self._unsampled += 1
+
+    def _mark_steps(self, name: str, event: Finished) -> None:
+        for step in event.steps:
+            before = forwarder(step, event.steps)
+            source = name if before is None else self.names.of_id(before)
+            target = self.names.of_id(step.peer)
+            # A request that was no longer needed must not look like a timeout.
+            if source and target and step.outcome != UNANSWERED:
+                took_s = step.ended_s - step.asked_s
+                flight = step.asked_s, took_s, 0, step.outcome == ANSWERED
+                self._mark(Mark("step", source, target, event.verb, *flight))
 
     def _mark_message(self, mark: telemetry.SampledMessage) -> None:
         target = self._graph.name_or_add(mark.to)
@@ -331,6 +346,7 @@ class Feed(Closing):
         self, first: Frame, marks_hz: float, on_close: Callable[[Feed], None]
     ) -> None:
         self.marks_hz = marks_hz
+        self._wants_steps = False  # views draw none, so they spend no marks on them
         self._on_close = on_close
         self._frames: deque[Frame] = deque([first])
         self._tail_began_s = first.at_s

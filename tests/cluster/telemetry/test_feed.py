@@ -168,6 +168,23 @@ def test_live_feed_markers_show_delivered_and_lost_messages(carrier: str) -> Non
         assert [round(m.took_s, 6) for m in marks] == [0.02, 0.02, 0.0]
 
 
+def test_a_lookup_has_a_mark_for_each_of_its_requests(carrier: str) -> None:
+    with Cluster(Kademlia, 8, 1, seed=7, carrier=carrier) as cluster:
+        cluster.wait_ready()
+        with cluster.frames(marks_hz=1e6) as feed:
+            cluster[0].put(b"hello")
+            cluster.run.frame_builder.flush()
+            marks = [mark for frame in feed.take() for mark in frame.marks]
+        names = {node.id: node.name for node in cluster}
+
+    events = (record.event for record in cluster.trace)
+    (put,) = (event for event in events if getattr(event, "verb", "") == "put")
+    asked = [names[step.peer] for step in put.steps if step.outcome != "unanswered"]
+    steps = [mark for mark in marks if (mark.kind, mark.label) == ("step", "put")]
+    assert asked
+    assert [(mark.source, mark.target) for mark in steps] == [("n00", x) for x in asked]
+
+
 def test_active_faults_appear_as_notes_until_they_end(cluster: Cluster) -> None:
     viewer = Viewer(cluster)
     with cluster.faults(Loss(0.1)):
