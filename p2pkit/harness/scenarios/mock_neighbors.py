@@ -212,11 +212,17 @@ class OneNode:
 
         If calls of a student's class overlap, it is the result that came last.
         """
+        if "result" in vars(self):
+            return vars(self)["result"]
         if isinstance(self._result, Operation):
             return self._result.result if self._result.done else None
         events = reversed(self.ctx.events[self._events_before_call :])
         values = (event.value for event in events if isinstance(event, _Returned))
         return next(values, self._result)
+
+    @result.setter
+    def result(self, value: Any) -> None:
+        vars(self)["result"] = value  # a subclass may use this name for its own
 
     def wait(self, seconds: float) -> list[Said]:
         """Advance the clock; return what the node sends meanwhile."""

@@ -137,3 +137,21 @@ def test_rejects_a_reply_that_a_real_peer_would_drop() -> None:
 
     with pytest.raises(StudentError, match="let receive return it"):
         OneNode(as_exercise(Sends)).hear(0, Query())
+
+
+def test_a_subclass_may_set_its_own_result():
+    class Silent(Protocol):
+        codec = MsgpackCodec(Ping)
+
+        def double(self, number):
+            return 2 * number
+
+    class Recording(OneNode):
+        def __init__(self, protocol):
+            self.result = []
+            super().__init__(protocol)
+
+    node = Recording(Silent)
+    node.result.append(node.ask("double", 4))
+
+    assert node.result == [8]
