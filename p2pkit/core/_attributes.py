@@ -4,8 +4,9 @@
 read a node through `data_attributes` and `unpack`. They only present it differently.
 """
 
+import sys
 from array import array
-from collections import UserString
+from collections import UserDict, UserList, UserString, defaultdict
 from collections.abc import (
     AsyncGenerator,
     Awaitable,
@@ -85,6 +86,12 @@ _TEXT_CLASSES = ("uuid.", "pathlib.", "ipaddress.", "re.Pattern")
 _ARRAY_CLASSES = ("numpy.ndarray", "numpy.generic")
 _QUEUE_CLASSES = ("queue.Queue", "asyncio.queues.Queue")
 
+_KNOWN_PACKAGES = {"p2pkit", *sys.stdlib_module_names} - {"__main__", "builtins"}
+"""Packages whose collections have attributes only to store their items."""
+
+_STORAGE = {UserDict: "data", UserList: "data", defaultdict: "default_factory"}
+"""The attribute that a subclass of each of these collections inherits."""
+
 _INITIAL_MACHINERY = WeakKeyDictionary[type, dict[str, bool]]()
 """By class, the attributes that begin as machinery (True) or as None (False)."""
 
@@ -123,7 +130,7 @@ def note_initial_attributes(node: Any, *, again: bool = False) -> None:
         return
     began_as_machinery = _INITIAL_MACHINERY.setdefault(type(node), {})
     for name, value in _instance_attributes(node).items():
-        if value is None or _is_machinery(value):
+        if value is None or form_of(type(value)) == "machinery":
             began_as_machinery.setdefault(name, value is not None)
 
 
@@ -149,22 +156,42 @@ def _flatten(
 
 
 def unpack(value: Any) -> tuple[Form, Any]:
-    """Return a value's form and its content, one level deep and without machinery.
+    """Return a value's form and its content, one level deep.
 
     The content of a record or an object is a dictionary of its fields, and that of a
-    mapping is a list of pairs. An array or a queue becomes a sequence. Machinery is
-    left out of a collection, and is None where positions or names are fixed.
+    mapping is a list of pairs. An array or a queue becomes a sequence. Machinery stays
+    in its place, because a leaked entry is state.
 
     Examples
     --------
-    >>> unpack([1, print]), unpack((1, print))
-    (('sequence', [1]), ('sequence', (1, None)))
+    >>> unpack({"log": print})
+    ('mapping', [('log', <built-in function print>)])
     """
     form = form_of(type(value))
     try:
         return _unpack(form, value)
     except Exception:  # noqa: BLE001  # reading a user's object must not crash its node
         return "opaque", None
+
+
+def collection_attributes(value: Any) -> dict[str, Any]:
+    """Return what a collection holds besides its items, as a subclass of `list` may."""
+    if not has_attributes_besides_items(type(value)):
+        return {}
+    storage = [name for base, name in _STORAGE.items() if isinstance(value, base)]
+    attributes = _instance_attributes(value).items()
+    return {name: field for name, field in attributes if name not in storage}
+
+
+@_by_class
+def has_attributes_besides_items(kind: type) -> bool:
+    """Return whether a class is a collection whose instances can have attributes."""
+    is_collection = form_of(kind) in ("mapping", "set", "sequence")
+    if not (is_collection or issubclass(kind, tuple)):
+        return False
+    slots, _ = _slots_and_caches(kind)
+    is_known = kind.__module__.partition(".")[0] in _KNOWN_PACKAGES
+    return not is_known and bool(kind.__dictoffset__ or slots)
 
 
 def large_size(value: Any, limit: int) -> int | None:
@@ -188,32 +215,14 @@ def _unpack(form: Form, value: Any) -> tuple[Form, Any]:
         case "text":
             return form, value.__name__ if isinstance(value, type) else str(value)
         case "mapping":
-            pairs = list(value.items())
-            if _has_machinery(value) or _has_machinery(value.values()):
-                pairs = [pair for pair in pairs if not _has_machinery(pair)]
-            return form, pairs
+            return form, list(value.items())
         case "sequence" if isinstance(value, tuple):
-            return form, tuple(map(_data_or_none, value))
+            return form, tuple(value)
         case "sequence" | "set":
-            if _has_machinery(value):
-                return form, [item for item in value if not _is_machinery(item)]
             return form, list(value)
         case "record" | "object":
-            fields = _fields(value).items()
-            return form, {name: _data_or_none(field) for name, field in fields}
+            return form, _fields(value)
     return form, value
-
-
-def _is_machinery(value: Any) -> bool:
-    return form_of(type(value)) == "machinery"
-
-
-def _has_machinery(values: Any) -> bool:
-    return "machinery" in map(form_of, set(map(type, values)))
-
-
-def _data_or_none(value: Any) -> Any:
-    return None if form_of(type(value)) == "machinery" else value
 
 
 def _fields(value: Any) -> dict[str, Any]:

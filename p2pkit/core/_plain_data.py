@@ -1,19 +1,30 @@
-"""Copies a node's state into built-in types, as the default ``inspect`` returns it."""
+"""Copies a node's state into built-in types, as the default ``inspect`` returns it.
 
-from collections.abc import Iterable
+No collection loses an entry, a key, or an order that its equality depends on. What is
+not data, such as a pending call, is replaced by the name of its class.
+"""
+
+import marshal
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterable
 from copy import copy
 from enum import Enum
 from functools import partial
-from itertools import chain, repeat
-from operator import attrgetter
+from itertools import chain, compress, repeat
+from operator import attrgetter, is_not
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import msgspec
 
+from p2pkit.core._attributed import Attributed, with_attributes
 from p2pkit.core._attributes import (
     SCALARS,
+    Form,
+    collection_attributes,
     data_attributes,
     form_of,
+    has_attributes_besides_items,
     is_read_by_vars,
     unpack,
 )
@@ -33,36 +44,45 @@ MAX_SIMPLE_DEPTH = 4
 _LEAVES = SCALARS | {Id, Contact}
 _BUILT_IN = SCALARS | {tuple, list, dict}
 
+_IMMUTABLE_ITEMS = WeakKeyDictionary[Any, dict[str, list[Any]]]()
+"""By node and attribute, the items that `_are_immutable` accepted last."""
+
 
 def plain_attributes(node: Any) -> dict[str, Any]:
     """Return a copy of a node's public data, sorted by name."""
     return {
-        name: value if type(value) in SCALARS else _attribute_copy(value, node)
+        name: value if type(value) in SCALARS else _attribute_copy(node, name, value)
         for name, value in sorted(data_attributes(node).items())
-        if not name.startswith("_")
+        if name[:1] != "_"
     }
 
 
-def _attribute_copy(value: Any, node: Any) -> Any:
+def _attribute_copy(node: Any, name: str, value: Any) -> Any:
     if type(value) in (list, dict, set):
-        plain = _quick_copy(value)
+        plain = _quick_copy(node, name, value)
         return plain_data(value, node) if plain is None else plain
-    return _with_members(value, plain_data(value, node))
+    return _as_attribute(value, plain_data(value, node))
 
 
-def _quick_copy(value: Any) -> Any:
+def _quick_copy(node: Any, name: str, value: Any) -> Any:
     """Return the copy of a collection of a common shape; None for any other.
 
     An invariant inspects every node after every event, so logs must be cheap to copy.
     """
+    is_dict = type(value) is dict
+    if not value:
+        return {} if is_dict else []
     try:
         if type(value) is set:
             return sorted(value) if SCALARS.issuperset(map(type, value)) else None
-        first = next(iter(value.values() if type(value) is dict else value), None)
+        first = next(iter(value.values() if is_dict else value))
         if type(first) not in _BUILT_IN:
-            return _flat_objects(value) if type(value) is list else None
+            return None if is_dict else _flat_objects(value)
         if type(first) is tuple and not _BUILT_IN.issuperset(map(type, first)):
             return None
+        if type(first) is tuple and _are_immutable(node, name, value):
+            return {key: value[key] for key in sorted(value)} if is_dict else value[:]
+        marshal.dumps(value)  # refuses subclasses, which msgspec takes for their bases
         plain = msgspec.to_builtins(
             value, builtin_types=(bytes,), order="deterministic"
         )
@@ -70,6 +90,25 @@ def _quick_copy(value: Any) -> Any:
     except Exception:  # noqa: BLE001  # `plain_data` copies or names what msgspec cannot
         return None
     return plain if is_complete else None
+
+
+def _are_immutable(node: Any, name: str, value: Any) -> bool:
+    """Return whether a list or dictionary holds only tuples of scalars.
+
+    Only the items that are new since the last call are read.
+    """
+    if type(value) is dict and not SCALARS.issuperset(map(type, value)):
+        return False
+    items = list(value.values() if type(value) is dict else value)
+    accepted = _IMMUTABLE_ITEMS.setdefault(node, {})
+    known = accepted.get(name, [])
+    new = [*compress(items, map(is_not, items, known)), *items[len(known) :]]
+    if any(type(item) is not tuple for item in new):
+        return False
+    if not SCALARS.issuperset(map(type, chain.from_iterable(new))):
+        return False
+    accepted[name] = items
+    return True
 
 
 def _flat_objects(values: list[Any]) -> list[dict[str, Any]] | None:
@@ -81,17 +120,19 @@ def _flat_objects(values: list[Any]) -> list[dict[str, Any]] | None:
     return rows if all(rows) and SCALARS.issuperset(map(type, fields)) else None
 
 
-def _with_members(value: Any, plain: Any) -> Any:
-    """Put enums back into the copy of an attribute, also of a helper object.
+def _as_attribute(value: Any, plain: Any) -> Any:
+    """Adjust the copy of an attribute of a node, or of its helper objects.
 
-    Otherwise ``state["role"] == Role.LEADER`` is never true, and invariants pass.
+    An enum stays, or else ``state["role"] == Role.LEADER`` is never true and invariants
+    pass. A timer is None, as `data_attributes` has it for the node itself.
     """
     if isinstance(value, Enum):
         return plain if isinstance(value, (int, str)) else value
-    if type(plain) is dict and form_of(type(value)) == "object":
+    form = form_of(type(value))
+    if type(plain) is dict and form == "object":
         _, fields = unpack(value)
-        return {name: _with_members(fields.get(name), plain[name]) for name in plain}
-    return plain
+        return {name: _as_attribute(fields.get(name), plain[name]) for name in plain}
+    return None if form == "machinery" else plain
 
 
 def plain_data(value: Any, owner: Any = None) -> Any:
@@ -136,23 +177,35 @@ class _Copier:
             return _to_builtins(content)
         if form == "text":
             return content if isinstance(value, type) else _to_builtins(value)
-        if form in ("opaque", "machinery") or self._is_too_large(value, parents):
+        if form == "machinery":
+            return type(value).__name__
+        if form == "opaque" or self._is_too_large(value, parents):
             return f"{NOT_COPIED}{type(value).__name__}>"
         inner = partial(self.copy, parents=(*parents, id(value)))
-        if form == "mapping":
-            pairs = [(_key(key, inner(key)), inner(item)) for key, item in content]
-            return _dictionary(pairs)
-        if form == "set":
-            return _sorted(map(inner, content))
-        if form == "sequence":
-            return type(content)(map(inner, content))
-        return _record(value, {name: inner(field) for name, field in content.items()})
+        plain = _copy_content(value, form, content, inner)
+        attributes = collection_attributes(value).items()
+        return with_attributes(plain, {name: inner(part) for name, part in attributes})
 
     def _is_too_large(self, value: Any, parents: tuple[int, ...]) -> bool:
         is_repeat = id(value) in self._visited
         self._visited[id(value)] = value
         self._repeats += is_repeat
         return len(parents) > MAX_DEPTH or (is_repeat and self._repeats > MAX_REPEATS)
+
+
+def _copy_content(
+    value: Any, form: Form, content: Any, inner: Callable[[Any], Any]
+) -> Any:
+    if form == "mapping":
+        pairs = [(_key(key, inner(key)), inner(item)) for key, item in content]
+        if isinstance(value, OrderedDict):
+            return OrderedDict(_distinct_keys(pairs))
+        return _dictionary(pairs)
+    if form == "set":
+        return _sorted(map(inner, content))
+    if form == "sequence":
+        return type(content)(map(inner, content))
+    return _record(value, {name: inner(field) for name, field in content.items()})
 
 
 def _is_simple(value: Any) -> bool:
@@ -176,6 +229,8 @@ def _is_simple(value: Any) -> bool:
 
 def _simple_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | None:
     """Return the parts of values of one class; None if msgspec would read others."""
+    if issubclass(kind, OrderedDict) or has_attributes_besides_items(kind):
+        return None
     if issubclass(kind, (list, tuple)):
         return values
     if issubclass(kind, dict):
@@ -225,7 +280,13 @@ def _record(original: Any, fields: dict[str, Any]) -> Any:
     twin = copy(original)  # so that msgspec applies the class's tag and field names
     for name, field in fields.items():
         msgspec.structs.force_setattr(twin, name, field)
-    return _to_builtins(twin)
+    # msgspec gives the layout, but would drop the order and attributes of a field.
+    layout = _to_builtins(twin)
+    if isinstance(layout, dict):
+        copies = dict(zip(twin.__struct_encode_fields__, fields.values(), strict=True))
+        return {name: copies.get(name, field) for name, field in layout.items()}
+    tags = layout[: twin.__struct_config__.tag is not None]
+    return type(layout)([*tags, *fields.values()][: len(layout)])
 
 
 def _key(original: Any, plain: Any) -> Any:
@@ -234,18 +295,30 @@ def _key(original: Any, plain: Any) -> Any:
         fields = ", ".join(f"{name}={field!r}" for name, field in plain.items())
         is_struct = isinstance(original, msgspec.Struct)
         return repr(original) if is_struct else f"{type(original).__name__}({fields})"
+    if isinstance(plain, Attributed):
+        return repr(plain)
     if not isinstance(plain, (list, tuple)):
         return plain
     originals = original if isinstance(original, tuple) else plain
     return tuple(map(_key, originals, plain))
 
 
-def _dictionary(pairs: list[tuple[Any, Any]]) -> Any:
-    """Return a sorted dictionary; or the pairs, if two keys have equal copies."""
+def _dictionary(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
+    """Return a dictionary that is sorted by key."""
     items = dict(pairs)
     if len(items) < len(pairs):
-        return _sorted(pairs)
+        items = _distinct_keys(_sorted(pairs))
     return {key: items[key] for key in _sorted(items)}
+
+
+def _distinct_keys(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
+    """Return a dictionary in which keys with equal copies are numbered: ``Lock #2``."""
+    items: dict[Any, Any] = {}
+    copies = Counter[Any]()
+    for key, item in pairs:
+        copies[key] += 1
+        items[key if copies[key] == 1 else f"{key} #{copies[key]}"] = item
+    return items
 
 
 def _sorted(values: Iterable[Any]) -> list[Any]:

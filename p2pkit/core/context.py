@@ -242,7 +242,8 @@ class Protocol(AsyncMethods):
         """Return the node's state as plain data; by default, its public attributes.
 
         A set, a deque or an array becomes a list, and an object a dictionary of its
-        attributes. Timers, pending calls and functions are not data.
+        attributes. Timers, pending calls and functions are not data: in a collection,
+        the name of their class takes their place.
         Data that cannot be copied appears as a text such as ``<cannot copy Cursor>``.
         """
         if (state := state_of(type(self))) and state._inspect:

@@ -26,6 +26,7 @@ import msgspec
 
 from p2pkit._aliases import resolve
 from p2pkit.core import Counters, Event, Id, Record, brief
+from p2pkit.core._attributed import Attributed, without_attributes
 from p2pkit.core.aliases import OddsAliases
 from p2pkit.core.rewording import RewordedDict
 from p2pkit.observe.calls import Call
@@ -248,6 +249,8 @@ class _Encoder:
         """Encode a string, collection or instance, or raise `TypeError`."""
         if type(value) is RewordedDict:
             value = dict(value)
+        if isinstance(value, Attributed):  # a reader can use its items, unlike `Unread`
+            value = without_attributes(value)
         kind: Any = type(value)
         if kind is str:
             return value.encode().decode()  # msgpack has no lone surrogates

@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import ClusterError, brief
+from p2pkit.core._attributed import Attributed, without_attributes
 
 ATOMIC_TYPES = frozenset({type(None), bool, int, float, str, bytes})
 """Immutable scalar types, whose values need no copy."""
@@ -149,6 +150,8 @@ def frozen(value: Any) -> Hashable:
     if kind in ATOMIC_TYPES:
         return value if value == value else (float, "nan")
     try:
+        if isinstance(value, Attributed):
+            return Attributed, frozen(without_attributes(value)), frozen(vars(value))
         if isinstance(value, (list, tuple, deque, ValuesView)):
             return tuple(map(frozen, value))
         if isinstance(value, Mapping):

@@ -1,4 +1,4 @@
-"""Every reader of a node's state sees the same data, and no timers or calls."""
+"""Every reader of a node's state sees the same data."""
 
 import asyncio
 import hashlib
@@ -139,9 +139,11 @@ def node_with(value):
 
 
 @pytest.mark.parametrize("carrier", BACKENDS)
-def test_inspect_copies_data_and_ignores_timers_and_calls(carrier):
+def test_inspect_copies_data_and_names_the_timers_and_calls_in_it(carrier):
     expected = {name: plain for name, (_, plain) in VALUES.items()}
     expected.update(retry=None, pending={}, peer={"type": "Post", "content": None})
+    waiting = {"pending": {7: "Operation"}}
+    waiting["peer"] = {"type": "Post", "content": "NodeTimer"}
 
     with Cluster(Replica, 2, 1, carrier=carrier) as cluster:
         for node in cluster:
@@ -149,7 +151,7 @@ def test_inspect_copies_data_and_ignores_timers_and_calls(carrier):
         cluster[1].wait()
 
         assert cluster[0].inspect() == expected
-        assert cluster[1].inspect() == expected
+        assert cluster[1].inspect() == expected | waiting
 
 
 @pytest.mark.parametrize("name", VALUES)
@@ -255,7 +257,7 @@ def test_converges_passes_only_if_it_compared_all_the_data(make, outcome):
             super().__init__(ctx, config)
             self.log = make(ctx.rng.randbytes(8))
 
-    agree = converges(lambda node: node.inspect())
+    agree = converges(lambda node: node.inspect()["log"])
     trial = Trial(Diverging, {"wait": None}, [agree], nodes=3)
 
     assert str(trial.seeds(1, processes=1).outcome) == outcome

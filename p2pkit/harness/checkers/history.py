@@ -8,6 +8,7 @@ Values are compared by content, and objects without ``__eq__`` by their attribut
 checks of stale reads impose no order on concurrent writes.
 """
 
+from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -18,6 +19,7 @@ from operator import attrgetter, length_hint
 from typing import Any, cast
 
 from p2pkit.core import LabError, RequestTimeout
+from p2pkit.core._attributed import Attributed
 from p2pkit.core._plain_data import NOT_COPIED
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
@@ -25,7 +27,7 @@ from p2pkit.harness.checkers.none_results import only_returns_none
 from p2pkit.harness.support.validation import require
 from p2pkit.observe.calls import Call, History, Operations, brief, shown
 from p2pkit.observe.snapshot import require_running
-from p2pkit.observe.values import frozen
+from p2pkit.observe.values import ATOMIC_TYPES, frozen
 from p2pkit.observe.verdict import Verdict
 
 __all__ = [
@@ -286,6 +288,24 @@ def _listed(value: Any) -> Any:
     return {k: _listed(x) for k, x in value.items()} if type(value) is dict else value
 
 
+def _reorders(value: Any, other: Any) -> bool:
+    """Return whether values with one `frozen` key differ in an ``OrderedDict``'s order.
+
+    No key can hold that order, since a plain dictionary equals every such order.
+    """
+    if value is other or type(value) in ATOMIC_TYPES:
+        return False
+    if isinstance(value, Attributed) and _reorders(vars(value), vars(other)):
+        return True
+    if isinstance(value, dict) and isinstance(other, dict):
+        are_ordered = isinstance(value, OrderedDict) and isinstance(other, OrderedDict)
+        if are_ordered and frozen(list(value)) != frozen(list(other)):
+            return True
+        return any(_reorders(item, other.get(key)) for key, item in value.items())
+    are_lists = isinstance(value, list | tuple) and isinstance(other, list | tuple)
+    return are_lists and any(map(_reorders, value, other))
+
+
 def _not_copied(key: Any) -> Iterator[str]:
     """Yield what stands for missing data in a `frozen` result of ``inspect``."""
     if isinstance(key, str) and NOT_COPIED in key:
@@ -322,6 +342,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
             return Verdict(name, 0, 0, f"{'Only one' if seen else 'No'} node is alive.")
         expected = frozen(seen[first := next(iter(seen))])
         others = [node for node, value in seen.items() if frozen(value) != expected]
+        others = others or [node for node in seen if _reorders(seen[node], seen[first])]
         if seen[first] is None and _lacks_return(look):
             return Verdict(name, 0, 0, "Its function returns nothing: add a return.")
         if not others and (missing := min(_not_copied(expected), default="")):

@@ -1,0 +1,227 @@
+"""The default `inspect` loses no entry, key, order or attribute of a collection."""
+
+import pickle
+import random
+import threading
+from collections import OrderedDict, UserDict, UserList, defaultdict, deque
+from dataclasses import dataclass
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import Message, MsgpackCodec, Operation, Protocol
+from p2pkit.harness import Trial, converges
+from p2pkit.observe import Kept
+
+
+class Post(Message, frozen=True):
+    content: object
+
+
+class Packed(Message, frozen=True, array_like=True):
+    content: object
+
+
+@dataclass
+class Slot:
+    content: object
+
+
+class Log(list):
+    pass
+
+
+class Table(dict):
+    pass
+
+
+class Cache(OrderedDict):
+    pass
+
+
+class Row(tuple):
+    pass
+
+
+class Window(deque):
+    __slots__ = ("term",)
+
+
+class Index(UserDict):
+    pass
+
+
+class Chain(UserList):
+    pass
+
+
+SEQUENCES = [list, list, tuple, deque, Log, Row, Window, Chain]
+MAPPINGS = [dict, dict, OrderedDict, Table, Cache, Index]
+SUBCLASSES = (Log, Row, Window, Chain, Table, Cache, Index)
+MACHINERY = [lambda: Operation("write"), threading.Lock, lambda: lambda: None]
+
+
+class Builder:
+    """Builds the value that a seed describes, with one change if `edit` is a choice.
+
+    `noise` decides only what equality ignores: the order of a plain dictionary.
+    """
+
+    def __init__(self, seed, edit=None, noise=0):
+        self.rng = random.Random(seed)
+        self.noise = random.Random(noise)
+        self.edit = edit
+        self.choices = 0
+
+    def is_edited(self):
+        self.choices += 1
+        return self.choices - 1 == self.edit
+
+    def value(self, depth=3):
+        roll = self.rng.random() * (1 if depth else 0.3)
+        if roll < 0.2:
+            return self.rng.randrange(5) + 10 * self.is_edited()
+        if roll < 0.3:
+            machinery = self.rng.choice(MACHINERY)()
+            return None if self.is_edited() else machinery
+        if roll < 0.4:
+            return self.rng.choice([Post, Packed, Slot])(self.value(depth - 1))
+        return self.collection(depth)
+
+    def collection(self, depth):
+        kind = self.rng.choice(SEQUENCES + MAPPINGS)
+        items = [self.value(depth - 1) for _ in range(self.rng.randrange(4))]
+        if self.is_edited():
+            items.append(Operation("leaked"))
+        if kind in MAPPINGS:
+            items = list(enumerate(items))
+            if not issubclass(kind, OrderedDict):
+                self.noise.shuffle(items)
+            elif len(items) > 1 and self.is_edited():
+                items.reverse()
+        collection = kind(items)
+        if kind in SUBCLASSES:
+            collection.term = self.value(depth - 1)
+        return collection
+
+
+class Replica(Protocol):
+    codec = MsgpackCodec(Post)
+
+    def receive(self, sender, message):
+        pass
+
+    def build(self, seed, edit=None, noise=0):
+        self.value = Builder(seed, edit, noise).collection(3)
+
+
+def inspected(value):
+    node = Protocol(None)
+    node.value = value
+    return node.inspect()["value"]
+
+
+def count_choices(seed):
+    builder = Builder(seed)
+    builder.collection(3)
+    return builder.choices
+
+
+def test_generated_states_look_equal_exactly_if_they_are():
+    for seed in range(300):
+        state = inspected(Builder(seed).collection(3))
+
+        assert state == inspected(Builder(seed, noise=1).collection(3)), seed
+        assert state == pickle.loads(pickle.dumps(state)), seed
+        for edit in range(count_choices(seed)):
+            assert state != inspected(Builder(seed, edit).collection(3)), (seed, edit)
+
+
+@pytest.mark.parametrize(
+    "carrier", ["virtual", pytest.param("real", marks=pytest.mark.sockets)]
+)
+def test_converges_sees_each_change_of_a_generated_state(carrier):
+    agree = converges(lambda node: node.inspect())
+    with Cluster(Replica, 2, 1, carrier=carrier) as cluster:
+        for seed in range(30):
+            cluster[0].build(seed)
+            cluster[1].build(seed, noise=1)
+            assert agree(cluster), seed
+            for edit in range(count_choices(seed)):
+                cluster[1].build(seed, edit)
+                assert not agree(cluster), (seed, edit)
+
+
+def test_keys_with_equal_copies_all_stay():
+    waiting = {Operation("a"): 2, Operation("b"): 1, "other": 3}
+
+    assert inspected(waiting) == {"Operation": 1, "Operation #2": 2, "other": 3}
+    assert inspected({Operation("a"), Operation("b")}) == ["Operation"] * 2
+
+
+def test_a_subclass_of_a_collection_is_used_like_its_base():
+    class Groups(defaultdict):
+        pass
+
+    log = Log([1, 2])
+    log.term = 3
+
+    assert inspected(log) == [1, 2]
+    assert inspected(log).term == 3
+    assert repr(inspected(log)) == "[1, 2] with (term=3)"
+    assert type(inspected(Groups(list, a=[1]))) is dict
+
+
+def test_a_log_of_tuples_is_copied_again_after_any_change():
+    node = Protocol(None)
+    node.log = [(1, "a"), (2, "b")]
+    first = node.inspect()
+    node.log[1] = (2, Operation("write"))
+    assert node.inspect() == {"log": [(1, "a"), (2, "Operation")]}
+
+    inner = [1]
+    node.log[1:] = [(2, "b"), (3, inner)]
+    second = node.inspect()
+    inner.append(2)
+
+    assert first == {"log": [(1, "a"), (2, "b")]}
+    assert second == {"log": [(1, "a"), (2, "b"), (3, [1])]}
+
+
+def test_the_timer_of_a_helper_object_is_none_as_the_nodes_own():
+    assert inspected(Slot(Operation("probe"))) == inspected(Slot(None))
+
+
+def test_a_run_folder_keeps_the_items_of_a_subclass(tmp_path):
+    class Logging(Replica):
+        def fill(self):
+            self.log = Log([OrderedDict(b=1, a=2)])
+            self.log.term = 3
+
+    with Cluster(Logging, 1, carrier="virtual", run_folder=tmp_path) as cluster:
+        cluster[0].fill()
+
+    (node,) = Kept(tmp_path).snapshot().nodes
+    assert node.details == {"log": [OrderedDict(b=1, a=2)]}
+
+
+@pytest.mark.parametrize(("leaks", "outcome"), [(True, "fails"), (False, "holds")])
+def test_a_trial_finds_leaked_requests(leaks, outcome):
+    class Writer(Replica):
+        def __init__(self, ctx, config):
+            super().__init__(ctx, config)
+            self.pending = {}
+
+        def write(self):
+            number = self.ctx.rng.getrandbits(60)
+            self.pending[number] = Operation("write")
+            take = self.pending.get if leaks else self.pending.pop
+            self.ctx.after(0.01, lambda: take(number).finish(None))
+            return self.pending[number]
+
+    def nothing_is_pending(cluster):
+        return not any(node.inspect()["pending"] for node in cluster)
+
+    trial = Trial(Writer, {"write": None}, [nothing_is_pending], nodes=2)
+
+    assert trial.play(0).outcome == outcome
