@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from p2pkit.cluster import cells
 from p2pkit.cluster._completion import offer_methods
 from p2pkit.cluster.backends import converged_start
+from p2pkit.cluster.backends.carrier import require_outside_callback
 from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.class_warnings import warn_of_mistakes
 from p2pkit.cluster.control import in_flight, journal
@@ -339,6 +340,8 @@ class Cluster:
 
     def close(self) -> None:
         """Stop every node and process; `trace` and `seed` remain available."""
+        if self._run is not None and not self._run.is_virtual:
+            require_outside_callback(self._run.carrier)
         self._state = "closed"
         cells.forget(self)
         if self._finalizer is not None:
@@ -507,11 +510,15 @@ class Cluster:
     ) -> Future[Any]:
         """Start a call of a node's method and return its future, without waiting.
 
-        In virtual time the future completes while `advance` or `step` lets time pass.
+        It is a running future of ``concurrent.futures``, so ``cancel`` returns False.
+        In virtual time it completes while time passes, as in `advance` or in a wait for
+        it, whose timeout is then in virtual seconds. Its callbacks must not block.
         """
-        return self.run.call_for_user(
-            self.run.record_of(node).index, verb, args, kwargs
-        )
+        run = self.run
+        reply = run.call_for_user(run.record_of(node).index, verb, args, kwargs)
+        # The run holds its pending futures, which must not keep the cluster alive.
+        run_due = partial(Cluster._advance_zero, weakref.proxy(self))
+        return run.futures.follow(reply, self._options.timeout_s, run_due)
 
     @record_calls
     def call_many(

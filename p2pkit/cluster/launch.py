@@ -117,6 +117,7 @@ def shut_down(run: ClusterRun, folder: Path | None, owner: int) -> None:
     """
     if os.getpid() != owner:
         return
+    run.carrier.callback_threads = []  # the collector may close it inside a callback
     snapshot = None
     results = run.results if run.results and run.results.is_claimed else None
     try:

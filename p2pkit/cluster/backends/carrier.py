@@ -4,6 +4,7 @@ import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager
+from threading import get_ident
 from typing import Any, NamedTuple, Protocol
 
 from p2pkit.cluster.processes.programs import SpawnedProgram
@@ -73,6 +74,7 @@ class HostRunner(Protocol):
     epoch_s: float  # Unix time of the start of the run; 0 in virtual time
     on_counters: Callable[[dict[str, Counters]], object]  # for hosts' periodic reports
     on_losses: Callable[[Losses], object]  # for the records that a host did not send
+    callback_threads: list[int]  # those that are running callbacks of a user's future
 
     @property
     def lock(self) -> AbstractContextManager[object]:
@@ -133,3 +135,15 @@ class HostRunner(Protocol):
 
     def close(self) -> None:
         """Stop the hosts and release their resources."""
+
+
+def require_outside_callback(carrier: HostRunner) -> None:
+    """Raise `ClusterError` if a callback of a user's future is about to wait."""
+    if carrier.callback_threads and get_ident() in carrier.callback_threads:
+        refused = ClusterError(
+            "a future's callback cannot wait for the cluster, which stands still until "
+            "the callback returns: start a call there with cluster.begin(...), or do "
+            "this after future.result()"
+        )
+        refused.definite = bool(carrier.epoch_s)  # a virtual call has begun by now
+        raise refused

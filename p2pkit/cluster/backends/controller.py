@@ -5,6 +5,7 @@ through a queue and wait for a `Future`, so Ctrl-C interrupts only the wait.
 """
 
 import itertools
+import logging
 import selectors
 import socket
 import sys
@@ -195,7 +196,7 @@ class Controller:
         if polls_exits:
             self._on_deaths()
         while self._todo:
-            self._todo.popleft()()
+            _contain(self._todo.popleft())
         for link in list(self._backlogged):
             self._send(link)
 
@@ -252,7 +253,7 @@ class Controller:
             if not sockets.has_message(self._router):
                 return
             identity = self._router.recv()
-            self._on_message(identity, self._router.recv())
+            _contain(self._on_message, identity, self._router.recv())
 
     def _on_message(self, identity: bytes, data: bytes) -> None:
         if self.fleet is not None and identity.startswith(b"agent"):
@@ -262,7 +263,7 @@ class Controller:
         link = self._links[int(number)]
         if link.generation == int(generation):
             for item in unpack(data):
-                self._on_item(link, *item)
+                _contain(self._on_item, link, *item)
 
     def _on_item(self, link: HostLink, kind: str, number: int, inner: bytes) -> None:
         outcome, value = unpack_value(kind, inner)
@@ -307,12 +308,21 @@ class Controller:
             link.ready.set_exception(SpawnFailed(reason))
         self._on_host_exit(number)
         for future in link.pending.values():
-            future.set_exception(_lost_error(number, why))
+            _contain(future.set_exception, _lost_error(number, why))
         link.pending.clear()
 
     def _log_tail(self) -> str:
         lines = self.log.read_text(errors="replace").splitlines()[-LOG_LINES:]
         return "\n".join(["; it wrote:", *lines]) if lines else ""
+
+
+def _contain(call: Callable[..., object], *args: Any) -> None:
+    """Make a call in the control thread, and log its error in place of ending that."""
+    try:
+        call(*args)
+    except BaseException:  # a future passes on a callback's `SystemExit`
+        reason = "an error in the control thread is ignored, and the cluster goes on"
+        logging.getLogger("p2pkit").exception(reason)
 
 
 def _lost_error(host: int, why: str) -> ControlLost:

@@ -12,7 +12,12 @@ from concurrent.futures import FIRST_EXCEPTION, Future
 from pathlib import Path
 from typing import Any
 
-from p2pkit.cluster.backends.carrier import HostConfig, OnUpdate, Stall
+from p2pkit.cluster.backends.carrier import (
+    HostConfig,
+    OnUpdate,
+    Stall,
+    require_outside_callback,
+)
 from p2pkit.cluster.backends.controller import Controller
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.cluster.processes.private import socket_denied_error
@@ -66,6 +71,7 @@ class RealCarrier:
         self.has_process_per_node = one_each
         self.default_link = Link()
         self.lock = threading.RLock()
+        self.callback_threads: list[int] = []
         self._task = task
         self._on_exit = on_gone
         self._began_s = time.perf_counter()
@@ -112,6 +118,7 @@ class RealCarrier:
         return numbers
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
+        require_outside_callback(self)
         return wait_for_all(futures, timeout_s, self._log_stalls)
 
     def stuck_nodes(self) -> list[str]:
@@ -138,6 +145,7 @@ class RealCarrier:
 
     def advance(self, seconds: float) -> None:
         """Sleep for `seconds`; Ctrl-C interrupts it."""
+        require_outside_callback(self)
 
         def sleep(slice_s: float) -> None:
             time.sleep(slice_s)
@@ -147,6 +155,7 @@ class RealCarrier:
 
     def step(self) -> None:
         """Wait until hosts have sent records or died, at most `STEP_S`."""
+        require_outside_callback(self)
         self._activity.clear()
         self._activity.wait(STEP_S)
         self._log_stalls()
@@ -200,6 +209,7 @@ class RealCarrier:
 
         Raises `TransportError` if the system refuses it; its cause is the `OSError`.
         """
+        require_outside_callback(self)
         try:
             opened = self._controller.launcher.open_socket(family, kind, proto)
             return opened.result(SUPERVISOR_TIMEOUT_S)
@@ -209,6 +219,7 @@ class RealCarrier:
     def spawn(
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
     ) -> SpawnedProgram:
+        require_outside_callback(self)
         return self._programs.start(argv, env, cwd)
 
     def is_up(self, host: int) -> bool:

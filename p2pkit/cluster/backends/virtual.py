@@ -9,7 +9,11 @@ from concurrent.futures import Future
 from threading import Lock, get_ident
 from typing import Any, Self
 
-from p2pkit.cluster.backends.carrier import HostConfig, OnUpdate
+from p2pkit.cluster.backends.carrier import (
+    HostConfig,
+    OnUpdate,
+    require_outside_callback,
+)
 from p2pkit.cluster.backends.population import Population
 from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.cluster.telemetry.reporter import ArrivalSampler
@@ -73,6 +77,7 @@ class VirtualCarrier:
     def __init__(self, task: HostConfig) -> None:
         self._task = task
         self.lock = FairRLock()
+        self.callback_threads: list[int] = []
         self._ticker: NodeTimer | None = None
         self._ticks = 0
         self._idle_polled_s = 0.0
@@ -171,6 +176,7 @@ class VirtualCarrier:
         Raises `RequestTimeout` if that takes more than `limit_s` seconds of virtual
         time.
         """
+        require_outside_callback(self)
         # The lock is nested, so no other thread can interleave.
         with _interrupts.deferred(self.simulation), self.lock, self.lock:
             self._restart_ticker()
@@ -227,6 +233,7 @@ class VirtualCarrier:
         self.simulation.scheduler.after_event = call
 
     def _advance_clock(self, seconds: float) -> None:
+        require_outside_callback(self)
         self._restart_ticker()
         self.simulation.advance(seconds)
         self._publish(rest=False)
@@ -262,6 +269,7 @@ class VirtualCarrier:
         self._on_update(self._population.collect_update(rest=rest))
 
     def _run(self, future: Future[Any], limit_s: float) -> bool:
+        require_outside_callback(self)
         ended: Operation[None] = Operation("wait")
         given_up = False
 
@@ -280,7 +288,8 @@ class VirtualCarrier:
 class OperationFuture(Future[Any]):
     """A future that wraps an operation and has no internal lock.
 
-    It never blocks: a caller waits for it by advancing virtual time.
+    It never blocks: a caller waits for it by advancing virtual time. It is cheaper than
+    a real future, and only for the kit's own use; users get a `CallFuture`.
     """
 
     def __init__(self, operation: Operation[Any], turns: FairRLock) -> None:

@@ -15,6 +15,7 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import lru_cache, wraps
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
+from p2pkit.cluster.backends.carrier import require_outside_callback
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.error_reports import fold_traceback
@@ -30,6 +31,9 @@ MAX_BYTES = 32_000_000
 """Maximum memory of a journal; beyond it the oldest entries are dropped."""
 
 MAX_CHECKPOINTS = 20_000
+
+NON_BLOCKING = frozenset({"begin", "at", "follow"})
+"""The recorded calls that wait for no host."""
 
 # Estimated memory of an entry, and of each item in its arguments.
 ENTRY_BYTES = 800
@@ -118,6 +122,8 @@ class Journal:
         __tracebackhide__ = True
         me = threading.get_ident()
         call = function.__wrapped__  # type: ignore[attr-defined]
+        if not run.is_virtual and call.__name__ not in NON_BLOCKING:
+            require_outside_callback(run.carrier)  # before a part of it takes effect
         if me in self._callers or (run.is_virtual and run.carrier.is_in_event):
             return call(first, *args, **kwargs)
         args = tuple(map(_materialize, args))

@@ -30,6 +30,7 @@ from p2pkit.cluster.backends.carrier import (
 )
 from p2pkit.cluster.control import calls, members
 from p2pkit.cluster.control.calls import READ_ONLY_METHODS, UnknownVerb
+from p2pkit.cluster.control.futures import CallFutures
 from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts, timeout_error
 from p2pkit.cluster.control.members import JoinedNodes, NodeRecord, Uptime
 from p2pkit.cluster.control.watching import Watchers
@@ -131,6 +132,7 @@ class ClusterRun:
         self.carrier.on_counters = self._store_counters
         self.carrier.on_losses = self.trace._note_gap
         self.hosts = Hosts(self.carrier, self.records, self._mark_reported)
+        self.futures = CallFutures(self.carrier)
         self.history = History(self.carrier.now)
         # Crashes not yet reported
         self.unreported_crashes: list[tuple[str, Crashed]] = []
@@ -162,6 +164,7 @@ class ClusterRun:
         self.addresses.close()
         for one in self.records:
             one.state = "dead"
+        self.futures.close()
 
     def add_nodes(self, nodes: int) -> list[NodeRecord]:
         """Create honest nodes, which listen but have not joined yet."""

@@ -92,7 +92,7 @@ def unpack_value(kind: str, inner: bytes) -> tuple[str, Any]:
     """Unpack a value from a host; one that cannot be unpickled becomes a failure."""
     try:
         return kind, unpack(inner)
-    except Exception as error:  # noqa: BLE001  # whatever a student's class raises
+    except BaseException as error:  # noqa: BLE001  # whatever a student's class raises
         reason = (
             "a value from a host process cannot be unpickled "
             f"({type(error).__name__}: {error}): return plain values from methods, "
