@@ -17,6 +17,7 @@ from contextlib import closing
 from functools import partial
 from math import inf
 from pathlib import Path
+from threading import current_thread, main_thread
 from typing import TYPE_CHECKING, Any, Never, Self, cast, overload
 
 import msgspec
@@ -413,6 +414,9 @@ class Cluster:
         if self._run is None or self._state == "closed":
             reason = "this cluster is closed: make a new one"
             raise ClusterError(reason)
+        # What a view's thread logs does not appear in the running cell.
+        if self._run.unreported_exits and current_thread() is main_thread():
+            self._run.report_exits()
         return self._run
 
     # Nodes.

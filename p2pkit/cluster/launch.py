@@ -72,7 +72,7 @@ def _make_run(
         addresses.claim_ports(1)  # the others follow as nodes are added
     folder = None if virtual else private_folder()
 
-    def make_carrier(on_exit: Callable[[int], None]) -> HostRunner:
+    def make_carrier(on_exit: Callable[[int, str], None]) -> HostRunner:
         if folder is None:
             return VirtualCarrier(task)
         from p2pkit.cluster.backends.real import RealCarrier  # imports zmq

@@ -15,6 +15,9 @@ from typing import Any
 SIGNAL_CHECK_S = 0.2
 """Maximum seconds between a signal and the end of a wait."""
 
+SUSPENDED_S = 2.0
+"""A wait that ends this much too late did not run for a part of its time."""
+
 
 def wait_in_slices(wait: Callable[[float], object], timeout_s: float | None) -> bool:
     """Call `wait` with short timeouts until it is true; False after `timeout_s`."""
@@ -50,4 +53,9 @@ def wait_for_all(
             pending.pop()
         return not pending
 
-    return not pending or wait_in_slices(wait, timeout_s)
+    began_s = time.perf_counter()
+    if not pending or wait_in_slices(wait, timeout_s):
+        return True
+    # A process that was suspended, as by Ctrl-Z, has not yet read what came meanwhile.
+    overdue_s = time.perf_counter() - began_s - (timeout_s or 0.0)
+    return overdue_s > SUSPENDED_S and wait_in_slices(wait, timeout_s)

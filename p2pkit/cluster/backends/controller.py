@@ -41,6 +41,9 @@ REPORT_KINDS = (
 )
 """The kinds of message that hosts send without a request."""
 
+CLOSED = "the cluster was closed"
+"""The cause of the exits that `Controller.close` brings about."""
+
 LOG_LINES = 12
 """Lines of a host's log to include in the error when it fails to start."""
 
@@ -65,7 +68,7 @@ class Controller:
     `launcher` starts and signals the processes. `folder` is a private directory for the
     socket and the log. Both callbacks run in the controller's thread. `on_told` gets
     each unsolicited message: the host's number, one of `REPORT_KINDS`, and the value.
-    `on_gone` gets the number of a host that has exited.
+    `on_gone` gets the number of a host that has exited, and the cause.
     """
 
     def __init__(
@@ -73,7 +76,7 @@ class Controller:
         launcher: Launcher,
         folder: Path,
         on_told: Callable[[int, str, Any], None],
-        on_gone: Callable[[int], None],
+        on_gone: Callable[[int, str], None],
     ) -> None:
         self.launcher = launcher
         self.log = folder / "hosts.log"
@@ -88,6 +91,8 @@ class Controller:
         self._wake_send, self._wake_recv = socket.socketpair()
         self._wake_send.setblocking(False)
         self._closing = False
+        self._why_closed = CLOSED
+        self._needed_path = folder  # without it, no further host can start
         self._thread_id: int | None = None
         self.packer = Packer()
 
@@ -99,7 +104,9 @@ class Controller:
         self._authenticator = sockets.Authenticator(self._context, public)
         self._router = sockets.bind_router(self._context, server_secret)
         endpoint = self._listen()
-        startup = HostStartup(endpoint, server_key, public, secret, sys_path, preload)
+        keys = server_key, public, secret
+        is_remote = self.fleet is not None
+        startup = HostStartup(endpoint, *keys, sys_path, preload, is_remote)
         prepared = self.launcher.open(startup, self.log)
         self._thread = threading.Thread(
             target=self._run, name="p2pkit-controller", daemon=True
@@ -109,6 +116,12 @@ class Controller:
 
     def launch(self, hosts: Sequence[int]) -> list[Future[int]]:
         """Start hosts; each future gives the process id once its host has connected."""
+        if not self._needed_path.exists():
+            reason = (
+                f"cannot start a host process: {self._needed_path} was deleted, "
+                "probably by a cleaner of temporary files; make a new cluster"
+            )
+            raise SpawnFailed(reason)
         futures: list[Future[int]] = [Future() for _ in hosts]
         self._post(lambda: self._launch(hosts, futures))
         return futures
@@ -139,7 +152,8 @@ class Controller:
 
     def _listen(self) -> str:
         if self.fleet is None and zmq.has("ipc") and sys.platform != "win32":
-            self._router.bind(endpoint := f"ipc://{self._folder / 'control'}")
+            self._needed_path = self._folder / "control"
+            self._router.bind(endpoint := f"ipc://{self._needed_path}")
             return endpoint
         if self.fleet is None:
             port = self._router.bind_to_random_port("tcp://127.0.0.1")
@@ -152,7 +166,8 @@ class Controller:
 
     def _post(self, call: Callable[[], None]) -> None:
         if self._closing:
-            reason = "this cluster is closed: make a new one"
+            cause = "" if self._why_closed == CLOSED else f" ({self._why_closed})"
+            reason = f"this cluster is closed{cause}: make a new one"
             raise ClusterError(reason)
         self._todo.append(call)
         if threading.get_ident() != self._thread_id:
@@ -181,6 +196,9 @@ class Controller:
                 self._on_authentication()
                 while not self._closing:
                     self._turn(selector, polls_exits=exits_fd is None)
+        except BaseException as error:
+            self._why_closed = f"the control thread failed with {error!r}"
+            raise
         finally:
             self._shut_down()
 
@@ -208,7 +226,7 @@ class Controller:
         self._closing = True
         self.launcher.close()
         for number in list(self._links):
-            self._mark_dead(number, "the cluster was closed")
+            self._mark_dead(number, self._why_closed)
         for one in (self._router, self._authenticator.socket):
             one.close(0)
         self._context.term()
@@ -222,7 +240,11 @@ class Controller:
             generation = last.generation + 1 if last else 0
             self._links[number] = HostLink(number, generation, future)
             orders.append((number, generation))
-        self.launcher.launch(orders)
+        try:
+            self.launcher.launch(orders)
+        except OSError as error:
+            for number in hosts:
+                self._mark_dead(number, str(error))
 
     def _submit(self, host: int, item: Item, future: Future[Any]) -> None:
         link = self._links[host]
@@ -286,7 +308,7 @@ class Controller:
     def _on_deaths(self) -> None:
         deaths = self.launcher.deaths()
         if deaths is None:
-            why = "the supervisor process has ended"
+            why = self._why_closed = "the supervisor process has ended"
             deaths = [HostExit(n, x.generation, why) for n, x in self._links.items()]
             self._closing = True
         for host, generation, why in deaths:
@@ -304,16 +326,22 @@ class Controller:
                 order = "exit", 0, self._pack(())
                 sockets.send_to(self._router, link.identity, [order])
         if not link.ready.done():
-            reason = f"host {number} did not start: {why}{self._log_tail()}"
+            lines = self._log_tail()
+            tail = "\n".join(["; it wrote:", *lines]) if lines else ""
+            reason = f"host {number} did not start: {why}{tail}"
             link.ready.set_exception(SpawnFailed(reason))
-        self._on_host_exit(number)
+        elif "exit status" in why and (lines := self._log_tail()):
+            why = link.why_down = f"{why}, and the hosts' log ends with {lines[-1]!r}"
+        _contain(self._on_host_exit, number, why)
         for future in link.pending.values():
             _contain(future.set_exception, _lost_error(number, why))
         link.pending.clear()
 
-    def _log_tail(self) -> str:
-        lines = self.log.read_text(errors="replace").splitlines()[-LOG_LINES:]
-        return "\n".join(["; it wrote:", *lines]) if lines else ""
+    def _log_tail(self) -> list[str]:
+        try:
+            return self.log.read_text(errors="replace").splitlines()[-LOG_LINES:]
+        except OSError:  # it was deleted, or no descriptor is left
+            return []
 
 
 def _contain(call: Callable[..., object], *args: Any) -> None:

@@ -12,6 +12,7 @@ import time
 import warnings
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cached_property
 from pkgutil import resolve_name
 from typing import Any
@@ -103,6 +104,7 @@ class Host:
         self._commands: deque[wire.Item] = deque()  # received, not yet executed
         self._running = 0  # commands that have not ended
         self._replies: list[wire.Item] = []
+        self._unsent: list[wire.Item] = []  # no reports are made while there are any
         self._records: list[Record] = []
         self._records_timer: asyncio.TimerHandle | None = None
         self._losses = Losses(items=None)
@@ -165,7 +167,7 @@ class Host:
         reported: dict[str, Counters] = {}
         while True:
             await asyncio.sleep(max(COUNTERS_S, len(reported) / COUNTED_NODES_HZ))
-            if (counters := population.do_counters()) != reported:
+            if not self._unsent and (counters := population.do_counters()) != reported:
                 self._send(wire.pack_reply("counters", 0, reported := counters))
 
     def _listen(self, socket: zmq.Socket[bytes], read: Callable[[], None]) -> None:
@@ -178,8 +180,20 @@ class Host:
         self._loop.call_soon(read)
 
     def _send(self, *items: wire.Item) -> None:
-        self._dealer.send(pickle.dumps(items), zmq.NOBLOCK)
+        if self._unsent:
+            self._unsent += items
+            return
+        try:
+            self._dealer.send(pickle.dumps(items), zmq.NOBLOCK)
+        except zmq.Again:  # the controller has been suspended for long
+            self._unsent = list(items)
+            self._loop.call_later(BATCH_S, self._send_again)
         self._loop.call_soon(self._read_commands)
+
+    def _send_again(self) -> None:
+        items, self._unsent = self._unsent, []
+        self._send(*items)
+        self._flush()
 
     def _read_commands(self) -> None:
         while self._commands or has_message(self._dealer):
@@ -294,6 +308,8 @@ class Host:
 
     def _flush(self) -> None:
         """Send all that is ready; replies last, so a result never lacks its trace."""
+        if self._unsent:
+            return
         items = []
         if text := self._stdout.take():
             items.append(wire.pack_reply("printed", 0, text))
@@ -314,7 +330,7 @@ class Host:
     def _on_update_timer(self) -> None:
         telemetry = self._population and self._population.telemetry
         self._update_timer = self._schedule_update() if telemetry else None
-        if telemetry:
+        if telemetry and not self._unsent:
             self._send_update(self._budget.budget_s(telemetry.sent))
 
     def _send_update(self, budget_s: float | None) -> None:
@@ -331,7 +347,7 @@ class Host:
             self._exit_timer.cancel()
             self._exit_timer = None
         if event == zmq.EVENT_DISCONNECTED:
-            self._exit_timer = self._loop.call_later(DISCONNECT_GRACE_S, os._exit, 0)
+            self._exit_timer = self._loop.call_later(DISCONNECT_GRACE_S, _exit_alone)
 
 
 class StdoutForwarder(io.TextIOBase):
@@ -341,17 +357,26 @@ class StdoutForwarder(io.TextIOBase):
         self._loop = loop
         self._send = send
         self._text = ""
+        self._cut_chars = 0
 
     def write(self, text: str) -> int:
         """Buffer the text for the next batch, up to `MAX_STDOUT_CHARS` characters."""
         if not self._text and text:  # may run in a thread that the protocol started
             self._loop.call_soon_threadsafe(self._loop.call_later, BATCH_S, self._send)
-        self._text = (self._text + text)[:MAX_STDOUT_CHARS]
+        room = MAX_STDOUT_CHARS - len(self._text)
+        self._text += text[:room]
+        self._cut_chars += max(0, len(text) - room)
         return len(text)
 
     def take(self) -> str:
-        """Return and clear the buffered text."""
+        """Return and clear the buffered text, which says if it was cut."""
         text, self._text = self._text, ""
+        cut_chars, self._cut_chars = self._cut_chars, 0
+        if cut_chars:
+            text += (
+                f"\n[{cut_chars:,} more characters of the nodes' output were cut: "
+                "print less at once, or return the text from a method]\n"
+            )
         return text
 
 
@@ -361,6 +386,12 @@ def _skip_breakpoint(*_: object, **__: object) -> None:
         f'carrier="virtual". Skipped {running_line(sys._getframe())}'
     )
     warnings.warn(reason, stacklevel=2)
+
+
+def _exit_alone() -> None:
+    with suppress(OSError):
+        os.write(2, b"a host lost the connection to its controller\n")
+    os._exit(1)
 
 
 def _exit_on_eof(life_line: int) -> None:

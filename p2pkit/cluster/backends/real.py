@@ -19,6 +19,7 @@ from p2pkit.cluster.backends.carrier import (
     require_outside_callback,
 )
 from p2pkit.cluster.backends.controller import Controller
+from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.cluster.processes.private import socket_denied_error
 from p2pkit.cluster.processes.programs import (
@@ -42,6 +43,7 @@ STEP_S = 0.05
 """Maximum interval between two checks of a condition."""
 MAX_WARNINGS = 100
 """Maximum number of distinct warnings shown; the hosts' log has all of them."""
+MORE_WARNINGS = "further warnings of nodes go only to hosts.log in the run_folder="
 FLUSH_TIMEOUT_S = 1.0
 """How long a closing cluster waits for the last records of its hosts."""
 
@@ -52,7 +54,7 @@ class RealCarrier:
     `task` is sent to every host. `hosts` is the number of processes, and `one_each`
     says whether each runs a single node. `launcher` starts them. `folder` is a private
     directory. `on_gone` is called in the control thread with the number of a host that
-    has exited.
+    has exited, and the cause, which is empty once the cluster is closing.
     """
 
     on_counters: Callable[[Any], object]
@@ -65,7 +67,7 @@ class RealCarrier:
         one_each: bool,
         launcher: Launcher,
         folder: Path,
-        on_gone: Callable[[int], None],
+        on_gone: Callable[[int, str], None],
     ) -> None:
         self.hosts = hosts
         self.has_process_per_node = one_each
@@ -113,6 +115,7 @@ class RealCarrier:
 
     def grow(self, hosts: int, task: HostConfig) -> list[int]:
         numbers = list(range(self.hosts, self.hosts + hosts))
+        require_descriptors(hosts, is_running=True)
         self.hosts += hosts
         self._start(numbers, task)
         return numbers
@@ -202,6 +205,7 @@ class RealCarrier:
             self.step()
 
     def restart_host(self, host: int, task: HostConfig) -> None:
+        require_descriptors(1, is_running=True)
         self._start([host], task)
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
@@ -305,8 +309,8 @@ class RealCarrier:
         elif kind == "printed":
             self._printed.append(value)
         elif kind == "warned":
-            if len(self._warned) < MAX_WARNINGS:
-                self._warned.setdefault(value, False)
+            has_room = value in self._warned or len(self._warned) < MAX_WARNINGS
+            self._warned.setdefault(value if has_room else MORE_WARNINGS, False)
         elif kind == "stall":
             self._on_stall(host, value)
         elif kind == "notes":
@@ -321,11 +325,11 @@ class RealCarrier:
         else:
             self._stalls.pop(host, None)
 
-    def _on_host_exit(self, host: int) -> None:
+    def _on_host_exit(self, host: int, why: str) -> None:
         self._exiting.add(host)
         self._up.discard(host)
         if self._stalls.pop(host, None):
             self._logged_stalls = ""  # a restarted node may get stuck at the same line
-        self._on_exit(host)
+        self._on_exit(host, why if self._is_open else "")
         self._exiting.discard(host)
         self._activity.set()

@@ -32,8 +32,8 @@ import msgspec
 
 from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.private import NetworkRefused, enter_private_network
-from p2pkit.cluster.processes.wire import HostStartup
-from p2pkit.core.driver import CLUSTER_FOLDER, signal_name
+from p2pkit.cluster.processes.wire import HostStartup, describe_exit
+from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.net.node import open_socket
 
 PARENT_POLL_S = 1.0
@@ -175,7 +175,7 @@ class Supervisor(keeper.CommandLoop):
             return
         self.keepers.discard(pid)
         if pid in self.pids:  # not a keeper or an adopted orphan
-            why = _describe_exit(os.waitstatus_to_exitcode(status))
+            why = describe_exit(os.waitstatus_to_exitcode(status))
             self._report_exit(*self.pids.pop(pid), why)
 
     def _reply(self, reply: dict[str, Any], files: Sequence[int] = ()) -> None:
@@ -198,12 +198,6 @@ def _pipe() -> Iterator[tuple[int, int]]:
     finally:
         for one in ends:
             os.close(one)
-
-
-def _describe_exit(code: int) -> str:
-    if code >= 0:
-        return f"it ended with exit status {code}"
-    return f"it was ended by {signal_name(-code)}"
 
 
 FILE_LIMITS = (65_536, 10_240)

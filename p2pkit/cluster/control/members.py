@@ -41,6 +41,7 @@ class NodeRecord:
         # Whether its bootstrap succeeded; see `ClusterRun.set_joined`
         self.joined = False
         self.crash: Crashed | None = None  # set if a bug in its class killed it
+        self.why_lost = ""  # why its process exited, if the node died of that
         # Set while its process is paused
         self.paused_snapshot: NodeSnapshot | None = None
 
@@ -52,6 +53,8 @@ class NodeRecord:
     @state.setter
     def state(self, state: str) -> None:
         self._state = state
+        if state != "dead":
+            self.why_lost = ""
         self._on_state(self)
 
     @property
@@ -64,9 +67,15 @@ class NodeRecord:
         if self.state not in states:
             wanted = " or ".join(states)
             reason = f"{self.name} is {self.state}, and this needs it {wanted}"
-            raise ClusterError(reason)
+            raise ClusterError(self.with_cause(reason))
 
-    def on_process_exit(self) -> None:
+    def with_cause(self, reason: str) -> str:
+        """Return an error message about this node, and why it died if it was lost."""
+        if not self.why_lost:
+            return reason
+        return f"{reason}. Its host process is gone: {self.why_lost}"
+
+    def on_process_exit(self, why: str) -> None:
         """Mark the node as dead, and keep the final wire counts of its process."""
         final, self.final_wire = self.final_wire, None
         if final is None:
@@ -77,6 +86,7 @@ class NodeRecord:
             self.exited_wire = self.exited_wire + final if self.exited_wire else final
         if self.state != "dead" and not self.is_exit_expected:
             self.has_exited_unexpectedly = True
+            self.why_lost = why
         self.state = "dead"
         self.paused_snapshot = None
         self.is_exit_expected = False

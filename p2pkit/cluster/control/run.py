@@ -11,6 +11,7 @@ import logging
 import signal
 import socket
 import warnings
+from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -88,7 +89,7 @@ class ClusterRun:
         task: HostConfig,
         size: int,
         addresses: Addresses,
-        make_carrier: Callable[[Callable[[int], None]], HostRunner],
+        make_carrier: Callable[[Callable[[int, str], None]], HostRunner],
     ) -> None:
         self.task = task
         self.addresses = addresses
@@ -128,6 +129,7 @@ class ClusterRun:
         self.has_attackers = False
         self._dialed: list[tuple[socket.socket, Address]] = []
         self._name_width = max(2, len(str(size - 1)))
+        self.unreported_exits: deque[str] = deque()  # of hosts that no fault ended
         self.carrier = make_carrier(self._on_host_exit)
         self.carrier.on_counters = self._store_counters
         self.carrier.on_losses = self.trace._note_gap
@@ -559,6 +561,7 @@ class ClusterRun:
             fix = "resume" if node.state == "paused" else "restart"
             remedy = f"{fix}({index}) first"
             reason = f"{node.name} is {node.state} and cannot {verb}: {remedy}"
+            reason = node.with_cause(reason)
             if verb not in READ_ONLY_METHODS:
                 self.history.refuse(node.index, verb, bound, reason)
             raise ClusterError(reason)
@@ -695,13 +698,28 @@ class ClusterRun:
             self.frame_builder.apply_update(news)
         self.frame_builder.emit_frame()
 
-    def _on_host_exit(self, host: int) -> None:
-        for one in self.records:
-            if one.host == host:
-                if one.state != "dead" and not self.frame_builder.is_active(one.name):
-                    self.frame_builder.begin_note(one.name, f"{one.name} gone")
-                one.on_process_exit()
+    def _on_host_exit(self, host: int, why: str) -> None:
+        nodes = [node for node in self.records if node.host == host]
+        running = [node for node in nodes if node.state != "dead"]
+        lost = [node.name for node in running if not node.is_exit_expected]
+        if lost and why:  # first, since another thread may report once it sees a state
+            more = f" and {len(lost) - 3} more" if len(lost) > 3 else ""
+            self.unreported_exits.append(
+                f"host process {host} is gone, and with it {', '.join(lost[:3])}{more}"
+                f": {why}; restart those nodes, or make a new cluster"
+            )
+        for node in running:
+            if not self.frame_builder.is_active(node.name):
+                self.frame_builder.begin_note(node.name, f"{node.name} gone")
+        for node in nodes:
+            node.on_process_exit(why)
         self._retarget_nowait()
+
+    def report_exits(self) -> None:
+        """Log each host that has died since the last report, with the cause."""
+        while self.unreported_exits:
+            with suppress(IndexError):  # another thread has reported it
+                logging.getLogger("p2pkit").warning(self.unreported_exits.popleft())
 
     def report(self) -> None:
         """Print the nodes' output, and warn of crashes that no call has reported.
@@ -709,6 +727,8 @@ class ClusterRun:
         Identical crashes share one warning: a bug usually crashes every node.
         Raises `ClusterError` if a scheduled step has failed since the last report.
         """
+        if self.unreported_exits:
+            self.report_exits()
         if output := self.carrier.take_output():
             print(output, end="")  # noqa: T201 (stdout may be None)
         if self.socket_shortage is not None:

@@ -10,19 +10,23 @@ from p2pkit.core import SpawnFailed
 BASE_DESCRIPTORS = 24
 """Descriptors that starting a cluster needs besides one per host, with some reserve."""
 
+SPARE_DESCRIPTORS = 6
+"""The same for further hosts of a running cluster."""
 
-def require_descriptors(hosts: int) -> None:
-    """Raise `SpawnFailed` unless this process can open enough files for a cluster.
+
+def require_descriptors(hosts: int, *, is_running: bool = False) -> None:
+    """Raise `SpawnFailed` unless this process can open enough files for new hosts.
 
     ZeroMQ aborts the process if it gets no descriptor.
     """
-    needed = BASE_DESCRIPTORS + hosts
+    needed = hosts + (SPARE_DESCRIPTORS if is_running else BASE_DESCRIPTORS)
     if _count_free(needed) == needed:
         return
     gc.collect()  # closes clusters that only a reference cycle keeps alive
     if (free := _count_free(needed)) < needed:
+        what = "another host" if is_running else f"a cluster with processes={hosts}"
         reason = (
-            f"cannot start a cluster with processes={hosts}: it needs {needed} file "
+            f"cannot start {what}: it needs {needed} file "
             f"descriptors and only {free} are free (too many open files); close() "
             "clusters that you no longer need, or use fewer processes"
         )

@@ -19,7 +19,7 @@ import msgspec
 
 from p2pkit.cluster.processes.keeper import send_line
 from p2pkit.cluster.processes.private import UNSHARE, NetworkRefused
-from p2pkit.cluster.processes.wire import HostStartup
+from p2pkit.cluster.processes.wire import HostStartup, describe_exit
 from p2pkit.core import ClusterError, ControlLost
 from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
@@ -217,7 +217,7 @@ class SpawnLauncher:
         for key, process in list(self._running.items()):
             if (status := process.poll()) is not None:
                 _pipe(self._running.pop(key)).close()
-                found.append(HostExit(*key, f"it ended with exit status {status}"))
+                found.append(HostExit(*key, describe_exit(status)))
         return found
 
     def close(self) -> None:

@@ -12,9 +12,8 @@ HEARTBEAT_MS = 2_000
 """Time between two heartbeats on a control connection."""
 
 HEARTBEAT_TIMEOUT_MS = 30_000
-"""Heartbeat timeout of a control connection. A host detects its controller's death at
-once through a pipe; this covers a hung connection, and is long enough that a controller
-stopped in a debugger keeps its cluster."""
+"""Heartbeat timeout of a control connection to another machine. A local host needs
+none: a pipe shows its controller's death, and a suspended controller keeps it."""
 
 MAX_IN_FLIGHT = 100_000
 """Maximum calls awaiting a reply; also each control socket's high-water mark."""
@@ -62,8 +61,9 @@ def connect_dealer(
     dealer.curve_serverkey = handover.server_key.encode()
     dealer.curve_publickey = handover.public_key.encode()
     dealer.curve_secretkey = handover.secret_key.encode()
-    dealer.heartbeat_ivl = HEARTBEAT_MS
-    dealer.heartbeat_timeout = dealer.heartbeat_ttl = HEARTBEAT_TIMEOUT_MS
+    if handover.is_remote:
+        dealer.heartbeat_ivl = HEARTBEAT_MS
+        dealer.heartbeat_timeout = dealer.heartbeat_ttl = HEARTBEAT_TIMEOUT_MS
     dealer.sndhwm = dealer.rcvhwm = MAX_IN_FLIGHT
     dealer.connect(handover.endpoint)
     return dealer

@@ -14,6 +14,7 @@ import msgspec
 
 from p2pkit.cluster.processes.pickling import pack_for_parent, unpack
 from p2pkit.core import ClusterError, Event, Operation, Record
+from p2pkit.core.driver import signal_name
 
 Item = tuple[str, int, bytes]
 """A command or a kind of reply, the call's number (0 in a report), and a pickle."""
@@ -30,6 +31,7 @@ class HostStartup(msgspec.Struct, frozen=True):
     # Where the controller imports from, so that hosts find the same modules
     sys_path: list[str]
     preload: list[str]  # modules that the supervisor imports before it forks
+    is_remote: bool = False  # whether hosts may run on other machines
 
 
 def pack_reply(kind: str, number: int, value: Any) -> Item:
@@ -99,3 +101,12 @@ def unpack_value(kind: str, inner: bytes) -> tuple[str, Any]:
             "and start a new cluster after reloading a module"
         )
         return "failed", ClusterError(reason)
+
+
+def describe_exit(code: int) -> str:
+    """Return why a host process ended, given its return code."""
+    if code >= 0:
+        return f"it ended with exit status {code}"
+    name = signal_name(-code)
+    hint = ", as when the system runs out of memory" if name == "SIGKILL" else ""
+    return f"it was ended by {name}{hint}"
