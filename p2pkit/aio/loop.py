@@ -22,7 +22,7 @@ import threading
 import warnings
 from asyncio import events, selector_events
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import copy_context
 from functools import cached_property, partial, partialmethod
 from heapq import heapify, heappop, heappush
@@ -37,6 +37,8 @@ from p2pkit.aio.host import FIRST_FD, Host
 from p2pkit.aio.sockets import SimSocket, os_error
 from p2pkit.aio.standins import stable_hash
 from p2pkit.core import Crashed, Event, P2PError, Timer
+from p2pkit.core.causes import node_of, share_timer
+from p2pkit.core.driver import VIA_TIMER
 
 UPTIME_S = 100_000.0
 """The monotonic clock when a run begins. Programs take 0 to mean "long ago"."""
@@ -164,7 +166,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self._thread = threading.get_ident()
         # Failed tasks that may still be awaited, and the latest time for that
         self._held_tasks: dict[Any, float] = {}
-        self._timers: list[tuple[float, int, Any]] = []
+        self._timers: list[tuple[float, int, Any, int]] = []  # with their causes
+        self._node = node_of(ctx)
         self._timer_seq = count()
         self._task_numbers = count(1)
         self._clock_reads = 0
@@ -285,7 +288,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         timers = self._timers
         limit_s = self.now_s + TOLERANCE_S
         while timers and timers[0][0] <= limit_s:
-            due_s, _, handle = heappop(timers)
+            due_s, _, handle, _ = heappop(timers)
             if not handle._cancelled:
                 self.now_s = max(self.now_s, due_s + LATE_S)
                 self._ready.append(handle)
@@ -306,11 +309,22 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
                 self._alarm.cancel()
             self._alarm_s = due_s
             self._alarm = self._ctx.after(due_s - self.driver_s, self._on_alarm)
+            share_timer(self._alarm, self._causes)
+
+    def _causes(self) -> Iterator[tuple[int, float]]:
+        """Yield the cause of each timer, and how long after the alarm it is due."""
+        if self._node and (self._ready or self.woken):
+            yield self._node.cause, 0.0
+        for due_s, _, handle, cause in self._timers:
+            if not handle._cancelled:
+                yield cause, due_s - self._alarm_s
 
     def _on_alarm(self) -> None:
         self._alarm = None
         self._alarm_s = inf
         self.update_clock()
+        if self._node and self._timers and not (self._ready or self.woken):
+            self._node.cause = self._timers[0][3] | VIA_TIMER
         self._fire_timers()
         self.turn()
 
@@ -469,7 +483,9 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self, when: float, callback: Any, *args: Any, context: Any = None
     ) -> Any:
         handle = NodeHandle(when + 0.0, callback, args, context)  # None is an error
-        heappush(self._timers, (when, next(self._timer_seq), handle))  # FIFO for ties
+        cause = self._node.cause if self._node else 0
+        order = next(self._timer_seq)  # FIFO for ties
+        heappush(self._timers, (when, order, handle, cause))
         return handle
 
     get_debug = staticmethod(bool)  # a fast False: every future calls it

@@ -20,6 +20,7 @@ from typing import Annotated, Any, ClassVar, cast
 from msgspec import Meta
 
 from p2pkit.core import Address, Contact, Context, Event, Rng, Timer
+from p2pkit.core.causes import node_of
 from p2pkit.protocols.kademlia import Kademlia, KademliaConfig
 from p2pkit.protocols.kademlia.distance import ID_BITS
 from p2pkit.protocols.kademlia.hardened import id_prefix
@@ -52,6 +53,7 @@ class Budgeted:
 
     def __init__(self, ctx: Context, messages_hz: float) -> None:
         self._ctx = ctx
+        self._node = node_of(ctx)
         self.messages_hz = messages_hz
         self.me = ctx.me
         self.rng = ctx.rng

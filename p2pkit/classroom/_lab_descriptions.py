@@ -23,9 +23,10 @@ from p2pkit.core.description import (
     _Narration,
 )
 from p2pkit.protocols import spread_drawing
+from p2pkit.protocols.useful import of_class
 from p2pkit.textbook import description as textbook
 from p2pkit.textbook.guides import sentences
-from p2pkit.textbook.guides.sentences import NameOf, is_a
+from p2pkit.textbook.guides.sentences import NameOf
 from p2pkit.textbook.guides.wording import listed
 from p2pkit.textbook.kademlia import hash_of
 
@@ -72,6 +73,7 @@ GOSSIP = Description(
         combine=spread_drawing.draw_broadcast,
     ),
     colors=("Tell", "Known", "Digest", "Want"),
+    useful=of_class("Tell"),
     _narration=_Narration(sentences.rumor),
 )
 
@@ -79,7 +81,8 @@ SEARCH = Description(
     actions=("search", "share"),
     drawing=textbook.FLOODING.drawing,
     colors=("Query", "Walk", "Hit"),
-    _narration=_Narration(_narrate, lambda message: is_a(message, "Hit")),
+    useful=of_class("Hit"),
+    _narration=_Narration(_narrate),
 )
 
 # Labs 3, 4 and 7: the DHTs.
@@ -140,13 +143,8 @@ CHORD = Description(
         },
         distance=lambda node_id, key: (node_id - key) % textbook.ID_SPACE,
     ),
-    _narration=_Narration(
-        _narrate,
-        lambda message: is_a(message, "Found"),
-        requests=("Find",),
-        replies=("Found",),
-        path=("Find",),
-    ),
+    useful=of_class("Found", "Store"),
+    _narration=_Narration(_narrate, requests=("Find",)),
 )
 
 
@@ -179,12 +177,8 @@ KADEMLIA = Description(
     tables=lambda node: textbook._kademlia_tables(_as_listing(node)),
     colors=("FindValue", "Store", "FindNode", "Nodes", "Value"),
     state=_BUCKETS,
-    _narration=_Narration(
-        _narrate,
-        lambda message: is_a(message, "Value"),
-        requests=("FindNode", "FindValue", "Store"),
-        replies=("Nodes", "Value"),
-    ),
+    useful=of_class("Value", "Store"),
+    _narration=_Narration(_narrate, requests=("FindNode", "FindValue", "Store")),
 )
 
 KEEPERS = replace(

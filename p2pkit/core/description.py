@@ -486,12 +486,7 @@ class _Narration(NamedTuple):
     """What a class says about its messages, for the story of an operation."""
 
     narrate: Narrator | None = None  # a listing has its guide's
-    has_result: Callable[[Any], bool] = lambda message: False
-    # The names of the classes of a lookup's messages
-    requests: Sequence[str] = ()
-    replies: Sequence[str] = ()
-    # If a lookup follows one path: the requests that each take it one hop further
-    path: Sequence[str] = ()
+    requests: Sequence[str] = ()  # the names of the classes that a lookup's route has
 
 
 @dataclass(frozen=True)
@@ -546,6 +541,9 @@ class Description:
         Where a node keeps its neighbors and keys, for oracles and pictures.
     guide : Guide or str, optional
         What ``p2pkit demo --guided`` shows; or the name of a protocol that has it.
+    useful : function, optional
+        Returns whether a message carries what users want moved, such as a stored value
+        or a block of a file. The cost of a call counts the others as protocol overhead.
     """
 
     title: str = ""
@@ -566,4 +564,5 @@ class Description:
     drawing: Drawing = Drawing()
     guide: Guide | str | None = field(default=None, kw_only=True)
     state: State | None = field(default=None, kw_only=True)
+    useful: Callable[[Any], object] | None = field(default=None, kw_only=True)
     _narration: _Narration | None = field(default=None, kw_only=True, repr=False)

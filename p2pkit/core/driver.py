@@ -8,7 +8,7 @@ import logging
 import random
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cached_property, partial
 from pathlib import Path
@@ -132,6 +132,8 @@ class NodeTimer(msgspec.Struct, eq=False):
     _call: Callable[[], object] | None
     _node: Node | None
     _cause: int = 0  # the node's when it set the timer
+    # In place of that, see `causes.share_timer`
+    _serves: Callable[[], Iterable[tuple[int, float]]] | None = None
 
     @property
     def node(self) -> Node | None:
@@ -205,9 +207,9 @@ class Node:
     """
 
     __slots__ = (
-        "_counters", "_driver", "_drops", "_expedited", "ahead_s", "cause", "drift_s",
-        "fault_rng", "held_timers", "is_on_stream", "me", "name", "pace", "protocol",
-        "received", "rng", "sent", "sockets", "state",
+        "_connect_causes", "_counters", "_driver", "_drops", "_expedited", "_tasks",
+        "ahead_s", "cause", "drift_s", "fault_rng", "held_timers", "is_on_stream", "me",
+        "name", "pace", "protocol", "received", "rng", "sent", "sockets", "state",
     )  # fmt: skip
     _crashes_on: ClassVar[type[BaseException]] = Exception
 
@@ -220,6 +222,8 @@ class Node:
         self.pace = 1.0
         self.ahead_s = self.drift_s = 0.0
         self.cause = 0
+        self._connect_causes: dict[Address, int] = {}  # of streams being opened
+        self._tasks: tuple[Any, ...] = ()  # the `Tasks` of each protocol that it runs
         self.is_on_stream = False
         self.held_timers: list[NodeTimer] = []  # timers that expired during a pause
         self.sockets: tuple[Node, ...] = ()  # see `bind`
@@ -349,6 +353,22 @@ class Node:
             tap.sent(self, to, message, data)
         finally:
             self.is_on_stream = False
+
+    def _report_delays(self, tap: Tap, delays_s: tuple[float, ...]) -> None:
+        """Tell a cause log when each copy of the datagram just sent will arrive."""
+        if hasattr(tap, "on_delays"):
+            tap.on_delays(delays_s)
+
+    def _cause_after_wait(self, own: int, kind: str = "task") -> int:
+        """Return the cause with which a task goes on after this handler has woken it.
+
+        It still works for its `own` cause. A cause log also records what woke it.
+        Work of the `kind` ``stated`` is certain to serve no other cause.
+        """
+        if own | VIA_TIMER == self.cause | VIA_TIMER:
+            return self.cause
+        tap: Any = self._driver.tap
+        return tap.on_wake(self, own, kind) if hasattr(tap, "on_wake") else own
 
     def report_lost(self, peer: Address, data: bytes, reason: str) -> None:
         """Report a message lost at this node to the tap, and to `on_unreachable`."""

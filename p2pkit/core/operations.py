@@ -33,6 +33,7 @@ class Operation(Generic[T]):
     """
 
     steps: tuple[Step, ...] = ()  # its requests; filled in by the protocol
+    _is_turn = False  # at a lock: its end brings no news to the task that waits
 
     def __init__(
         self, verb: str, target: int = 0, number: int = 0, began_s: float = 0.0

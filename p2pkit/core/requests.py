@@ -18,6 +18,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.addresses import Address
+from p2pkit.core.causes import node_of, share_timer
 from p2pkit.core.congestion import Transmission, Window
 from p2pkit.core.driver import monotonic_of
 
@@ -79,7 +80,7 @@ class Requests:
         self._due: list[tuple[float, int, bytes]] = []
         self._order = 0  # the model checker pickles this, which a `count` forbids
         self._timer: Timer | None = None
-        self._node: Any = None  # the driver's node, known once a timer is set
+        self._node = node_of(ctx)
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -134,6 +135,8 @@ class Requests:
         pending = self._pending[tid] = PendingRequest(
             message, inf, on_reply, on_failure, on_slow, sends, early_s, to=to
         )
+        if self._node is not None:
+            pending.cause = self._node.cause
         if self._size_of is not None:
             pending.size_bytes = self._size_of(message)
         has_room = self._size_of is None or self._window.has_room(pending, now)
@@ -141,8 +144,6 @@ class Requests:
             self._waiting.append((tid, timeout_s))
         else:
             self._send(tid, pending, timeout_s, now)
-        if self._node is not None:
-            pending.cause = self._node.cause
 
     def settle(self, sender: Address, tid: bytes) -> PendingRequest | None:
         """Remove the pending request that `tid` from `sender` answers, if any."""
@@ -194,14 +195,20 @@ class Requests:
         if self._due[0][2] is tid:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self.ctx.after(first_s, self._on_due)
-            self._node = self._node or getattr(self._timer, "_node", None)
+            self._set_timer(first_s)
         self.ctx.send(pending.to, pending.message)
+
+    def _set_timer(self, delay_s: float) -> None:
+        self._timer = self.ctx.after(delay_s, self._on_due)
+        share_timer(self._timer, self._causes)
+
+    def _causes(self) -> list[tuple[int, float]]:
+        return [(pending.cause, 0.0) for pending in self]
 
     def _send_waiting(self, now: float) -> None:
         """Send the requests for which the window has room, each with its own cause."""
         node = self._node
-        cause = node and node.cause
+        cause = node.cause if node else 0
         while self._waiting:
             tid, timeout_s = self._waiting[0]
             pending = self._pending[tid]
@@ -239,8 +246,9 @@ class Requests:
                 heappop(due)
             if self._timer is not None:  # canceling the one that fired does nothing
                 self._timer.cancel()
-            wait_s = max(0.0, due[0][0] - now) if due else 0.0
-            self._timer = self.ctx.after(wait_s, self._on_due) if due else None
+            self._timer = None
+            if due:
+                self._set_timer(max(0.0, due[0][0] - now))
 
     def _take_due(self) -> dict[float, list[bytes]]:
         """Cancel the timer, and return the transaction ids that are due at each time.

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import sys
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
 from functools import partial
 from inspect import getcoroutinelocals
 from types import CoroutineType, FrameType
@@ -33,6 +33,7 @@ from p2pkit.core.call_sites import (
     CallSite,
     site_of,
 )
+from p2pkit.core.causes import as_maintenance, node_of
 from p2pkit.core.driver import monotonic_of
 from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
 from p2pkit.core.errors import LocalProtocolError, P2PError, RemoteProtocolError, brief
@@ -181,6 +182,7 @@ class AsyncTask(AsyncCall[T]):
         Operation.__init__(self, coroutine.__name__)  # type: ignore[attr-defined]
         self.tasks = tasks
         self.coroutine = coroutine
+        self.cause = tasks.node.cause if tasks.node else 0  # see `Node.cause`
         self._awaited: Operation[Any] | None = None
         self._must_cancel = False
         self.new_calls: list[AsyncCall[Any]] = []  # made since its last ``await``
@@ -299,6 +301,8 @@ class AsyncTask(AsyncCall[T]):
     def _wake(self, ended: Operation[Any]) -> None:
         self._awaited = None
         tasks = self.tasks
+        if tasks.node is not None and not ended._is_turn:
+            self.cause = tasks.node._cause_after_wait(self.cause)
         tasks.ready.append(self)
         if not (isinstance(ended, AsyncCall) or self.is_sequence):
             tasks.hold(is_same_step=True)
@@ -346,6 +350,9 @@ class Tasks:
 
     def __init__(self, protocol: Any) -> None:
         self.protocol = protocol
+        self.node = node_of(getattr(protocol, "ctx", None))
+        if self.node is not None:
+            self.node._tasks += (self,)
         self.current: AsyncTask[Any] | None = None
         self.running: dict[AsyncTask[Any], None] = {}
         self.unread: dict[AsyncCall[Any], None] = {}  # failed calls
@@ -514,21 +521,46 @@ class Tasks:
             return
         self.is_resuming = True
         ready = self.ready
+        node = self.node
+        cause = node.cause if node else 0
         try:
             while ready and not self.is_closed:
-                ready.popleft().step()
+                task = ready.popleft()
+                if node is not None:
+                    node.cause = task.cause
+                task.step()
         finally:
             self.is_resuming = False
+            if node is not None:
+                node.cause = cause
             if ready:  # a `RemoteProtocolError` ends a step, but not the node
                 self.protocol.ctx.after(0.0, self.run_ready)
         if self.unread:
             for call in [x for x in self.unread if x.parent not in self.running]:
                 self._report_unread(call)
 
+    def waiting_causes(self) -> Iterator[int]:
+        """Yield the cause of each task that may go on at any time.
+
+        A sleep or a request has a timer, which says when. A task's own call has its
+        cause, and answers for both.
+        """
+        for task in self.running:
+            match task._awaited:
+                case AsyncTask(parent=caller):
+                    is_covered = caller is task
+                case AsyncCall(verb=verb):
+                    is_covered = verb in ("sleep", "ask")
+                case _:
+                    is_covered = False
+            if not is_covered:
+                yield task.cause
+
     def require_read(self, call: AsyncCall[Any]) -> None:
         """Report a call's error unless it is read soon, and before its caller ends."""
         self.unread[call] = None
-        self.protocol.ctx.after(MAX_UNREAD_S, partial(self._report_unread, call))
+        report = partial(self._report_unread, call)
+        as_maintenance(self.protocol.ctx.after(MAX_UNREAD_S, report))
 
     def _report_unread(self, call: AsyncCall[Any]) -> None:
         if call not in self.unread or call.error is None:

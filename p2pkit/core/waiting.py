@@ -208,6 +208,12 @@ async def wait_for(limit: Timeout, call: Operation[T]) -> T:
         return await call
 
 
+class _Turn(Operation[None]):
+    """A task's place in the queue of a lock."""
+
+    _is_turn = True
+
+
 class Lock:
     """A lock for the ``async`` methods of one node, with the methods of asyncio's.
 
@@ -227,7 +233,7 @@ class Lock:
         if not self._is_locked:
             self._is_locked = True
             return True
-        turn: Operation[None] = Operation("acquire")
+        turn = _Turn("acquire")
         self._turns.append(turn)
         try:
             await turn

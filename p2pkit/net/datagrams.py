@@ -203,6 +203,8 @@ class DatagramNode(NetNode):
         """Send a datagram, subject to the fault plan."""
         self.count_diverted(data)
         verdict = self.judge(self.me.address, to, len(data), False)
+        if (tap := self.network.tap) is not None:
+            self._report_delays(tap, verdict.deliveries)
         if not verdict.deliveries:
             self.lose(to, data, verdict.reason or "fault")
         if verdict.corrupt:

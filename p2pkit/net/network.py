@@ -6,7 +6,8 @@ import selectors
 import socket
 import sys
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Self, TypeVar
 
@@ -24,7 +25,7 @@ from p2pkit.core import (
 )
 from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
-from p2pkit.core.driver import OnRecord, seeded
+from p2pkit.core.driver import NodeTimer, OnRecord, seeded
 from p2pkit.faults import Plan
 from p2pkit.net import streams
 from p2pkit.net._clocks import Epoch, wall_offset_s
@@ -134,6 +135,7 @@ class Network:
         self._uses_select = isinstance(selector, selectors.SelectSelector)
         self._was_full = False
         self.wheel = TimerWheel(self.loop)
+        self._due_timers: deque[NodeTimer] = deque()  # for the next iteration
         self.streams: set[streams.NetStream] = set()
         self.ends: dict[Address, str] = {}
         self.captures = 0  # running captures; they need `ends` of closed streams
@@ -275,6 +277,21 @@ class Network:
     def call_soon(self, call: Callable[..., None], *arguments: Any) -> None:
         """Schedule a callback for the next iteration of the event loop."""
         self.loop.call_soon(call, *arguments)
+
+    def _fire_soon(self, timer: NodeTimer) -> None:
+        self._due_timers.append(timer)
+        self.loop.call_soon(self._fire_next)
+
+    def _fire_next(self) -> None:
+        self._due_timers.popleft().fire()
+
+    def _timers(self) -> Iterator[tuple[float, NodeTimer]]:
+        """Yield each timer that is set, with the time at which it is due."""
+        now_s = self.now()
+        for timer in self._due_timers:
+            yield now_s, timer
+        for left_s, timer in self.wheel._timers():
+            yield now_s + left_s, timer
 
     def start(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
         """Run a coroutine as a task that is canceled when the network closes."""

@@ -14,7 +14,7 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 import msgspec
@@ -92,7 +92,7 @@ class NetNode(Node):
         self._start_reading()
         held, self.held_timers = self.held_timers, []
         for timer in held:
-            self.network.call_soon(timer.fire)
+            self.network._fire_soon(timer)
 
     def _stop_reading(self) -> None:
         """Stop reading; incoming data stays in the kernel's buffer."""
@@ -141,7 +141,7 @@ class NetContext:
         """Schedule `call` in `delay_s` seconds; it never runs before this returns."""
         timer = NodeTimer(call, self._node, self._node.cause)
         if delay_s <= 0:
-            self._network.call_soon(timer.fire)
+            self._network._fire_soon(timer)
         else:
             self._network.wheel.add(delay_s / self._node.pace, timer.fire)
         return timer
@@ -195,6 +195,14 @@ class TimerWheel:
             self._arm()
         bucket.append((call, arguments))
         self._size += 1
+
+    def _timers(self) -> Iterator[tuple[float, NodeTimer]]:
+        """Yield each timer of a node, with the seconds until it is due."""
+        now_s = self.clock()
+        for tick, bucket in self._buckets.items():
+            for call, _ in bucket:
+                if type(timer := getattr(call, "__self__", None)) is NodeTimer:
+                    yield tick / TICKS_PER_S - now_s, timer
 
     def sweep(self) -> None:
         """Remove timers that can never fire: each keeps its whole node in memory."""

@@ -53,8 +53,8 @@ class StreamNode(NetNode):
     """One node that listens for streams and opens them."""
 
     __slots__ = (
-        "_codec", "_connect_causes", "_connecting", "_held_calls", "_owner", "framing",
-        "streams", "totals",
+        "_codec", "_connecting", "_held_calls", "_owner", "framing", "streams",
+        "totals",
     )  # fmt: skip
 
     def __init__(
@@ -65,7 +65,6 @@ class StreamNode(NetNode):
         self.framing = framing_of(kind)
         self.streams: dict[Address, NetStream] = {}
         self._connecting: set[Address] = set()
-        self._connect_causes: dict[Address, int] = {}
         self._owner: NetNode = self  # the whole node, if this is only its TCP side
         self._held_calls: deque[Callable[[], None]] = deque()
         self.totals = StreamTotals()
@@ -83,7 +82,7 @@ class StreamNode(NetNode):
         if to in self.streams or to in self._connecting:
             return
         self._connecting.add(to)
-        self._connect_causes[to] = self._owner.cause
+        self._owner._connect_causes[to] = self._owner.cause
         there_s = self.link_delay_s(self.me.address, to, 0)
         back_s = self.link_delay_s(to, self.me.address, 0)
         refused = partial(self.run_or_defer, partial(self._on_refused, to))
@@ -263,7 +262,7 @@ class StreamNode(NetNode):
             self._notify(self.protocol.on_connected, stream.peer)
 
     def _notify(self, call: Callable[[Address], None], peer: Address) -> None:
-        self._owner.cause = self._connect_causes.pop(peer, 0)
+        self._owner.cause = self._owner._connect_causes.pop(peer, 0)
         self.guard(call, peer)
 
     def _release_address(self, *, abrupt: bool) -> None:

@@ -186,7 +186,8 @@ class Hop(msgspec.Struct, frozen=True, gc=False):
     role : str
         ``unneeded`` for a request that was still open when its lookup ended. For a
         message of a followed action also ``lost``, ``duplicate``, ``edge`` if the
-        receiver does not forward it, or ``back`` if it goes to an earlier node.
+        receiver does not forward it, ``again`` if it was already reached, or ``back``
+        if it goes to an earlier node.
     size_bytes : int
         The payload of such a message; otherwise 0.
     """

@@ -1,36 +1,37 @@
 """Measures what calls cost: waits for all that they cause, and saves those packets.
 
-The messages and their roles are those of the picture, from a `Follower`. The bytes are
-those of a capture, in which ``cost_packets.py`` finds these messages.
+The messages and their parts are those of the picture. The bytes are those of a capture,
+in which ``cost_packets.py`` finds these messages.
 """
 
 from __future__ import annotations
 
 import logging
 import os
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from p2pkit.cluster.control.operations import QUIET_S
+from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.options import require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, validate
 from p2pkit.observe.capture.packets import Packets, reserved
 from p2pkit.scenes.cost_packets import Selection
-from p2pkit.scenes.following import INCOMPLETE, NOTES, Follower, Report
+from p2pkit.scenes.joined_log import JoinedLog
+from p2pkit.scenes.membership import Membership, dead_nodes
+from p2pkit.scenes.story_builder import StoryBuilder
+from p2pkit.scenes.story_text import STORM, gap_notes, is_storm
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
 
-POLL_S = 0.25
-"""Seconds between two looks at whether a call's activity has ended."""
+MIN_POLL_S = 0.005
+MAX_POLL_S = 0.25
+"""The pause between two looks at whether the calls have ended grows within these."""
 
-_LATE_TIMERS = (
-    f"What a timer sends after {QUIET_S:g} s of silence may be missed; "
-    "cluster.capture() records all traffic."
-)
+PAUSE_PER_MESSAGE_S = 1e-4
+"""Each look reads all their messages, so many of them make the pause longer still."""
 
 
 class Cost:
@@ -41,7 +42,8 @@ class Cost:
     packets : Packets
         The packets that the calls caused, and no others.
     parts : dict
-        Their bytes: ``useful``, ``protocol overhead``, ``waste`` and ``headers``.
+        Their bytes: ``useful``, ``protocol overhead``, ``waste``, ``unclassified``
+        and ``headers``.
     is_lower_bound : bool
         Whether the calls may have caused more.
     notes : list of str
@@ -67,8 +69,13 @@ class Cost:
             return "<Cost: not measured yet>"
         bound = "at least " if self.is_lower_bound else ""
         total = f"{bound}{self.wire_bytes:,} bytes in {len(self.packets):,} packets"
-        parts = ", ".join(f"{name} {size:,}" for name, size in self.parts.items())
-        return "\n".join([f"The calls cost {total}: {parts}.", *self.notes])
+        parts = ", ".join(
+            f"{name} {size:,}" for name, size in self.parts.items() if size
+        )
+        line = (
+            f"The calls cost {total}: {parts}." if parts else f"The calls cost {total}."
+        )
+        return "\n".join([line, *self.notes])
 
 
 @contextmanager
@@ -92,8 +99,8 @@ def measure_cost(
     path, source, overwrite
         As for `Cluster.capture`.
     timeout_s : float
-        The longest wait at the end of the block; nor is a call followed for more than
-        15 s after its result. Activity beyond that gives a warning and a lower bound.
+        The longest wait at the end of the block. Activity beyond that gives a warning
+        and a lower bound.
 
     Raises
     ------
@@ -106,10 +113,12 @@ def measure_cost(
     validate(hasattr(type(cluster), "capture"), "give a Cluster", cluster, TypeError)
     timeout_s = require_seconds("timeout_s", timeout_s)
     capture = cluster.capture(source=source)
+    capture._is_quiet = True
     cost = Cost(empty_packets(path))
     run = cluster.run
+    operations = run.watching.operations
     with reserved(cost.packets, overwrite=overwrite):
-        with run.watching.operations.measure() as calls, capture as everything:
+        with operations.measure() as calls, capture as everything:
             yield cost
             if not calls:
                 reason = (
@@ -117,43 +126,72 @@ def measure_cost(
                     "use cluster.capture() for all traffic"
                 )
                 raise CaptureError(reason)
-            deadline_s = cluster.now() + timeout_s
-            followers = [Follower(run, call) for call in calls]
-            reports = [_wait(cluster, follower, deadline_s) for follower in followers]
-            unmeasured = run.watching.operations.unmeasured
-        selection = Selection(everything, reports)
+            log, ended = _wait(cluster, calls, timeout_s)
+            unmeasured = operations.unmeasured
+            shown = operations.latest()
+        stories = [StoryBuilder(run, state, members) for state, members in ended]
+        selection = Selection(run, everything, stories)
     selection.save(cost.packets)
-    cost.parts = selection.parts()
-    gaps = list(selection.gaps())
-    if not all(report.is_complete for report in reports):
-        gaps.append(f"Incomplete: it had not ended after timeout_s={timeout_s:g}.")
+    cost.parts = selection.account().parts
+    if shown in calls and not any(selection.gaps()):  # its picture gets these numbers
+        own = stories[calls.index(shown)]
+        is_alone = not any(built.told for built in stories if built is not own)
+        shown.captured = (
+            selection if is_alone else Selection(run, everything, [own])
+        ).account()
+    memberships = [members for _, members in ended]
+    gaps = [*selection.gaps(), *_gaps(memberships, stories, timeout_s)]
     if unmeasured:
         gaps.append(
             f"Incomplete: calls from callbacks are not counted ({unmeasured:,}); "
             "make them in the block itself."
         )
-    doubts = _doubts(reports)
-    cost.is_lower_bound = bool(gaps) or any(doubts[key] for key in INCOMPLETE)
-    notes = [NOTES[key].format(count) for key, count in doubts.items()]
-    cost.notes = [*gaps, *notes, *selection.remarks(), _LATE_TIMERS]
+    cost.is_lower_bound = bool(gaps)
+    cost.notes = [*gaps, *gap_notes((), log.class_error), *selection.remarks()]
     if cost.is_lower_bound:
         logging.getLogger("p2pkit").warning("%s", cost)
     else:
-        print(cost)  # noqa: T201 (below the capture's own line)
+        print(cost)  # noqa: T201
 
 
-def _doubts(reports: list[Report]) -> Counter[str]:
-    """Return the counts for `NOTES`; what one call leaves out may be another's."""
-    doubts = sum((report.doubts for report in reports), Counter[str]())
-    del doubts["other"], doubts["looks"]
-    counted = {id(message.sent) for report in reports for message in report.logged}
-    if all(id(sent) in counted for report in reports for sent in report.periodic):
-        del doubts["periodic"]
-    return doubts
+def _gaps(
+    memberships: list[Membership], stories: list[StoryBuilder], timeout_s: float
+) -> Iterator[str]:
+    """Yield why the calls may have more messages; one may have what another lacks."""
+    gaps = set[str]().union(*(members.gaps for members in memberships))
+    counted = {message for members in memberships for message in members.parents}
+    if all(counted.issuperset(members.left_out) for members in memberships):
+        gaps.discard("background")
+    if "late" in gaps or not all(members.is_complete for members in memberships):
+        gaps.discard("late")
+        yield f"Incomplete: it had not ended after timeout_s={timeout_s:g}."
+    yield from gap_notes(gaps)
+    if any(is_storm(built.story, gaps) for built in stories):
+        yield STORM
 
 
-def _wait(cluster: Cluster, follower: Follower, deadline_s: float) -> Report:
-    """Return a call's complete report, or what is known at the deadline."""
-    while not (report := follower.report()).is_complete and cluster.now() < deadline_s:
-        cluster.advance(POLL_S)
-    return report
+def _wait(
+    cluster: Cluster, calls: list[FollowedOperation], timeout_s: float
+) -> tuple[JoinedLog, list[tuple[FollowedOperation, Membership]]]:
+    """Return the log, and each call's part of it once all have ended or time is up."""
+    run = cluster.run
+    operations = run.watching.operations
+    log = JoinedLog(run)
+    began_s = cluster.now()
+    for call in calls:
+        waited_s = 0.0 if call.ended_s is None else began_s - call.ended_s
+        call.time_limit_s = max(call.time_limit_s, timeout_s) + waited_s
+    taken = 0
+    while True:
+        dead = dead_nodes(run)
+        first, *_ = states = operations.take_measured(taken)
+        taken += len(first.entries)
+        log.extend(first.entries, first.logged_until_s)
+        ended = [(state, Membership(run, log, state, dead)) for state in states]
+        waited_s = cluster.now() - began_s
+        if waited_s >= timeout_s or all(members.is_complete for _, members in ended):
+            return log, ended
+        pause_s = min(max(MIN_POLL_S, waited_s / 4), MAX_POLL_S)
+        messages = sum(len(members.parents) for _, members in ended)
+        pause_s = max(pause_s, min(waited_s, messages * PAUSE_PER_MESSAGE_S))
+        cluster.advance(min(pause_s, timeout_s - waited_s))

@@ -1,12 +1,14 @@
 """Finds the packets of followed calls in a capture, and sums their bytes by purpose."""
 
+from __future__ import annotations
+
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from p2pkit.cluster.telemetry.causes import _identify
+from p2pkit.cluster.telemetry.causes import identify
 from p2pkit.core import CaptureError
 from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture import pcapng
@@ -15,22 +17,29 @@ from p2pkit.observe.capture.headers import SYN
 from p2pkit.observe.capture.ledger import _TAP_REMARK
 from p2pkit.observe.capture.packets import Packets, _checksum, write
 from p2pkit.observe.capture.streams import TcpPacket, _whole_segments
-from p2pkit.scenes.following import Report
-from p2pkit.scenes.story import Role
+from p2pkit.protocols.wording import counted
+from p2pkit.scenes.story import HEADERS, OVERHEAD, PARTS, WASTE, Account
+from p2pkit.scenes.story_builder import StoryBuilder, copies_on_wire
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.control.run import ClusterRun
 
 
 class Selection:
-    """The packets of a finished capture that carry the messages of some reports."""
+    """The packets of a finished capture that carry the messages of some stories."""
 
-    def __init__(self, capture: Packets, reports: Iterable[Report]) -> None:
+    def __init__(
+        self, run: ClusterRun, capture: Packets, stories: Iterable[StoryBuilder]
+    ) -> None:
+        self._run = run
         self._capture = capture
         self._messages = capture.said
         self._reading = capture.reading
-        self._roles: dict[int, Role] = {}  # by index among the captured messages
+        self._parts: dict[int, str] = {}  # by index among the captured messages
         self._missing = 0
         self._dropped = 0
-        self._match(reports)
-        chosen = set(self._messages.packet[list(self._roles)].tolist())
+        self._match(stories)
+        chosen = set(self._messages.packet[list(self._parts)].tolist())
         for datagram in self._reading.headers.wholes:
             if datagram.last in chosen:
                 chosen.update(datagram.packets)  # its fragments
@@ -39,42 +48,54 @@ class Selection:
         chosen |= set(_supporting_segments(segments, chosen))
         self._chosen = sorted(chosen)
 
-    def _match(self, reports: Iterable[Report]) -> None:
+    def _match(self, stories: Iterable[StoryBuilder]) -> None:
         """Match each message with the equal one on its link that is nearest in time."""
+        wanted = self._wanted(stories)
         captured = self._messages
         names = self._reading.hosts
-        unmatched = defaultdict[Any, list[int]](list)
-        for index in range(len(captured)):
-            source = names[captured.source[index]]
-            target = names[captured.destination[index]]
-            unmatched[source, target, _identify(captured.data(index))].append(index)
-        # By log entry, since a round of gossip may serve several calls.
+        equal = defaultdict[Any, list[tuple[float, int]]](list)
+        columns = captured.source, captured.destination, captured.at_s
+        rows = zip(*(column.tolist() for column in columns), strict=True)
+        for index, (source, target, at_s) in enumerate(rows):
+            key = names[source], names[target], identify(captured.data(index))
+            if key in wanted:
+                equal[key].append((at_s, index))
+        for key, copies in wanted.items():
+            candidates = sorted(equal[key])
+            spare = len(candidates) - len(copies)
+            self._missing += max(0, -spare)
+            place = 0
+            for at_s, part in sorted(copies)[: len(candidates)]:
+                while spare > 0 and _is_next_nearer(candidates, place, at_s):
+                    place += 1
+                    spare -= 1
+                self._parts[candidates[place][1]] = part
+                place += 1
+
+    def _wanted(
+        self, stories: Iterable[StoryBuilder]
+    ) -> dict[Any, list[tuple[float, str]]]:
+        """Return the time and part of each copy on the wire, by link and payload."""
+        # A round of gossip may serve several calls.
         distinct = {
-            id(message.sent): (message, told.role)
-            for report in reports
-            for message, told in zip(report.logged, report.story.messages, strict=True)
+            sent: told for built in stories for sent, told in built.told.items()
         }
-        for message, role in distinct.values():
-            equal = unmatched[message.sent.node, message.target, message.sent.what]
-            if message.lost:
-                self._dropped += 1
-                continue
-            if not equal:
-                self._missing += 1
-                continue
-            seen_s = (message.heard or message.sent).at_s
-            by_distance = sorted((abs(captured.at_s[i] - seen_s), i) for i in equal)
-            copies = max(1, len(message.receipts))
-            for copy, (_, index) in enumerate(by_distance[:copies]):
-                self._roles[index] = "wasted" if copy else role
-                equal.remove(index)
+        wanted = defaultdict[Any, list[tuple[float, str]]](list)
+        for message, told in distinct.items():
+            copies = copies_on_wire(self._run, message)
+            self._dropped += not copies
+            key = message.source, message.target, message.sent.what
+            seen_s = message.arrived_s if message.receipts else message.due_s
+            for copy in range(copies):
+                wanted[key].append((seen_s, WASTE if copy else told.part))
+        return wanted
 
     def _data_segments(self, segments: list[TcpPacket]) -> Iterator[int]:
         """Yield the segments of each message, from its last back to its first."""
         captured = self._messages
         sizes = captured.payload_bytes + captured.framing_bytes
         ending_bytes = Counter[int]()
-        for index in self._roles:
+        for index in self._parts:
             ending_bytes[int(captured.packet[index])] += int(sizes[index])
         left_bytes = Counter[tuple[int, int]]()
         for segment in reversed(segments):
@@ -84,24 +105,23 @@ class Selection:
                 left_bytes[way] = max(0, left_bytes[way] - segment.length)
                 yield segment.packet
 
-    def parts(self) -> dict[str, int]:
-        """Return the bytes of the packets by purpose."""
+    def account(self) -> Account:
+        """Return the number of packets, and their bytes by purpose."""
         captured = self._messages
         # A compressed message has a negative framing.
-        sizes = captured.payload_bytes + captured.framing_bytes.clip(max=0)
-        by_role = Counter[Role]()
-        for index, role in self._roles.items():
-            by_role[role] += int(sizes[index])
-        useful = by_role["useful"] + by_role["result"]
-        waste = by_role["wasted"] + by_role["lost"]
+        sizes = (captured.payload_bytes + captured.framing_bytes.clip(max=0)).tolist()
+        parts = dict.fromkeys(PARTS, 0)
+        for index, part in self._parts.items():
+            parts[part] += sizes[index]
         payload = int(self._reading.headers.payload_bytes[self._chosen].sum())
         wire = int(self._reading.records.wire[self._chosen].sum())
-        return {
-            "useful": useful,
-            "protocol overhead": payload - useful - waste,
-            "waste": waste,
-            "headers": wire - payload,
-        }
+        parts[OVERHEAD] += payload - sum(parts.values())  # framing and retransmissions
+        parts[HEADERS] = wire - payload
+        return Account(len(self._chosen), parts, self._lacks_acknowledgments())
+
+    def _lacks_acknowledgments(self) -> bool:
+        has_streams = self._messages.is_stream[list(self._parts)].any()
+        return bool(has_streams) and self._capture.source == "tap"
 
     def gaps(self) -> Iterator[str]:
         """Yield the reasons why the calls may have caused further packets."""
@@ -112,23 +132,22 @@ class Selection:
                 f"Incomplete: {self._missing:,} messages were not found in the "
                 "capture; they may be encrypted, or may not have left their sender."
             )
-        if not self._chosen and len(self._capture):
-            yield "Nothing was sent for these calls, unless periodic timers did it."
+        if not (self._chosen or self._dropped or self._missing) and len(self._capture):
+            yield (
+                "Nothing was sent for these calls, unless periodic timers did it; "
+                "those are followed if the class emits Heard events."
+            )
 
     def remarks(self) -> Iterator[str]:
         """Yield what was left out, and what the capture's source cannot see."""
-        if others := len(self._capture) - len(self._chosen):
-            yield f"Not counted: {others:,} packets with other causes."
         if self._dropped:
-            yield f"Not counted: {self._dropped:,} messages dropped before the wire."
+            dropped = counted(self._dropped, "message")
+            yield f"Not counted: {dropped} dropped before the wire."
         ending = Counter(self._messages.packet.tolist())
-        if shared := sum(ending[packet] for packet in self._chosen) - len(self._roles):
+        if shared := sum(ending[packet] for packet in self._chosen) - len(self._parts):
             yield f"Counted as overhead: {shared:,} other messages in its TCP segments."
-        has_streams = self._messages.is_stream[list(self._roles)].any()
-        if has_streams and self._capture.source == "tap":
+        if self._lacks_acknowledgments():
             yield f"Note that {_TAP_REMARK}."
-        elif has_streams:
-            yield "Counted here, but not in a view: TCP's acknowledgments."
 
     def save(self, packets: Packets) -> None:
         """Write the file of `packets`, and its note without the nodes' counters."""
@@ -156,6 +175,12 @@ class Selection:
             at_ns, wire_bytes, data, _ = self._capture.record(index)
             link = f"{names[ends.source[index]]} > {names[ends.destination[index]]}"
             yield pcapng.packet(at_ns, wire_bytes, data, pcapng.comment(link))
+
+
+def _is_next_nearer(
+    candidates: list[tuple[float, int]], place: int, at_s: float
+) -> bool:
+    return abs(candidates[place + 1][0] - at_s) <= abs(candidates[place][0] - at_s)
 
 
 def _supporting_segments(segments: list[TcpPacket], chosen: set[int]) -> Iterator[int]:

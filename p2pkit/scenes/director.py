@@ -33,7 +33,6 @@ from p2pkit.core.driver import seeded
 from p2pkit.core.guide import Guide
 from p2pkit.faults import Partition
 from p2pkit.observe.epidemic import receipt_of
-from p2pkit.observe.frames import MAX_SKEW_S
 from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.actions import actions_of
 from p2pkit.scenes.following import Follower, Report
@@ -115,8 +114,6 @@ class Director:
         self._run.watching.operations.loops.reset()
         if (follower := self.follower) is None:
             return None
-        if follower.operation.is_open and not self._run.is_virtual:
-            self._run.carrier.advance(MAX_SKEW_S)  # newer receipts are not matched yet
         return follower.report()
 
     def about(self) -> dict[str, Any]:

@@ -1,215 +1,251 @@
-"""Joins the hosts' cause logs: each message with its receipt or its loss.
+"""Joins the hosts' cause logs: each message with its receipts or its loss.
 
-Receipts are matched with sends by their payloads. Equal messages on one link are
-matched in order, which may be wrong; a request id in each message rules that out.
+A receipt is matched with a send by its payload. Of equal messages on one link, it takes
+the one whose injected delay ends first. Each entry costs the same however many are
+equal, since a broadcast storm consists of nothing else.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import cache
+from heapq import heappop, heappush
 from math import inf
-from operator import is_
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster.telemetry.causes import LogEntry
-from p2pkit.core import Address
+from p2pkit.core import Heard
+from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
-from p2pkit.observe.matching import EXACT, IMPOSSIBLE, POSSIBLE, Matcher
 from p2pkit.scenes.packets import Carried
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
 
-LOSSES_IN_FLIGHT = ("dropped by hand", "no listener")
-"""Reasons for a loss that may concern any message on a link, not only the newest."""
+ROUNDING_S = 1e-9
+
+Cause = tuple[str, int]
+"""A node and its number for a receipt or a woken task. A call has no node."""
+
+Item = tuple[str, str]
+"""A broadcast: the class of the events that report it, and its id as text."""
 
 
-@dataclass(eq=False)
+def cause_at(node: str, number: int) -> Cause:
+    """Return the cause that a node means by a number, be it in a timer or not."""
+    return "" if number < 0 else node, number & ~VIA_TIMER
+
+
+def cause_of(entry: LogEntry) -> Cause:
+    """Return the cause of an entry; for a receipt or a wake, the one that it begins."""
+    return cause_at(entry.node, entry.cause)
+
+
+def item_of(entry: LogEntry, heard: Heard) -> Item:
+    """Return the broadcast that an event reports; a user's may have any id."""
+    return entry.kind, repr(heard.what)
+
+
+@dataclass(eq=False, slots=True)
 class LoggedMessage:
-    """A message, its end, and its place in the operation that is followed."""
+    """A message and what became of it. The network may have made several copies."""
 
     sent: LogEntry
     target: str
-    end: LogEntry | None = None  # its receipt or its loss
-    heard: LogEntry | None = None
-    lost: str = ""
-    is_ambiguous: bool = False  # an equal message was in flight on the same link
-    is_continued: bool = False  # it led to a message that is not a reply
-    receipts: list[int] = field(default_factory=list)  # several if it was duplicated
-    chain: tuple[str, ...] = ()  # the distinct nodes from the first cause to its target
-    parent: LoggedMessage | None = None
-    is_return: bool = False  # it goes to an earlier node of its chain, as a reply does
+    order: int  # among those of its host
+    receipts: list[LogEntry] = field(default_factory=list)
+    losses: tuple[LogEntry, ...] = ()
+    refusal: str = ""  # why its receiver rejected it
+
+    @property
+    def source(self) -> str:
+        """The node that sent it."""
+        return self.sent.node
+
+    @property
+    def arrived_s(self) -> float:
+        """When its first copy arrived; infinite if none has."""
+        return self.receipts[0].at_s if self.receipts else inf
+
+    @property
+    def due_s(self) -> float:
+        """The earliest time at which its last copy can arrive."""
+        return self.sent.at_s + max(self.sent.delays_s, default=0.0)
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether each copy has arrived or was reported lost."""
+        return len(self.receipts) + len(self.losses) >= len(self.sent.delays_s)
 
     def carried(self) -> Carried:
         """Return its ends and its payload."""
-        sent = self.sent
-        data, size_bytes = sent.what
-        return Carried(sent.node, self.target, data, size_bytes, sent.is_stream)
+        data, size_bytes = self.sent.what
+        return Carried(self.source, self.target, data, size_bytes, self.sent.is_stream)
 
-    def end_with(self, end: LogEntry) -> None:
-        """Record its receipt or its loss, in place of any earlier one."""
-        self.end = end
-        self.heard = None
-        self.lost = end.kind
-        self.receipts = []
-        if end.way == "heard":
-            self.heard = end
-            self.target = end.node
-            self.receipts = [end.cause]
 
-    def descend_from(self, parent: LoggedMessage | None, is_copy: bool) -> None:
-        """Continue the chain of the message that caused it."""
-        self.parent = parent
-        before = parent.chain if parent else ()
-        self.chain = tuple(dict.fromkeys((*before, self.sent.node, self.target)))
-        # A broadcast that meets an earlier node again is not a reply.
-        self.is_return = not is_copy and self.target in before
-        while parent and not parent.is_continued and not self.is_return:
-            parent.is_continued = True
-            parent = parent.parent
+_Flights = list[tuple[float, int, LoggedMessage]]
+"""A heap of the copies of equal messages on one link, by when they are due."""
 
 
 class JoinedLog:
-    """The logs of all hosts: `messages` with their receipts or losses, and `events`."""
+    """The logs of all hosts, indexed by cause.
+
+    Attributes
+    ----------
+    sends, events, wakes : dict
+        What each cause led to; a wake is that of a task with this cause.
+    woken_by : dict
+        The wakes for which each cause was the running handler.
+    by_receipt : dict
+        The message that each receipt belongs to.
+    news, reports : dict
+        The broadcasts that each cause brought to its node; the events about each.
+    unexplained : dict
+        By class, the messages that were not sent at once on news of a broadcast.
+    states : list
+        All events and looks.
+    end : LogEntry or None
+        The first sign that a host has stopped logging.
+    """
 
     def __init__(self, run: ClusterRun) -> None:
-        self.messages: list[LoggedMessage] = []
-        self.events: list[LogEntry] = []
-        self.receipts: list[LogEntry] = []  # of broadcasts; `what` is a `Heard`
+        self.sends = defaultdict[Cause, list[LoggedMessage]](list)
+        self.events = defaultdict[Cause, list[LogEntry]](list)
+        self.wakes = defaultdict[Cause, list[LogEntry]](list)
+        self.woken_by = defaultdict[Cause, list[LogEntry]](list)
+        self.by_receipt: dict[Cause, LoggedMessage] = {}
+        self.news = defaultdict[Cause, list[Item]](list)
+        self.reports = defaultdict[Item, list[tuple[LogEntry, Heard]]](list)
+        self.unexplained = defaultdict[str, list[LoggedMessage]](list)
+        self.states: list[LogEntry] = []
+        self.end: LogEntry | None = None
+        self.lacks_looks = False
+        self.class_error = ""  # of its `Description.useful`
+        self.skew_s = ROUNDING_S if run.is_virtual else MAX_SKEW_S
         self._name_of = cache(run.frame_builder.names.of_address)
-        self._listening = {one.address for one in run.records}
-        self._skew_s = 0.0 if run.is_virtual else MAX_SKEW_S
-        self._matcher = Matcher[LoggedMessage]()
-        # By payload, source and target
-        self._ended: dict[Any, list[LoggedMessage]] = defaultdict(list)
         self._run = run
-        self._may_duplicate = _duplicates(run.link, *run.rules)
-        self._later: list[LogEntry] = []
+        self._count = 0
+        self._wakers: dict[Cause, Cause] = {}
+        self._last_sent: dict[str, LoggedMessage] = {}
+        # By payload and target, then by source. The target is empty if the address,
+        # as that of a stream, a NAT or a relay, may belong to any node.
+        self._flights: dict[tuple[Any, str], dict[str, _Flights]] = {}
+        self._unmatched: list[LogEntry] = []
 
     def extend(self, entries: list[LogEntry], until_s: float) -> None:
-        """Add entries; all hosts have reported up to `until_s`, so later ones wait."""
-
-        def due_s(entry: LogEntry) -> float:
-            # Clocks differ slightly, and a receipt must come after its send.
-            return entry.at_s + self._skew_s if entry.way == "heard" else entry.at_s
-
-        self._may_duplicate |= _duplicates(self._run.link, *self._run.rules)
-        entries = sorted(self._later + entries, key=due_s)
-        self._later = []
+        """Add entries; all hosts have reported up to `until_s`."""
+        ends = self._unmatched
         for entry in entries:
-            if due_s(entry) > until_s and self._skew_s:
-                self._later.append(entry)
-            elif entry.way == "sent":
-                self._on_sent(entry)
-            elif entry.way == "heard":
-                self._on_heard(entry)
-            elif entry.way == "lost":
-                self._on_lost(entry)
-            else:
-                self._on_event(entry)
+            match entry.way:
+                case "sent":
+                    self._on_sent(entry)
+                case "heard" | "lost" | "refused":
+                    ends.append(entry)
+                case "unsent":
+                    self._last_sent[entry.node].losses += (entry,)
+                case "woken":
+                    own, waker = entry.what
+                    self.wakes[cause_at(entry.node, own)].append(entry)
+                    self.woken_by[cause_at(entry.node, waker)].append(entry)
+                    self._wakers[cause_of(entry)] = cause_at(entry.node, waker)
+                case _:
+                    self._on_other(entry)
+        # The send of a recent receipt may be reported later. That of any other came
+        # before the log began, or from outside.
+        ends.sort(key=attrgetter("at_s"))
+        self._unmatched = [
+            end
+            for end in ends
+            if not self._match(end) and end.at_s + self.skew_s > until_s
+        ]
 
-    def _on_event(self, entry: LogEntry) -> None:
-        self.events.append(entry)
-        if entry.way == "event" and (heard := receipt_of(entry.what)) is not None:
-            self.receipts.append(entry._replace(what=heard))
+    def message_behind(self, cause: Cause) -> LoggedMessage | None:
+        """Return the message whose receipt is a cause, or has woken its task."""
+        while cause in self._wakers:
+            cause = self._wakers[cause]
+        return self.by_receipt.get(cause)
 
     def _on_sent(self, sent: LogEntry) -> None:
-        message = LoggedMessage(sent, self._name_of(sent.peer))
-        self.messages.append(message)
-        self._matcher.add(self._key_of(sent), message)
+        self._count += 1
+        message = LoggedMessage(sent, self._name_of(sent.peer), self._count)
+        self._last_sent[sent.node] = message
+        cause = cause_of(sent)
+        self.sends[cause].append(message)
+        if sent.cause & VIA_TIMER or cause not in self.news:
+            self.unexplained[sent.kind].append(message)
+        target = message.target if message.target in self._run.by_name else ""
+        by_source = self._flights.setdefault((sent.what, target), {})
+        flights = by_source.setdefault(sent.node, [])
+        for delay_s in sent.delays_s:
+            self._count += 1
+            heappush(flights, (sent.at_s + delay_s, self._count, message))
 
-    def _key_of(self, entry: LogEntry) -> tuple[Any, str]:
-        """Return the payload of a send or a loss, and its target if that is certain.
+    def _on_other(self, entry: LogEntry) -> None:
+        match entry.way:
+            case "ended":
+                if self.end is None or entry.at_s < self.end.at_s:
+                    self.end = entry
+            case "no more looks":
+                self.lacks_looks = True
+            case "unclassified":
+                self.class_error = entry.kind
+            case "look":
+                self.states.append(entry)
+            case _:
+                self.states.append(entry)
+                self.events[cause_of(entry)].append(entry)
+                if (heard := receipt_of(entry.what)) is not None:
+                    self.news[cause_of(entry)].append(item_of(entry, heard))
+                    self.reports[item_of(entry, heard)].append((entry, heard))
 
-        A flood has thousands of equal payloads, too many to search at each receipt.
-        """
-        is_certain = entry.peer in self._listening
-        return entry.what, self._name_of(entry.peer) if is_certain else ""
+    def _match(self, end: LogEntry) -> bool:
+        """Give a receipt, a loss or a refusal to its message, if that is known."""
+        peer = self._name_of(end.peer)
+        if end.way == "refused":
+            if message := self.by_receipt.get(cause_of(end)):
+                message.refusal = end.kind
+        elif end.way == "heard":
+            if message := self._take(end.what, peer, end.node, end.at_s):
+                message.target = end.node
+                message.receipts.append(end)
+                self.by_receipt[cause_of(end)] = message
+        elif end.delays_s and end.delays_s[0]:
+            if message := self._due_at(end, peer):
+                message.losses += (end,)
+        else:  # a loss is reported by the sender, or else by a full receiver
+            by_s = end.at_s if end.delays_s else inf
+            message = self._take(end.what, end.node, peer, by_s)
+            if message := message or self._take(end.what, peer, end.node, end.at_s):
+                message.losses += (end,)
+        return message is not None
 
-    def _on_lost(self, loss: LogEntry) -> None:
-        """Match a loss with a message that was just sent, or else with the oldest."""
+    def _due_at(self, drop: LogEntry, target: str) -> LoggedMessage | None:
+        """Return the message that was dropped by hand, unless it preceded the log."""
+        due_s = drop.at_s + drop.delays_s[0]
+        for known_target in target, "":
+            flights = self._flights.get((drop.what, known_target), {}).get(
+                drop.node, []
+            )
+            for at_s, _, message in flights:
+                if abs(at_s - due_s) <= ROUNDING_S and not message.is_settled:
+                    return message
+        return None
 
-        def is_on_link(message: LoggedMessage) -> bool:
-            return message.sent.node == loss.node and message.sent.peer == loss.peer
-
-        ended = self._ended[loss.what, loss.node, self._name_of(loss.peer)]
-        key = self._key_of(loss)
-        candidates = self._matcher.candidates(key, is_on_link)
-        last_sent_s = candidates[-1].sent.at_s if candidates else -inf
-        was_just_sent = loss.at_s <= last_sent_s + self._skew_s
-        is_at_sender = was_just_sent and loss.kind not in LOSSES_IN_FLIGHT
-        if is_at_sender:
-            message = self._matcher.match_newest(key, is_on_link)
-        else:
-            message = self._matcher.match_oldest(key, is_on_link)
-        if message is None:
-            self._on_surplus(loss, ended)
-            return
-        message.end_with(loss)
-        if not is_at_sender:
-            ended.append(message)
-            if len(candidates) > 1:
-                _mark_ambiguous(candidates)
-
-    def _on_heard(self, heard: LogEntry) -> None:
-        """Match a receipt with the oldest equal message whose two ends fit best."""
-        ended = self._ended[heard.what, self._name_of(heard.peer), heard.node]
-        fit = partial(self._fit_of_ends, heard)
-        candidates = self._matcher.candidates((heard.what, heard.node), fit)
-        candidates += self._matcher.candidates((heard.what, ""), fit)
-        if not candidates:
-            self._on_surplus(heard, ended)
-            return
-        best = max(map(fit, candidates))
-        candidates = [candidate for candidate in candidates if fit(candidate) == best]
-        message = min(candidates, key=lambda candidate: candidate.sent.at_s)
-        self._matcher.match_oldest(self._key_of(message.sent), partial(is_, message))
-        message.end_with(heard)
-        ended.append(message)
-        if len({candidate.sent.cause for candidate in candidates}) > 1:
-            _mark_ambiguous(candidates)
-
-    def _on_surplus(self, end: LogEntry, ended: list[LoggedMessage]) -> None:
-        """Take a receipt or a loss when all equal messages on its link have `ended`.
-
-        Either the network has duplicated the last one, or the first outcome was that of
-        a message sent before the log began, and each belongs to the message before.
-        """
-        if ended and self._may_duplicate:
-            ended[-1].is_ambiguous = True
-            if end.way == "heard":
-                ended[-1].receipts.append(end.cause)
-        elif ended:
-            next_ends = [message.end or end for message in ended[1:]] + [end]
-            for message, next_end in zip(ended, next_ends, strict=True):
-                message.end_with(next_end)
-            _mark_ambiguous(ended)
-
-    def _fit_of_ends(self, heard: LogEntry, message: LoggedMessage) -> float:
-        target_fit = self._fit_of_address(message.sent.peer, heard.node)
-        source_fit = self._fit_of_address(heard.peer, message.sent.node)
-        return source_fit * target_fit
-
-    def _fit_of_address(self, address: Address, name: str) -> float:
-        if self._name_of(address) == name:
-            return EXACT
-        # The address of a stream, a NAT or a relay may belong to any node.
-        return IMPOSSIBLE if address in self._listening else POSSIBLE
-
-
-def _mark_ambiguous(messages: list[LoggedMessage]) -> None:
-    for message in messages:
-        message.is_ambiguous = True
-
-
-def _duplicates(*rules: Any) -> bool:
-    """Return whether any of these links or fault rules may deliver a packet twice."""
-    return any(
-        getattr(one, "duplication", 0)
-        or getattr(one, "field", "") == "duplication"
-        or (hasattr(one, "rule") and _duplicates(one.rule))
-        for one in rules
-    )
+    def _take(
+        self, payload: Any, source: str, target: str, by_s: float
+    ) -> LoggedMessage | None:
+        """Remove the first copy that is due by a time, and return its message."""
+        for known_target in target, "":
+            by_source = self._flights.get((payload, known_target), {})
+            sources = [source] if source in self._run.by_name else list(by_source)
+            links = [by_source[name] for name in sources if name in by_source]
+            for flights in links:
+                while flights and flights[0][2].is_settled:
+                    heappop(flights)
+            first = min(filter(None, links), key=lambda link: link[0], default=None)
+            if first and first[0][0] <= by_s + self.skew_s:
+                return heappop(first)[2]
+        return None

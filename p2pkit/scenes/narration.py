@@ -1,53 +1,112 @@
-"""Captions a followed message with its protocol's own sentence, if it has one."""
+"""The messages of a story as steps of a path, each with a caption.
+
+A caption is the protocol's own sentence for the message, if it has one.
+"""
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING
-
-from msgspec.structs import replace
 
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.registry import find_description, listing_of
+from p2pkit.scenes.joined_log import LoggedMessage
+from p2pkit.scenes.story import StoryMessage
+from p2pkit.scenes.story_builder import StoryBuilder
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
 
+MAX_STEPS = 1_500
+"""Maximum messages of an operation that become steps; its cost counts them all."""
+
 FATES = {
-    "lost": "The message is lost.",
-    "failed": "The request times out.",
-    "duplicate": "{target} has seen it before.",
-    "unneeded": "The lookup ends before the reply.",
+    "duplicate": "{target} has seen it before",
+    "unneeded": "the lookup ends before the reply",
+    "edge": "{target} does not forward it",
 }
-"""What is added to a sentence, by what became of its message."""
+"""What is added to a caption, by the role of its hop."""
 
 
-class MessageReader:
-    """Asks the description of a run's class what its messages mean."""
+class Narrator:
+    """Turns the first messages of a built story into hops."""
 
-    def __init__(self, run: ClusterRun) -> None:
+    def __init__(self, run: ClusterRun, built: StoryBuilder) -> None:
         kind = run.task.protocol_class
-        self.narration = find_description(kind)[1]._narration
-        self._narrate = self.narration.narrate if self.narration else None
+        narration = find_description(kind)[1]._narration
+        self._narrate = narration.narrate if narration else None
         if (listing := listing_of(kind)) is not None:
             is_listing = kind is listing.protocol_class
             self._narrate = listing.explain if is_listing else listing.narrate
         self._codec = run.wire_class.codec
         self._name_of = run.frame_builder.names.of_address
+        self._built = built
+        self._continued = {message.parent for message in built.story.forward}
 
-    def read(self, hop: Hop, payload: bytes, fate: str) -> tuple[Hop, bool]:
-        """Return a hop with its sentence, if any, and whether it carries a result.
+    def hops(self) -> list[Hop]:
+        """Return a hop for each of the first `MAX_STEPS` messages."""
+        return [
+            self._hop(*pair) for pair in islice(self._built.told.items(), MAX_STEPS)
+        ]
 
-        `fate` is a key of `FATES`, or else adds nothing.
-        """
-        if self._narrate is None or len(payload) < hop.size_bytes:
-            return hop, False
+    def _hop(self, message: LoggedMessage, told: StoryMessage) -> Hop:
+        role = self._role_of(message, told)
+        step = self._built.steps.get(message)
+        if step and not (step.ok and message.arrived_s <= step.at_s + step.took_s):
+            step = None
+        fate = FATES.get(role, "").format(target=told.target)
+        if role == "lost":
+            reason = message.losses[0].kind if message.losses else "not seen to arrive"
+            fate = f"it is lost ({reason})"
+        elif message.refusal:
+            fate = f"{told.target} drops it ({message.refusal})"
+        if sentence := self._own_sentence(message):
+            has_fate = fate and role != "edge"
+            ending = (
+                fate if fate.startswith(told.target) else fate[:1].upper() + fate[1:]
+            )
+            caption = f"{sentence} {ending}." if has_fate else sentence
+        elif step:
+            caption = step.caption
+        else:
+            way = "back to" if role == "back" else "to"
+            sends = f"{told.source} sends {told.kind} {way} {told.target}"
+            caption = f"{sends}; {fate}" if fate else sends
+        return Hop(
+            told.at_s,
+            told.took_s,
+            told.source,
+            told.target,
+            told.kind,
+            ok=role != "lost",
+            number=told.number,
+            depth=told.hop,
+            caption=caption,
+            returned=step.returned if step else (),
+            role=role,
+            size_bytes=message.sent.what[1],
+        )
+
+    def _role_of(self, message: LoggedMessage, told: StoryMessage) -> str:
+        story = self._built.story
+        if told.role == "lost":
+            return "lost"
+        if not told.is_forward:
+            return "back" if self._built.is_return(message) else ""
+        if told.role == "wasted":
+            return "unneeded" if message in self._built.steps else "duplicate"
+        if told.role == "other":
+            return "again"
+        is_exact = story.is_complete and not story.is_lower_bound
+        is_leaf = told.is_first and told.number not in self._continued
+        return "edge" if is_exact and is_leaf and self._built.is_copy(told) else ""
+
+    def _own_sentence(self, message: LoggedMessage) -> str:
+        payload, size_bytes = message.sent.what
+        if self._narrate is None or len(payload) < size_bytes:
+            return ""
         try:
-            message = self._codec.decode(payload)
-            sentence = self._narrate(hop.source, hop.target, message, self._name_of)
-            has_result = bool(self.narration and self.narration.has_result(message))
+            decoded = self._codec.decode(payload)
+            return self._narrate(message.source, message.target, decoded, self._name_of)
         except Exception:  # noqa: BLE001  # an edited listing may have other fields
-            return hop, False
-        if sentence:
-            ending = FATES.get(fate, "").format(target=hop.target)
-            hop = replace(hop, caption=f"{sentence} {ending}".strip())
-        return hop, has_result
+            return ""

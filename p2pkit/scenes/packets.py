@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
@@ -12,7 +11,6 @@ from p2pkit.core import Address, Framing, P2PError, parse_address
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES, framing_of
 from p2pkit.observe.capture.encapsulation import (
     FRAMING,
-    PAYLOAD,
     WireCost,
     first_frame,
     wire_cost,
@@ -47,17 +45,6 @@ def costs_of(run: ClusterRun, messages: Iterable[Carried]) -> list[WireCost]:
         return wire_cost(message.padded, _framing(run, message))
 
     return [cost_of(one.data[:32], one.size_bytes, one.is_stream) for one in messages]
-
-
-def total_cost(run: ClusterRun, messages: Iterable[Carried]) -> WireCost:
-    """Return the packets and the bytes by layer of all these messages together."""
-    layers = Counter[str]()
-    packets = 0
-    for cost in costs_of(run, messages):
-        packets += cost.packets
-        layers.update(cost.layers)
-    payload_bytes = layers.pop(PAYLOAD, 0)
-    return WireCost(packets, {**layers, PAYLOAD: payload_bytes})
 
 
 def packet_of(run: ClusterRun, message: Carried) -> dict[str, Any] | None:

@@ -1,14 +1,13 @@
 """The story of a path from a trace or a window, which lacks causes and bytes."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from p2pkit.core import Finished, Record
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.wording import counted
-from p2pkit.scenes.story import Story, StoryMessage, mark_firsts, summarize_hops
-from p2pkit.scenes.story_builder import message_of, referrer_of
+from p2pkit.scenes.story import Role, Story, StoryMessage, mark_firsts, summarize_hops
 from p2pkit.scenes.story_text import sentence_of
 
 FIRST_COPIES_ONLY = "Only each node's first copy is shown; watch the call to see all."
@@ -23,7 +22,7 @@ def story_of_path(path: Any, hops: Sequence[Hop], nodes: int) -> Story:
         title=hops[0].label if hops else "",
         origin=hops[0].source if hops else getattr(path, "node", ""),
         shape="other",
-        messages=[message_of(hop, number) for number, hop in enumerate(hops, 1)],
+        messages=[_message_of(hop, number) for number, hop in enumerate(hops, 1)],
         others=nodes - 1,
     )
     if isinstance(event, Finished):
@@ -34,6 +33,32 @@ def story_of_path(path: Any, hops: Sequence[Hop], nodes: int) -> Story:
         _tell_steps(story)
     story.by_hop = summarize_hops(story.forward)
     return story
+
+
+def _message_of(hop: Hop, number: int) -> StoryMessage:
+    """Return a hop as a message that has no place in the tree yet."""
+    role: Role = "other" if hop.ok else "lost"
+    if hop.role in ("duplicate", "unneeded"):
+        role = "wasted"
+    return StoryMessage(
+        number=number,
+        source=hop.source,
+        target=hop.target,
+        kind=hop.label,
+        at_s=hop.at_s,
+        took_s=hop.took_s,
+        role=role,
+    )
+
+
+def _referrer_of(step: Hop, earlier: Mapping[int, Hop]) -> int:
+    """Return the number of the step whose reply first named a step's peer, or 0."""
+    replies = [
+        (other.at_s + other.took_s, number)
+        for number, other in earlier.items()
+        if other.depth == step.depth - 1 and step.target in other.returned
+    ]
+    return min(replies)[1] if replies else 0
 
 
 def _is_broadcast(path: Any) -> bool:
@@ -53,10 +78,11 @@ def _tell_operation(story: Story, finished: Finished, hops: Sequence[Hop]) -> No
         story.sentence = f"{story.origin}'s {story.title} {outcome} {steps}."
         return
     story.shape = "lookup"
+    story.route = "requests"
     story.key = finished.target
     steps_by_number: dict[int, Hop] = {}
     for message, hop in zip(story.messages, hops, strict=True):
-        _make_forward(message, hop, referrer_of(hop, steps_by_number))
+        _make_forward(message, hop, _referrer_of(hop, steps_by_number))
         steps_by_number[message.number] = hop
     asked = (message for message in story.messages if message.role != "lost")
     mark_firsts(asked, story.origin)
@@ -66,6 +92,7 @@ def _tell_operation(story: Story, finished: Finished, hops: Sequence[Hop]) -> No
 def _tell_broadcast(story: Story, hops: Sequence[Hop]) -> None:
     story.title = "message"
     story.shape = "spreads"
+    story.route = "copies"
     first_at: dict[str, int] = {}
     for message, hop in zip(story.messages, hops, strict=True):
         _make_forward(message, hop, first_at.get(hop.source, 0))

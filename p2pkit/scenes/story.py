@@ -4,19 +4,30 @@
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Literal
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 Shape = Literal["spreads", "passed", "lookup", "other"]
-"""Nodes multiply its messages, pass each on, or are asked about a key."""
+"""Its layout: nodes multiply its messages, pass each on, or are asked about a key."""
+
+Route = Literal["copies", "requests", "all"]
+"""Which messages can be forward: those that its class names as such, or else all."""
 
 Role = Literal["useful", "wasted", "result", "lost", "other"]
-"""What a message was good for. Only its class can say that it was wasted."""
+"""How a message is drawn. Only its class can say that it was wasted."""
+
+USEFUL = "useful"
+OVERHEAD = "protocol overhead"
+WASTE = "waste"
+UNCLASSIFIED = "unclassified"
+HEADERS = "headers"
+PARTS = USEFUL, OVERHEAD, WASTE, UNCLASSIFIED, HEADERS
+"""What the bytes on the wire were spent on."""
 
 
-class StoryMessage(Struct, kw_only=True):
+class StoryMessage(Struct, kw_only=True, gc=False):
     """One message. The *forward* ones (copies, walkers, requests) form a tree."""
 
     number: int  # from 1, in the order sent; as `Hop.number`
@@ -26,21 +37,25 @@ class StoryMessage(Struct, kw_only=True):
     at_s: float
     took_s: float
     role: Role = "other"
+    part: str = UNCLASSIFIED  # what its payload was spent on
     parent: int = 0  # the earlier forward message that led to it; 0 for the call
-    hop: int = 0  # its depth in the tree; that of its parent if it is not forward
-    wire_bytes: int = 0  # with headers; 0 if not known
+    hop: int = 0  # the different nodes on its chain of causes, besides the first
     is_forward: bool = False
     is_first: bool = False  # the first forward message to arrive at its target
     leads: bool = False  # it is on the way from the call to the first finder
 
 
-class CostPart(Struct):
-    """The messages with one role."""
+class Account(Struct):
+    """The packets of some messages, and their bytes for each of `PARTS`."""
 
-    role: Role
-    label: str
-    messages: int
-    wire_bytes: int
+    packets: int = 0
+    parts: dict[str, int] = {}  # empty if the bytes are not known
+    is_estimate: bool = False  # TCP's segments are computed, not captured
+
+    @property
+    def wire_bytes(self) -> int:
+        """The size of all packets."""
+        return sum(self.parts.values())
 
 
 class HopSummary(Struct):
@@ -61,15 +76,16 @@ class Story(Struct, kw_only=True):
     shape: Shape
     messages: list[StoryMessage]
     others: int  # nodes besides the origin that it could have reached
+    route: Route = "all"
     key: int | None = None
     result: str = ""  # what the call returned, in a few words
     error: str = ""
+    took_s: float | None = None  # until its result or its error
     finders: list[str] = []  # nodes from which the result came, the earliest first
+    down: list[str] = []  # dead nodes to which its lost messages were sent
     sentence: str = ""
-    bar: list[CostPart] = []  # empty if the bytes are not known
     by_hop: list[HopSummary] = []
-    packets: int = 0
-    wire_bytes: int = 0
+    cost: Account = field(default_factory=Account)
     notes: list[str] = []  # in which ways the counts may be inexact
     is_complete: bool = True
     is_lower_bound: bool = False
@@ -78,6 +94,17 @@ class Story(Struct, kw_only=True):
     def forward(self) -> list[StoryMessage]:
         """The messages of the tree, parents first."""
         return [message for message in self.messages if message.is_forward]
+
+    @property
+    def reached(self) -> int:
+        """The number of other nodes at which a forward message has arrived."""
+        return sum(message.is_first for message in self.messages)
+
+    @property
+    def hops(self) -> int:
+        """The most hops that it took to reach a node."""
+        firsts = (message.hop for message in self.messages if message.is_first)
+        return max(firsts, default=0)
 
 
 def summarize_hops(forward: Iterable[StoryMessage]) -> list[HopSummary]:
@@ -102,7 +129,13 @@ def mark_firsts(arrived: Iterable[StoryMessage], origin: str) -> None:
         reached.add(message.target)
 
 
-def is_passed_along(forward: Iterable[StoryMessage]) -> bool:
-    """Return whether messages were passed on, and none was multiplied."""
-    children = Counter(message.parent for message in forward if message.parent)
+def is_passed_along(messages: Sequence[StoryMessage]) -> bool:
+    """Return whether forward messages were passed on, and none was multiplied."""
+    children = Counter[int]()
+    for message in messages:
+        if message.is_forward and message.parent:
+            parent = messages[message.parent - 1]
+            if message.source != parent.target or message.hop != parent.hop + 1:
+                return False
+            children[message.parent] += 1
     return set(children.values()) == {1}

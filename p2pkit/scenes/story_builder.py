@@ -1,18 +1,33 @@
 """Builds the story of a followed operation from its causes and what its class says.
 
-The cause log gives the tree. `Heard` events say which copies were new, the steps of a
-`Finished` event which requests were unneeded, and a description's `_Narration` which
-messages carry a result. A class that says none of this gets only the tree.
+The chain of causes gives the hops and the tree, for every class. What a class says adds
+to that: `Heard` events tell which copies were new, the steps of a `Finished` event
+which requests were unneeded, and its description which messages are useful.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from math import inf
-from typing import NamedTuple, get_args
+from __future__ import annotations
 
-from p2pkit.core.description import _Narration
-from p2pkit.observe.paths import Hop
+from collections import Counter
+from collections.abc import Iterator
+from math import inf
+from typing import TYPE_CHECKING
+
+from p2pkit.cluster.control.operations import FollowedOperation
+from p2pkit.core import Finished, Record
+from p2pkit.observe.capture.encapsulation import FRAMING, PAYLOAD
+from p2pkit.protocols.registry import find_description
+from p2pkit.scenes.joined_log import LoggedMessage, cause_of
+from p2pkit.scenes.lookup_steps import match_steps
+from p2pkit.scenes.membership import Membership
+from p2pkit.scenes.packets import costs_of
 from p2pkit.scenes.story import (
-    CostPart,
+    HEADERS,
+    OVERHEAD,
+    PARTS,
+    UNCLASSIFIED,
+    USEFUL,
+    WASTE,
+    Account,
     Role,
     Story,
     StoryMessage,
@@ -21,266 +36,287 @@ from p2pkit.scenes.story import (
     summarize_hops,
 )
 
-MAX_KINDS = 3
-"""Maximum classes of messages that a part of the bar names."""
+if TYPE_CHECKING:
+    from p2pkit.cluster.control.run import ClusterRun
 
 
-class Facts(NamedTuple):
-    """What is certain about one message."""
+def copies_on_wire(run: ClusterRun, message: LoggedMessage) -> int:
+    """Return how often a message was on the wire.
 
-    hop: Hop
-    cause: int  # the number of the message that caused it; 0 for the call
-    wire_bytes: int
-    arrived_s: float  # infinite unless it has arrived
-    step: Hop | None  # what a lookup recorded about this request
-    is_return: bool  # it goes to an earlier node of its chain of causes
-    is_copy: bool  # of a broadcast
-    is_news: bool  # its receiver reported the broadcast as new
-    has_result: bool
-    is_accepted: bool  # its result is the one that the call returned
-    ends_call: bool  # the call returned on its receipt
-
-
-def message_of(hop: Hop, number: int) -> StoryMessage:
-    """Return a hop as a message that has no place in the tree yet."""
-    role: Role = "other" if hop.ok else "lost"
-    if hop.role in ("duplicate", "unneeded"):
-        role = "wasted"
-    return StoryMessage(
-        number=number,
-        source=hop.source,
-        target=hop.target,
-        kind=hop.label,
-        at_s=hop.at_s,
-        took_s=hop.took_s,
-        role=role,
-    )
-
-
-def referrer_of(step: Hop, earlier: Mapping[int, Hop]) -> int:
-    """Return the number of the step whose reply first named a step's peer, or 0."""
-    replies = [
-        (other.at_s + other.took_s, number)
-        for number, other in earlier.items()
-        if other.depth == step.depth - 1 and step.target in other.returned
-    ]
-    return min(replies)[1] if replies else 0
+    On sockets, an injected fault drops it before that, so no capture has it.
+    """
+    copies = len(message.sent.delays_s)
+    return max(1, copies) if run.is_virtual else max(0, copies - len(message.losses))
 
 
 class StoryBuilder:
-    """Gives a story its messages, shape, finders and bar."""
+    """Makes the `story` of an operation's messages, without its words.
+
+    `told` has the story's version of each logged message. `steps` has what a lookup
+    recorded about each of its requests, and `lookup` is the last such record.
+    """
 
     def __init__(
-        self, story: Story, facts: Sequence[Facts], narration: _Narration | None
+        self, run: ClusterRun, operation: FollowedOperation, members: Membership
     ) -> None:
-        self._story = story
-        self._facts = {fact.hop.number: fact for fact in facts}
-        self._narration = narration
-        self._messages = {
-            number: message_of(fact.hop, number) for number, fact in self._facts.items()
+        self._run = run
+        self._operation = operation
+        self._members = members
+        self._broadcasts = members.broadcasts
+        narration = find_description(run.task.protocol_class)[1]._narration
+        declared = set(narration.requests if narration else ())
+        self._requests = declared & {message.sent.kind for message in members.parents}
+        if self._broadcasts.kinds:
+            self._requests.clear()
+        ends = [entry for entry in members.events if isinstance(entry.what, Finished)]
+        lookups = [
+            Record(end.at_s, end.node, end.what) for end in ends if end.what.steps
+        ]
+        self.lookup = lookups[-1] if lookups else None
+        self.steps = match_steps(
+            run, [] if self._broadcasts.kinds else lookups, members.parents
+        )
+        self.told = {
+            message: _told(message, number)
+            for number, message in enumerate(members.parents, 1)
         }
-        self._labels: dict[Role, str] = {"lost": "lost", "result": "carries the result"}
-        story.messages = list(self._messages.values())
+        senders = (message.source for message in members.parents)
+        origin = operation.origin or next(senders, "")
+        self._own_ends = [end for end in ends if end.node == origin]
+        keys = [end.what.target for end in self._own_ends if end.what.target]
+        self.story = Story(
+            title=operation.title,
+            origin=origin,
+            shape="other",
+            messages=list(self.told.values()),
+            others=len(operation.alive) - 1,
+            key=keys[-1] if keys else None,
+        )
+        self._returns = set[LoggedMessage]()
+        self._repeats = set(self._repeated_replies())
+        self._build()
 
-    def build(self, returned_s: float) -> None:
-        """Fill in the story; a result that arrived after `returned_s` was too late."""
-        story = self._story
-        if any(fact.is_copy for fact in self._facts.values()):
-            self._tell_broadcast()
-        elif story.key is not None:
-            self._tell_lookup()
-        else:
-            self._tell_causes()
-        for message, fact in self._pairs():
-            message.wire_bytes = fact.wire_bytes
-            if fact.has_result and fact.hop.ok:
-                message.role = "result"
-        if not story.error:
-            self._trace_result(returned_s)
+    def is_return(self, message: LoggedMessage) -> bool:
+        """Return whether a message goes back along the way on which it was caused."""
+        return message in self._returns
+
+    def is_copy(self, told: StoryMessage) -> bool:
+        """Return whether a message carries one of the operation's broadcasts."""
+        return told.kind in self._broadcasts.kinds
+
+    def _build(self) -> None:
+        story = self.story
+        self._mark_forward()
+        self._grow_tree()
+        for message, told in self.told.items():
+            told.role = self._role_of(message, told)
+            told.part = self._part_of(message, told)
+        if not self._operation.error:
+            self._trace_result()
+        reached = {message.target for message in story.messages if message.is_first}
+        story.others += len(reached - self._operation.alive)  # they have joined since
+        targets = {message.target for message in self._members.lost}
+        story.down = sorted(targets & self._members.dead)
+        story.is_complete = self._members.is_complete
+        story.is_lower_bound = bool(self._members.gaps)
         story.by_hop = summarize_hops(story.forward)
-        story.bar = list(self._bar())
+        story.cost = self._account()
+        if story.key is not None and not self._broadcasts.kinds:
+            story.shape = "lookup"
+        elif self._broadcasts.kinds or len({sent.kind for sent in story.forward}) == 1:
+            story.shape = "passed" if is_passed_along(story.messages) else "spreads"
 
-    def _pairs(self) -> Iterator[tuple[StoryMessage, Facts]]:
-        return zip(self._messages.values(), self._facts.values(), strict=True)
+    def _cause_of(self, message: LoggedMessage) -> StoryMessage | None:
+        parent = self._members.parents[message]
+        return self.told[parent] if parent else None
 
-    def _causes(self, message: StoryMessage) -> Iterator[StoryMessage]:
-        """Yield the chain of messages that caused one, the latest first."""
-        while cause := self._facts[message.number].cause:
-            message = self._messages[cause]
-            yield message
+    # Hops.
 
-    def _attach(self, message: StoryMessage, parent: StoryMessage | None) -> None:
-        message.parent = parent.number if parent else 0
-        message.hop = (parent.hop if parent else 0) + message.is_forward
+    def _by_arrival(self) -> list[LoggedMessage]:
+        firsts = self._broadcasts.firsts
+        arrived = (message for message in self.told if message.receipts)
+        return sorted(arrived, key=lambda sent: (sent.arrived_s, sent not in firsts))
 
-    def _forward_cause(self, message: StoryMessage) -> StoryMessage | None:
-        return next(
-            (cause for cause in self._causes(message) if cause.is_forward), None
-        )
+    def _mark_forward(self) -> None:
+        """Count each message's hops, and find out whether it goes back.
 
-    def _mark_firsts(self) -> None:
-        arrivals = sorted(
-            (fact.arrived_s, not fact.is_news, message.number)
-            for message, fact in self._pairs()
-            if message.is_forward and fact.arrived_s < inf
-        )
-        in_order = (self._messages[number] for *_, number in arrivals)
-        mark_firsts(in_order, self._story.origin)
+        It does if it is a reply, or goes to a node on its chain of causes or to the one
+        that first reached its sender, unless an earlier message went out that way.
+        """
+        reached_from = {self.story.origin: ""}
+        for message in self._by_arrival():
+            reached_from.setdefault(message.target, message.source)
+        bits: dict[str, int] = {}
+        chains: dict[LoggedMessage | None, int] = {}  # their nodes, as bits
+        outward = set[tuple[str, str]]()
+        for message, told in self.told.items():
+            link = message.source, message.target
+            source, target = (bits.setdefault(name, 1 << len(bits)) for name in link)
+            before = chains.get(self._members.parents[message], 0) | source
+            chains[message] = before | target
+            told.hop = chains[message].bit_count() - 1
+            is_known = before & target or reached_from.get(link[0]) == link[1]
+            told.is_forward = not message.sent.is_reply and (
+                link in outward or not is_known
+            )
+            if told.is_forward:
+                outward.add(link)
+            else:
+                self._returns.add(message)
+        if kinds := self._broadcasts.kinds or self._requests:
+            self.story.route = "requests" if self._requests else "copies"
+            self._keep_route(kinds)
+
+    def _keep_route(self, kinds: set[str]) -> None:
+        """Make the route of the classes that the protocol names, and the way there."""
+        stem = set[int]()
+        first = next(sent for sent in self.told if sent.sent.kind in kinds)
+        earlier = self._members.parents[first]
+        while earlier and first.source != self.story.origin:
+            stem.add(self.told[earlier].number)
+            earlier = self._members.parents[earlier]
+        for told in self.story.messages:
+            is_stem = told.is_forward and told.number in stem
+            told.is_forward = told.kind in kinds or is_stem
 
     def _grow_tree(self) -> None:
-        """Put each forward message below the one that its sender had received."""
-        self._mark_firsts()
+        """Give each message the forward one that led to it."""
+        arrived = (self.told[message] for message in self._by_arrival())
+        mark_firsts((told for told in arrived if told.is_forward), self.story.origin)
+        messages = self.story.messages
         first_at: dict[str, StoryMessage] = {}
-        for message in self._story.messages:
-            if not message.is_forward:
-                self._attach(message, self._forward_cause(message))
-                continue
-            received = (
-                cause
-                for cause in self._causes(message)
-                if cause.is_forward and cause.target == message.source
-            )
-            self._attach(message, next(received, first_at.get(message.source)))
-            if message.is_first:
-                first_at[message.target] = message
-            if message.role == "other":
-                message.role = "useful"
-        is_passed = is_passed_along(self._story.forward)
-        self._story.shape = "passed" if is_passed else "spreads"
+        for message, told in self.told.items():
+            if cause := self._cause_of(message):
+                told.parent = cause.number if cause.is_forward else cause.parent
+            if self.is_copy(told):
+                # A copy is one hop beyond its sender's, even to an earlier node.
+                parent = messages[told.parent - 1] if told.parent else None
+                if parent is None or parent.target != told.source:
+                    parent = first_at.get(told.source)
+                told.parent = parent.number if parent else 0
+                told.hop = parent.hop + 1 if parent else 1
+            elif self._broadcasts.kinds and cause and not told.is_forward:
+                told.hop = cause.hop
+            if told.is_first:
+                first_at[told.target] = told
 
-    def _tell_broadcast(self) -> None:
-        self._labels |= {"useful": "new copy", "wasted": "wasted copy: seen before"}
-        for message, fact in self._pairs():
-            message.is_forward = fact.is_copy
-        # It may begin at another node, as at the end of a stem.
-        first = self._story.forward[0]
-        if first.source != self._story.origin:
-            for cause in self._causes(first):
-                cause.is_forward = not self._facts[cause.number].is_return
-        self._grow_tree()
+    # Roles.
 
-    def _outward_kinds(self) -> set[str]:
-        """Return the classes of the messages that went to a new node of their chain."""
-        return {message.kind for message, fact in self._pairs() if not fact.is_return}
+    def _role_of(self, message: LoggedMessage, told: StoryMessage) -> Role:
+        if message in self._members.lost:
+            return "lost"
+        if self._is_wasted(message, told):
+            return "wasted"
+        if not told.is_forward:
+            return "result" if message.sent.is_useful else "other"
+        is_news = told.is_first or message in self._broadcasts.firsts
+        is_repeat = message.receipts and not is_news and not self._requests
+        return "other" if is_repeat else "useful"
 
-    def _tell_causes(self) -> None:
-        self._labels |= {"useful": "first to reach a node"}
-        kinds = self._outward_kinds()
-        for message, fact in self._pairs():
-            message.is_forward = message.kind in kinds
-            message.role = "other" if fact.hop.ok else "lost"
-        self._grow_tree()
-        for message, fact in self._pairs():
-            if message.is_forward and fact.arrived_s < inf and not message.is_first:
-                message.role = "other"
-        if len(kinds) != 1:
-            self._story.shape = "other"
-        elif all(message.is_forward for message in self._story.messages):
-            self._labels["other"] = "to a node already reached"
-
-    def _request_kinds(self) -> set[str]:
-        """Return the classes of a lookup's requests, from the best source there is."""
-        declared = self._narration.requests if self._narration else ()
-        sent = {message.kind for message in self._story.messages}
-        recorded = {message.kind for message, fact in self._pairs() if fact.step}
-        return sent.intersection(declared) or recorded or self._outward_kinds()
-
-    def _tell_lookup(self) -> None:
-        self._story.shape = "lookup"
-        self._labels |= {
-            "useful": "request or reply",
-            "wasted": "unneeded request or reply",
-            "lost": "lost or timed out",
-        }
-        kinds = self._request_kinds()
-        steps: dict[int, Hop] = {}
-        for message, fact in self._pairs():
-            cause = self._messages.get(fact.cause)
-            is_relayed = cause and cause.is_forward and cause.kind == message.kind
-            is_own = message.source == self._story.origin
-            message.is_forward = message.kind in kinds and bool(is_own or is_relayed)
-            self._attach(message, self._forward_cause(message))
-            if message.is_forward:
-                self._tell_request(message, fact.step, steps)
-                continue
-            message.role = "other" if fact.hop.ok else "lost"
-            if cause and cause.is_forward and message.target == cause.source:
-                self._tell_reply(message, cause)
-        self._mark_firsts()
-
-    def _tell_request(
-        self, request: StoryMessage, step: Hop | None, steps: dict[int, Hop]
-    ) -> None:
-        """Give a request its role and its referrer, and add it to `steps`."""
-        if request.role == "other":
-            request.role = "lost" if step and not step.ok else "useful"
-        if self._narration and (path := self._narration.path):
-            causes = (cause for cause in self._causes(request) if cause.is_forward)
-            on_path = (cause for cause in causes if cause.kind in path)
-            self._attach(request, next(on_path, None))
-            return
-        same_peer = (
-            other for other in steps.values() if other.target == request.target
+    def _is_wasted(self, message: LoggedMessage, told: StoryMessage) -> bool:
+        """Return whether it is a copy seen before, an unneeded request or its reply."""
+        if self.is_copy(told):
+            informed = self._broadcasts.informed.get(told.target)
+            was_informed = informed and informed.at_s <= message.arrived_s < inf
+            return bool(was_informed) and message not in self._broadcasts.firsts
+        if told.kind in self._requests:
+            step = self.steps.get(message)
+            return bool(step and step.role == "unneeded" and not message.sent.is_useful)
+        if message in self._repeats:
+            return True
+        cause = self._cause_of(message)
+        is_answer = (
+            cause and cause.kind in self._requests and cause.source == told.target
         )
-        if known := step or next(same_peer, None):
-            request.parent = referrer_of(known, steps)
-            request.hop = known.depth
-        if step and request.role != "lost":
-            steps[request.number] = step
+        return bool(is_answer and cause and cause.role == "wasted")
 
-    def _tell_reply(self, reply: StoryMessage, request: StoryMessage) -> None:
-        if self._narration and reply.kind not in self._narration.replies:
-            return  # such as a ping of the asker
-        if reply.role == "lost":
-            request.role = "lost"
-        else:
-            reply.role = request.role
+    def _repeated_replies(self) -> Iterator[LoggedMessage]:
+        """Yield the answers to a retransmitted request that came after the first."""
+        arrived = set[object]()
+        for message in self._by_arrival() if self._requests else ():
+            answer = message.source, message.target, message.sent.what
+            cause = self._members.parents[message]
+            if cause and cause.sent.kind in self._requests and answer in arrived:
+                yield message
+            arrived.add(answer)
 
-    def _trace_result(self, returned_s: float) -> None:
+    def _part_of(self, message: LoggedMessage, told: StoryMessage) -> str:
+        if told.role in ("lost", "wasted"):
+            return WASTE
+        if message in self._broadcasts.firsts or message.sent.is_useful:
+            return USEFUL
+        return UNCLASSIFIED if message.sent.is_useful is None else OVERHEAD
+
+    # The result.
+
+    def _trace_result(self) -> None:
         """Find the nodes from which the result came, and the way to the first."""
-        story = self._story
-        last = [message for message, fact in self._pairs() if fact.ends_call]
-        if self._narration is None:
-            self._labels["result"] = "completed the call"
-            for message in last:
-                if not message.is_forward:
-                    message.role = "result"
-                    self._mark_way(message)
-            return
-        arrivals = sorted(
-            (fact.arrived_s, message.number)
-            for message, fact in self._pairs()
-            if fact.has_result and message.target == story.origin
-            if fact.arrived_s < returned_s or fact.ends_call
-        )
-        results = [
-            self._first_sent(number)
-            for _, number in arrivals
-            # A search returns all hits, but a lookup may reject a value.
-            if story.shape != "lookup" or self._facts[number].is_accepted
-        ]
-        story.finders = list(dict.fromkeys(message.source for message in results))
+        last = None  # the call returned on its receipt
+        if self._own_ends:
+            last = self._members.causes[cause_of(self._own_ends[-1])]
+        results = [self._first_sent(message) for message in self._results(last)]
+        self.story.finders = list(dict.fromkeys(told.source for told in results))
+        if last and last.sent.is_useful is None and not self.told[last].is_forward:
+            results.append(self.told[last])
         if results:
-            self._mark_way(results[0])
+            told = results[0]
+            while told.parent:
+                told = self.story.messages[told.parent - 1]
+                told.leads = True
 
-    def _first_sent(self, number: int) -> StoryMessage:
+    def _results(self, last: LoggedMessage | None) -> Iterator[LoggedMessage]:
+        """Yield the messages that brought the result to the caller, earliest first."""
+        operation = self._operation
+        result = operation.result
+        if operation.ended_s is None or result is None:
+            return
+        returned_s = self._own_ends[-1].at_s if self._own_ends else operation.ended_s
+        for message in self._by_arrival():
+            is_result = message.sent.is_useful and not self.told[message].is_forward
+            is_in_time = message.arrived_s < returned_s or message is last
+            if not (is_result and is_in_time and message.target == self.story.origin):
+                continue
+            # A search returns all hits, but a lookup may reject a value.
+            has_value = isinstance(result, bytes) and result in message.sent.what[0]
+            if not self._requests or has_value or message is last:
+                yield message
+
+    def _first_sent(self, message: LoggedMessage) -> StoryMessage:
         """Return the message with which a result began its way back."""
-        while (cause := self._facts[number].cause) and self._facts[cause].has_result:
-            number = cause
-        return self._messages[number]
+        parents = self._members.parents
+        while (cause := parents[message]) and self.told[cause].role == "result":
+            if cause.target == self.story.origin:  # it led to the next request
+                break
+            message = cause
+        return self.told[message]
 
-    def _mark_way(self, message: StoryMessage) -> None:
-        while message.parent:
-            message = self._messages[message.parent]
-            message.leads = True
+    # The cost.
 
-    def _bar(self) -> Iterator[CostPart]:
-        for role in get_args(Role):
-            part = [message for message in self._story.messages if message.role == role]
-            kinds = list(dict.fromkeys(message.kind for message in part))
-            if len(kinds) > MAX_KINDS:
-                kinds[MAX_KINDS:] = ["…"]
-            label = self._labels.get(role, f"{role}: {', '.join(kinds)}")
-            wire_bytes = sum(message.wire_bytes for message in part)
-            if part:
-                yield CostPart(role, label, len(part), wire_bytes)
+    def _account(self) -> Account:
+        parts = Counter[str]()
+        packets = 0
+        costs = costs_of(self._run, (message.carried() for message in self.told))
+        for (message, told), cost in zip(self.told.items(), costs, strict=True):
+            if copies := copies_on_wire(self._run, message):
+                framing_bytes = cost.layers.get(FRAMING, 0)
+                packets += copies * cost.packets
+                parts[told.part] += cost.layers[PAYLOAD]
+                parts[WASTE] += (copies - 1) * cost.layers[PAYLOAD]
+                parts[OVERHEAD] += copies * framing_bytes
+                parts[HEADERS] += copies * (cost.header_bytes - framing_bytes)
+        has_streams = any("TCP" in cost.layers for cost in costs)
+        return Account(packets, {part: parts[part] for part in PARTS}, has_streams)
+
+
+def _told(message: LoggedMessage, number: int) -> StoryMessage:
+    """Return a message that has no place in the tree yet."""
+    sent = message.sent
+    end = next(iter(message.receipts or message.losses), sent)
+    return StoryMessage(
+        number=number,
+        source=sent.node,
+        target=message.target,
+        kind=sent.kind,
+        at_s=sent.at_s,
+        took_s=max(0.0, end.at_s - sent.at_s),
+    )

@@ -1,19 +1,35 @@
 """The words of a story: its sentence, and a call's result."""
 
 import re
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from msgspec import Struct
 
 from p2pkit.core import Address, Contact, Id, brief, short
 from p2pkit.protocols.wording import counted, listed
-from p2pkit.scenes.story import Story
+from p2pkit.scenes.story import USEFUL, Story
 
 MAX_RESULT_CHARS = 40
 MAX_ERROR_CHARS = 90
 MAX_NAMED = 3
+
+STORM_RATIO = 100
+"""Messages for each node reached, beyond which an endless call is called a storm."""
+
+GAPS = {
+    "full": "Incomplete: there was too much traffic to record.",
+    "late": "Incomplete: it was still active at the time limit.",
+    "closed": "Incomplete: it was still active when the cluster closed.",
+    "background": "Incomplete: periodic rounds or background methods may carry it "
+    "further, and their messages are not counted.",
+}
+"""The reasons for which a count of messages is a lower bound."""
+
+STORM = (
+    "This is a broadcast storm: its messages keep returning to the same nodes. "
+    "Does each node drop a message that it has seen before?"
+)
 
 _ADDRESS = re.compile(r"(\d+\.\d+\.\d+\.\d+):(\d+)")
 
@@ -21,6 +37,10 @@ _ADDRESS = re.compile(r"(\d+\.\d+\.\d+\.\d+):(\d+)")
 def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> str:
     """Return what a call returned in a few words, with names for contacts."""
     match value:
+        case None:
+            return "nothing"
+        case float():
+            return f"{value:.6g}"
         case Contact():
             return name_of(value.address)
         case Id():
@@ -47,23 +67,61 @@ def error_text(error: str, name_of: Callable[[Address], str]) -> str:
     return _ADDRESS.sub(lambda found: name_of((found[1], int(found[2]))), error)
 
 
-def sentence_of(story: Story, outcome: str = "", until: str = "") -> str:
-    """Return who asked, what came of it, how far it went and what was wasted.
+def duration_text(span_s: float) -> str:
+    """Return a duration with three digits and its unit."""
+    return f"{1000 * span_s:.3g} ms" if span_s < 0.9995 else f"{span_s:.3g} s"
 
-    `outcome` is an action's own message, which then takes the place of the result.
-    `until` qualifies counts that may still grow, as ``so far`` does.
+
+def gap_notes(gaps: Collection[str], class_error: str = "") -> list[str]:
+    """Return the sentences for some keys of `GAPS`, and for an error of the class."""
+    notes = [note for gap, note in GAPS.items() if gap in gaps]
+    if class_error:
+        notes.append(f"Not classified: its Description.useful raised {class_error}.")
+    return notes
+
+
+def is_storm(story: Story, gaps: Collection[str]) -> bool:
+    """Return whether an operation filled the log without reaching new nodes."""
+    is_repetitive = len(story.messages) > STORM_RATIO * (story.reached + 1)
+    kinds = {message.kind for message in story.messages}
+    return "full" in gaps and is_repetitive and len(kinds) == 1
+
+
+def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> str:
+    """Return who asked, how far it went, what was wasted, and what came of it.
+
+    `outcome` is an action's own message, which then comes first. `gaps` are keys of
+    `GAPS`.
     """
     subject = f"{story.origin}'s {story.title}"
     if story.shape == "spreads":  # the rest of an action's message is its reach
         outcome = outcome.partition("; ")[0]
-    if story.error:
-        outcome = f"{subject} failed ({_main_clause(story.error)})"
-    elif story.result and not outcome:
-        outcome = f"{subject} returned {story.result}{_finders(story)}"
-    if outcome:
+    if outcome and not story.error:
         subject = f"{outcome.rstrip('.')}; it"
-    clauses = [f"{subject} {_reach(story)} {until}".rstrip(), _waste(story)]
-    return "; ".join(filter(None, clauses)) + "."
+    until = "" if story.is_complete else " so far"
+    if "closed" in gaps:
+        until = " before the cluster closed"
+    clauses = [
+        f"{subject} {_reach(story, until)}{until}",
+        *_fates(story),
+        _ending(story),
+    ]
+    sentences = ["; ".join(filter(None, clauses)) + "."]
+    if is_storm(story, gaps):
+        sentences.append(STORM)
+    elif "background" in gaps:
+        sentences.append(GAPS["background"].removeprefix("Incomplete: ").capitalize())
+    return " ".join(sentences)
+
+
+def _ending(story: Story) -> str:
+    after = f" after {duration_text(story.took_s)}" if story.took_s else ""
+    if story.error:
+        return f"it failed{after} ({_main_clause(story.error)})"
+    if story.result:
+        return f"it returned {story.result}{_finders(story)}{after}"
+    is_running = not story.is_complete and story.took_s is None
+    return "it has not returned yet" if is_running else ""
 
 
 def _main_clause(error: str) -> str:
@@ -82,55 +140,47 @@ def _finders(story: Story) -> str:
     return f" from {_some([f'{first} (hop {hop})', *rest])}"
 
 
-def _reach(story: Story) -> str:
-    forward = story.forward
+def _reach(story: Story, until: str) -> str:
     if not story.messages:
         return "sent no message"
-    if not forward:
+    if not story.forward:
         return f"sent {counted(len(story.messages), 'message')}"
-    verb = "asked"
-    if story.shape != "lookup":
-        verb = "reached at least" if story.is_lower_bound else "reached"
-        forward = [message for message in forward if message.is_first]
-    nodes = {message.target for message in forward} - {story.origin}
-    reach = f"{verb} {len(nodes):,} of {counted(story.others, 'other')}"
-    if hops := max((message.hop for message in forward), default=0):
-        reach += f" in {counted(hops, 'hop')}"
-    return reach
+    may_be_more = story.is_lower_bound and story.reached < story.others and not until
+    verb = "reached at least" if may_be_more else "reached"
+    reach = f"{verb} {story.reached:,} of {counted(story.others, 'other')}"
+    return f"{reach} in {counted(story.hops, 'hop')}" if story.hops else reach
 
 
-def _waste(story: Story) -> str:
+def _fates(story: Story) -> Iterator[str]:
+    """Yield how many messages were wasted or repeated, and how many were lost."""
     forward = story.forward
-    roles = Counter(message.role for message in forward)
-    if story.shape == "lookup":
-        noun = "request"
-        fates = {"wasted": "proved unneeded", "lost": _no_reply(story)}
-    else:
-        noun = "message"
-        fates = {
-            "wasted": "{were} wasted",
-            "lost": "{were} lost",
-        }
-        if len(kinds := {message.kind for message in forward}) == 1:
-            noun = f"{kinds.pop()} message"
-            fates["other"] = "went to a node already reached"
-    parts = []
-    whole = f" of {counted(len(forward), noun)}"
-    for role, count in sorted(roles.items(), reverse=True):
-        if role in fates:
-            fate = fates[role].format(were="was" if count == 1 else "were")
-            parts.append(f"{count:,}{whole} {fate}")
-            whole = ""
-    return listed(parts) if parts else ""
+    kinds = {message.kind for message in forward}
+    noun = f"{min(kinds)} message" if len(kinds) == 1 else "message"
+    wasted = sum(message.role == "wasted" for message in forward)
+    if wasted and story.route == "requests":
+        yield f"{wasted:,} of {counted(len(forward), 'request')} proved unneeded"
+    elif wasted:
+        yield f"{wasted:,} of {counted(len(forward), noun)} {_were(wasted)} wasted"
+    elif story.route == "all" and len(kinds) == 1 and not story.cost.parts.get(USEFUL):
+        alike = [message for message in story.messages if message.kind in kinds]
+        if again := sum(message.role == "other" for message in alike):
+            whole = counted(len(alike), noun)
+            yield f"{again:,} of {whole} went to a node already reached"
+    if lost := sum(message.role == "lost" for message in story.messages):
+        if not story.cost.parts and story.route == "requests":  # a trace cannot tell
+            yield f"{lost:,} of {counted(len(forward), 'request')} got no reply"
+            return
+        whole = counted(len(story.messages), "message")
+        down = ""
+        if story.down:
+            down = (
+                f" ({_some(story.down)} {'is' if len(story.down) == 1 else 'are'} down)"
+            )
+        yield f"{lost:,} of {whole} {_were(lost)} lost{down}"
 
 
-def _no_reply(story: Story) -> str:
-    """Name the silent peers if they were asked again, since each has only one cross."""
-    targets = [message.target for message in story.forward if message.role == "lost"]
-    peers = list(dict.fromkeys(targets))
-    if len(peers) == len(targets):
-        return "got no reply"
-    return f"got no reply from {_some(peers)}"
+def _were(count: int) -> str:
+    return "was" if count == 1 else "were"
 
 
 def _some(names: list[str]) -> str:

@@ -275,6 +275,12 @@ class Simulation:
             if events or not scheduler.is_stopping:
                 return events
 
+    def _timers(self) -> Iterator[tuple[float, NodeTimer]]:
+        """Yield each timer that is set, with the time at which it is due."""
+        for due_s, _, timer, _, data in self.scheduler._heap:
+            if data is None:
+                yield due_s, timer
+
     @property
     def wire_digest(self) -> int:
         """CRC-32 over the times and bytes of everything delivered so far."""
@@ -546,6 +552,8 @@ class SimNode(Node):
         me = self.me.address
         now_s = sim.scheduler.now_s
         verdict = sim.faults.judge(Packet(me, to, len(data), now_s), self.fault_rng)
+        if (tap := sim.scheduler.tap) is not None:
+            self._report_delays(tap, verdict.deliveries)
         if not verdict.deliveries:
             self.lose(to, data, verdict.reason or "fault")
         if verdict.corrupt:
@@ -824,8 +832,8 @@ class SimStreamNode(SimNode):
     """One node whose protocol runs on streams, in virtual time."""
 
     __slots__ = (
-        "_connect_causes", "_held_calls", "connecting", "framing", "is_reading",
-        "on_stream_message", "streams",
+        "_held_calls", "connecting", "framing", "is_reading", "on_stream_message",
+        "streams",
     )  # fmt: skip
 
     def __init__(self, sim: Simulation, name: str, me: Contact, kind: Any) -> None:
@@ -833,7 +841,6 @@ class SimStreamNode(SimNode):
         self.framing = framing_of(kind)
         self.streams: dict[Address, StreamEnd] = {}
         self.connecting: set[Address] = set()
-        self._connect_causes: dict[Address, int] = {}
         self._held_calls: deque[Callable[[], None]] = deque()
         # Replaces `receive` if the node also has datagrams
         self.on_stream_message: Any = None

@@ -42,6 +42,7 @@ from p2pkit.protocols.spread_drawing import (
     is_named,
     latest_spread,
 )
+from p2pkit.protocols.useful import of_class
 from p2pkit.textbook.chord import Chord
 from p2pkit.textbook.converged import fill_buckets, fill_ring
 from p2pkit.textbook.flooding import Flooding
@@ -84,7 +85,9 @@ def _values(node: Kademlia | Chord) -> dict[Id, bytes]:
 
 
 def _has_value(message: Any) -> bool:
-    return is_a(message, "Answer") and message.value is not None
+    is_answer = is_a(message, "Answer")
+    has_value = is_answer and getattr(message, "value", None) is not None
+    return has_value or is_a(message, "Store")
 
 
 def _values_table(node: Kademlia | Chord) -> PanelTable:
@@ -205,11 +208,8 @@ KADEMLIA = Description(
     ),
     tables=_kademlia_tables,
     guide=kademlia.GUIDE,
-    _narration=_Narration(
-        has_result=_has_value,
-        requests=("FindNode", "FindValue", "Store"),
-        replies=("Answer",),
-    ),
+    useful=_has_value,
+    _narration=_Narration(requests=("FindNode", "FindValue", "Store")),
     colors=("FindValue", "Store", "FindNode", "Answer"),
     contracts=(scripts.DHT_CONTRACT,),
     state=State(
@@ -295,12 +295,8 @@ CHORD = Description(
     ),
     tables=_chord_tables,
     guide=chord.GUIDE,
-    _narration=_Narration(
-        has_result=_has_value,
-        requests=("FindSuccessor", "Fetch", "Store"),
-        replies=("Answer",),
-        path=("FindSuccessor",),
-    ),
+    useful=_has_value,
+    _narration=_Narration(requests=("FindSuccessor", "Fetch", "Store")),
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
     state=_CHORD_STATE,
@@ -345,6 +341,7 @@ RUMOR = Description(
     ),
     tables=_rumor_tables,
     guide=rumor.GUIDE,
+    useful=of_class("Tell"),
     colors=("Tell", "Feedback"),
     # With k = 2, a rumor misses some nodes even without a disturbance.
     contracts=(replace(scripts.RUMOR_CONTRACT, options={"k": 30, "round_s": 0.2}),),
@@ -481,7 +478,7 @@ FLOODING = Description(
     ),
     tables=_search_tables,
     guide=search_guides.FLOODING,
-    _narration=_Narration(has_result=lambda message: is_a(message, "QueryHit")),
+    useful=of_class("QueryHit"),
     colors=("Query", "QueryHit"),
     contracts=(Contract(write=_share_text, read=_find_text, readers=2),),
     state=State(links={"link": "links"}, _inspect=_search_state),

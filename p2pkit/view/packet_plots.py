@@ -17,6 +17,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
 from p2pkit.scenes.cost import Cost
 from p2pkit.view.model.layout import natural_key
+from p2pkit.view.model.picture import PART_COLORS
 from p2pkit.view.plots import (
     _BAR_STYLES,
     SENT_COLOR,
@@ -65,19 +66,20 @@ def overhead(ledgers: Mapping[str, Ledger | Cost], ax: Axes | None = None) -> Ax
     costs = [cost for cost in ledgers.values() if isinstance(cost, Cost)]
     if costs:
         labels = {part: part for part in costs[0].parts}
+        hatches = (hatch for _, hatch in LAYER_STYLES)
+        styles = tuple(zip(PART_COLORS.values(), hatches, strict=True))
         totals = list(map(_total_text, costs))
         ax.set(xlabel="bytes on the wire", title="What the calls cost")
         ax.locator_params(axis="x", nbins=3)
         ax.xaxis.set_major_formatter("{x:,.0f}")
     else:
         labels = LAYERS
+        styles = LAYER_STYLES
         totals = [f"{sum(bar.values()):.2f}" for bar in parts.values()]
         ax.set_xlabel("bytes on the wire for each byte that nodes said")
         ax.set_title("What a useful byte costs")
     left = dict.fromkeys(parts, 0.0)
-    for (layer, label), (color, hatch) in zip(
-        labels.items(), LAYER_STYLES, strict=False
-    ):
+    for (layer, label), (color, hatch) in zip(labels.items(), styles, strict=False):
         wide = [parts[name][layer] for name in parts]
         if any(wide):
             ax.barh(

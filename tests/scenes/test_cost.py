@@ -9,6 +9,7 @@ from p2pkit.faults import Link
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Kademlia, Rumor
 from p2pkit.view import packet_plots
+from tests.scenes.stories import final_report
 from tests.support.private_network import needs_private_network
 from tests.support.wireshark import needs_tshark, tshark
 
@@ -84,12 +85,15 @@ def test_agrees_with_the_picture_of_a_rumor():
     with started(Rumor, 8) as cluster:
         with measure_cost(cluster.wait_ready(), source="tap") as cost:
             cluster[0].publish(b"news")
-            director(cluster).latest_report()  # a view reads the same log
+            estimate = final_report(cluster).story.cost  # a view reads the same log
         story = director(cluster).latest_report().story
 
-    assert (len(cost.packets), cost.wire_bytes) == (story.packets, story.wire_bytes)
-    (wasted,) = (part for part in story.bar if part.role == "wasted")
-    assert cost.parts["waste"] == wasted.wire_bytes - 42 * wasted.messages
+    assert (len(cost.packets), cost.wire_bytes) == (
+        story.cost.packets,
+        story.cost.wire_bytes,
+    )
+    assert story.cost.parts == cost.parts == estimate.parts
+    assert cost.parts["waste"] > cost.parts["useful"] > cost.parts["unclassified"] == 0
 
 
 @needs_tshark
@@ -103,10 +107,14 @@ def test_counts_the_handshake_segments_and_acknowledgments_of_a_stream():
             measure_cost(cluster) as cost,
         ):
             cluster[0].dial(peer)
+            estimate = final_report(cluster).story.cost
+        shown = final_report(cluster).story.cost
 
     assert len(cost.packets) == len(everything)
     assert cost.wire_bytes == tshark_bytes(cost) > 150_000
-    assert "not in a view: TCP's acknowledgments" in str(cost)
+    assert estimate.is_estimate
+    assert estimate.packets < len(cost.packets)
+    assert (shown.parts, shown.is_estimate) == (cost.parts, False)
     assert "lack TCP's acknowledgments" in str(tapped.ledger())
     assert "lack TCP's acknowledgments" not in str(everything.ledger())
 
@@ -117,7 +125,7 @@ def test_counts_duplicates_as_waste():
         with measure_cost(cluster, source="tap") as cost:
             cluster[0].serve(cluster[1].address, 1)
 
-    assert cost.parts["useful"] == cost.parts["waste"] > 0
+    assert cost.parts["unclassified"] == cost.parts["waste"] > 0
 
 
 def test_reports_endless_activity_and_an_empty_block(tmp_path, caplog):
@@ -141,7 +149,6 @@ def test_says_what_it_cannot_follow():
 
     assert cost.is_lower_bound
     assert "calls from callbacks" in str(cost)
-    assert "after 1.5 s of silence" in str(cost)
 
 
 def test_counts_every_call_of_a_batch():

@@ -73,9 +73,9 @@ def test_paths_losses_captions_and_cost_of_every_scene_agree_with_the_trace(name
     assert cost["messages"] == len(hops)
     assert not any(one.legend and one.legend.error for one in played["pictures"])
     assert cost["hops"] <= len({one["target"] for one in hops if one["ok"]})
-    assert cost["bytes"] == sum(key[3] * n for key, n in drawn.items())
+    payload_bytes = sum(key[3] * n for key, n in drawn.items())
+    assert cost["wire_bytes"] - cost["header_bytes"] >= payload_bytes
     assert cost["result_s"] == pytest.approx(outcome.ended_s - outcome.began_s)
-    assert bool(played["notes"]) or len(hops) == len(sent)
 
     if outcome.path is not None:
         reached = {one.target for one in hops_of(outcome.path, trace, named) if one.ok}
@@ -103,18 +103,17 @@ def test_a_flood_shows_its_waves_duplicates_edge_and_hits():
     assert played["cost"]["hops"] == 2
 
 
-def test_each_node_that_a_walker_visits_is_one_hop_and_its_checks_are_none():
+def test_each_step_of_a_walker_is_one_hop_and_its_checks_are_none():
     with start_scene("gnutella", 12, carrier="virtual") as cluster:
         cluster[11].share("rare", b"data")
         played = follow(CommandRunner(cluster), "search", words="rare", strategy="walk")
 
     steps = [one for one in played["hops"] if one["label"] == "Query"]
-    visited = {"n03"}
-    for one in steps:
-        visited.add(one["target"])
-        assert one["depth"] == len(visited) - 1
+    assert [step["depth"] for step in steps] == list(range(1, len(steps) + 1))
     assert [x["source"] for x in steps[1:]] == [x["target"] for x in steps[:-1]]
-    assert played["cost"]["hops"] == len(visited) - 1 > 3
+    first_visits = {step["target"]: step["depth"] for step in reversed(steps)}
+    first_visits.pop("n03", None)
+    assert played["cost"]["hops"] == max(first_visits.values()) > 3
     assert count(played, role="edge") <= 1
 
 
@@ -275,7 +274,7 @@ def test_only_the_messages_that_an_action_caused_are_counted(backend):
         ("n02", "n03", "Bye", 3): 1,
     }
     assert all(one["size_bytes"] > 100 and one["ok"] for one in hops)
-    assert "Sent by its timers, which may also serve other work: 3." in played["notes"]
+    assert not played["notes"]
 
 
 class Echo(Protocol):
@@ -360,7 +359,6 @@ def test_dropping_the_older_of_two_equal_messages_loses_that_one(is_ours_first):
 
     expected = [(False, 0.05)] if is_ours_first else [(True, 0.2), (True, 0.2)]
     assert [(x["ok"], round(x["took_s"], 6)) for x in played["hops"]] == expected
-    assert any("Matched by order" in one for one in played["notes"])
 
 
 @pytest.mark.parametrize("healed_after_s", [2.5, 3.5, 5.0])

@@ -47,13 +47,13 @@ def test_every_message_of_an_action_is_in_a_capture_as_shown(kind, action, trans
             pytest.skip("needs the kernel's packets, with TCP timestamps")
         built = [
             bytes.fromhex(packet_of(cluster.run, one)["head"]) + one.data
-            for one in report.messages
+            for one in report.payloads
         ]
 
     captured = [shown(one, transport) for one in frames]
     assert len(built) >= 3
     assert [one for one in built if shown(one, transport) not in captured] == []
-    assert report.cost.wire_bytes == sum(map(len, built))
+    assert report.story.cost.wire_bytes == sum(map(len, built))
 
 
 def test_a_long_message_on_a_stream_pays_for_headers_in_each_segment():
@@ -110,7 +110,9 @@ def test_an_arrow_opens_its_packet_in_which_a_field_marks_its_bytes(visitor):
     ):
         report = finished_action(cluster, "lookup", "n03")
         visitor.open(view.url)
-        visitor.wait_for(".p2p-cost", f"{report.cost.wire_bytes:,} bytes on the wire")
+        visitor.wait_for(
+            ".p2p-cost", f"{report.story.cost.wire_bytes:,} bytes on the wire"
+        )
         visitor.click("Overlay")
         visitor.evaluate("(view) => view.player.show(1)")
         visitor.until("(view) => !view.stage.moving.size && !view.ticking")

@@ -32,8 +32,9 @@ def test_the_last_call_replaces_an_action_and_a_loop_and_outlives_close(backend)
         cluster[4].get(5)
 
     story = director(cluster).latest_report().story
-    assert story.sentence.startswith("n04's get returned None; it asked 5 of 5 others")
-    assert (story.packets, story.is_complete) == (10, True)
+    assert story.sentence.startswith("n04's get reached 5 of 5 others")
+    assert "; it returned nothing after " in story.sentence
+    assert (story.cost.packets, story.is_complete) == (10, True)
 
 
 def test_a_long_record_is_shortened_to_its_first_field():
@@ -75,7 +76,8 @@ def test_a_loop_shows_one_of_its_calls_and_stops_the_log(is_batch):
         cluster[3].lookup(1)
         assert shown(cluster) == ("n03", "lookup")
 
-    assert [message.role for message in story.messages] == ["useful"] * 10
+    assert len(story.messages) == 10
+    assert [message.role for message in story.forward] == ["useful"] * 5
 
 
 @pytest.mark.parametrize("calls", [4, 5])
@@ -99,7 +101,7 @@ def test_the_call_after_a_fault_replaces_a_loop(fault, args):
         story = final_report(cluster).story
 
     assert story.origin == "n05"
-    assert story.sentence.endswith("1 of 5 requests got no reply.")
+    assert "; 1 of 9 messages was lost" in story.sentence
 
 
 def test_the_log_ends_although_nobody_reads_it():

@@ -50,19 +50,26 @@ def test_the_sentence_and_the_bar_agree_with_a_capture_amid_other_floods():
     wasted = len(queries) - reached
     assert any(second.result()[0].id in frame for frame in frames)
     assert any(b"noise" in frame for frame in frames)
-    assert story.sentence.startswith("n03's search returned 1 result from n08 ")
+    assert story.sentence.startswith("n03's search reached")
+    assert "; it returned 1 result from n08 " in story.sentence
     assert numbers_in(story, r"\(hop (\d+)\)") == (len(hits),)
     assert numbers_in(story, r"reached (\d+) of (\d+) others") == (reached, 9)
     assert numbers_in(story, r"(\d+) of (\d+) Query .* wasted") == (
         wasted,
         len(queries),
     )
-    assert {part.role: part.wire_bytes for part in story.bar} == {
-        "useful": reached * len(queries[0]),
-        "wasted": wasted * len(queries[0]),
-        "result": sum(map(len, hits)),
+    query_bytes = len(queries[0]) - 42
+    assert story.cost.parts == {
+        "useful": reached * query_bytes + sum(len(hit) - 42 for hit in hits),
+        "protocol overhead": 0,
+        "waste": wasted * query_bytes,
+        "unclassified": 0,
+        "headers": 42 * len(ours),
     }
-    assert (story.packets, story.wire_bytes) == (len(ours), sum(map(len, ours)))
+    assert (story.cost.packets, story.cost.wire_bytes) == (
+        len(ours),
+        sum(map(len, ours)),
+    )
 
 
 @pytest.mark.parametrize("package", [textbook, protocols], ids=["listing", "full"])
@@ -94,8 +101,8 @@ def test_a_failed_lookup_has_its_error_and_its_timeouts():
             cluster[1].get(5)
 
         assert final_report(cluster).story.sentence == (
-            "n01's get failed (no peer answered: try later); it asked 3 of 3 others "
-            "in 1 hop; 3 of 3 requests got no reply."
+            "n01's get reached 0 of 3 others; 3 of 3 messages were lost; it failed "
+            "after 2 s (no peer answered: try later)."
         )
 
 
@@ -154,10 +161,11 @@ def test_nothing_is_wasted_unless_the_class_says_so():
         cluster[0].shout()
         story = final_report(cluster).story
 
-    assert [part.role for part in story.bar] == ["useful", "other"]
+    known = {part for part, size_bytes in story.cost.parts.items() if size_bytes}
+    assert known == {"unclassified", "headers"}
     assert story.sentence == (
         "n00's shout reached 4 of 4 others in 2 hops; 6 of 10 Shout messages went to "
-        "a node already reached."
+        "a node already reached; it returned nothing."
     )
 
 
@@ -197,7 +205,8 @@ def test_the_reach_of_periodic_gossip_without_events_is_a_lower_bound():
         story = final_report(cluster).story
 
     assert story.sentence.startswith(
-        "n00's shout reached at least 2 of 4 others in 1 hop. Periodic timers"
+        "n00's shout reached at least 2 of 4 others in 1 hop; it returned nothing. "
+        "Periodic rounds"
     )
 
 
@@ -208,7 +217,7 @@ def test_a_copy_to_a_dead_node_is_lost_although_the_cluster_closes_at_once():
         cluster[0].shout()
 
     story = director(cluster).latest_report().story
-    assert [(part.role, part.messages) for part in story.bar] == [("lost", 2)]
+    assert [message.role for message in story.messages] == ["lost", "lost"]
 
 
 def test_an_error_names_nodes_and_keeps_foreign_addresses():
@@ -223,7 +232,7 @@ def test_an_error_names_nodes_and_keeps_foreign_addresses():
             cluster[0].complain()
         story = final_report(cluster).story
 
-    assert "failed (n01 and 127.0.0.1:9 are silent)" in story.sentence
+    assert story.sentence.endswith("failed (n01 and 127.0.0.1:9 are silent).")
 
 
 def test_a_peer_that_was_asked_again_in_vain_is_named():
@@ -231,7 +240,7 @@ def test_a_peer_that_was_asked_again_in_vain_is_named():
         cluster.kill(2)
         cluster[1].get(5)
 
-        assert final_report(cluster).story.sentence.endswith("got no reply from n02.")
+        assert " lost (n02 is down); " in final_report(cluster).story.sentence
 
 
 def story_from_trace(cluster, path):
@@ -260,4 +269,4 @@ def test_a_traced_flood_and_a_window_claim_neither_waste_nor_cost():
         r"n03's message reached 7 of 7 others in \d hops?\.", traced.sentence
     )
     assert seen.sentence == f"{len(window)} steps among 8 nodes."
-    assert traced.bar == seen.bar == []
+    assert traced.cost.parts == seen.cost.parts == {}

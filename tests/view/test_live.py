@@ -128,7 +128,9 @@ def test_headless_notebook_stores_the_last_call_of_a_closed_cluster():
     )
 
     [output] = book.cells[0].outputs
-    assert re.match(r'<img alt="n03\S+ put returned key', output["data"]["text/html"])
+    assert re.match(
+        r'<img alt="n03\S+ put .* returned key', output["data"]["text/html"]
+    )
 
 
 @pytest.mark.slow

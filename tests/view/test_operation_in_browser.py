@@ -73,7 +73,7 @@ def test_stepping_through_a_rumor_moves_its_states_and_chart(visitor):
             assert visitor.evaluate(fills) == 2
         visitor.wait_for(".p2p-legend", "infective")
         assert "hop 1" not in visitor.tab.inner_text(".p2p-legend")
-        assert "bytes" in visitor.tab.get_attribute(".p2p-cost", "title")
+        assert "result came after" in visitor.tab.get_attribute(".p2p-cost", "title")
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.cluster.backends.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.backends.carrier import HONEST_KIND, NodeCrashed, NodeKind
 from p2pkit.cluster.backends.converged_start import fill_tables
-from p2pkit.cluster.telemetry.causes import CauseLog, LogEntry
+from p2pkit.cluster.telemetry.causes import CauseLog, LogPart
 from p2pkit.cluster.telemetry.reporter import (
     HostUpdate,
     LossSampler,
@@ -459,7 +459,7 @@ class Population:
         if self._log is not None:
             self._log.install()
 
-    def do_follow(self, cause: int, has_looks: bool) -> tuple[int, list[LogEntry]]:
+    def do_follow(self, cause: int, has_looks: bool) -> LogPart:
         """Log the cause of every message; return the rest of any earlier log."""
         rest = self.do_causes(is_idle=True)
         if self._log is not None:
@@ -469,9 +469,9 @@ class Population:
         self._log = CauseLog(self.nodes, self.driver, numbers, cause, has_looks)
         return rest
 
-    def do_causes(self, is_idle: bool) -> tuple[int, list[LogEntry]]:
-        """Return the cause for which the log began, and its new entries."""
-        return (self._log.cause, self._log.take(is_idle)) if self._log else (0, [])
+    def do_causes(self, is_idle: bool) -> LogPart:
+        """Return what the log has gained."""
+        return self._log.take(is_idle) if self._log else LogPart(0, "", [], [])
 
     def do_limit_log(self, cause: int, until_s: float, entries: int | None) -> None:
         """Set the end of a log, unless it has been replaced."""

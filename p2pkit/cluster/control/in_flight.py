@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from p2pkit.cluster.telemetry.causes import CauseLog
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.faults.link import INITIAL_RTO_S
 from p2pkit.sim.simulation import Entry, FramedBytes, StreamEnd
@@ -82,6 +83,8 @@ def drop(run: ClusterRun, source: str, target: str, skip: int) -> None:
         end = lost.stream
         if end is None:
             scheduler.withdraw(lost.entry)
+            if isinstance(log := simulation.tap, CauseLog):
+                log.dropped_due_s = lost.arrives_s
             simulation.nodes[source].lose(lost.entry[2], lost.data, "dropped by hand")
             return
         resent_s = lost.arrives_s + INITIAL_RTO_S

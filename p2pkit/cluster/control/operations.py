@@ -14,24 +14,25 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from copy import copy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
+from sys import maxsize
 from typing import Any
 
 from p2pkit.cluster.control.calls import after_callbacks
 from p2pkit.cluster.control.hosts import Hosts
-from p2pkit.cluster.telemetry.causes import LogEntry
-from p2pkit.core import CaptureError
+from p2pkit.cluster.telemetry.causes import Due, LogEntry, LogPart
+from p2pkit.core import CaptureError, Event
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.core.libraries import ipython_shell
 from p2pkit.observe.epidemic import receipt_of
 
-QUIET_S = 1.5
-"""Seconds without a message, after its result, after which an operation is over."""
+TIME_LIMIT_S = 60.0
+"""Seconds after its result within which a timer's work counts for an operation."""
 
-MAX_TAIL_S = 15.0
-"""Maximum seconds that an operation is followed after its result."""
+UNREAD_S = 15.0
+"""Seconds that the hosts log for an operation after it was last known to be active."""
 
 REPLY_TIMEOUT_S = 2.0
 """Maximum seconds that a blocked host can delay a call or a picture."""
@@ -55,7 +56,7 @@ CROWDED_ENTRIES = 20_000
 """Maximum further entries that a host logs amid a loop, while an operation goes on."""
 
 TAIL_ENTRIES = 500
-"""The same after its result, and after a call that has returned without sending."""
+"""The same after its result."""
 
 SKIPPED = -2
 """The cause of a loop's later calls. Operations have the even numbers below it."""
@@ -75,19 +76,41 @@ class FollowedOperation:
     result: Any = None  # an action's is its message
     error: str = ""
     has_sent: bool = False
-    is_silent: bool = False  # it returned, and is known to have sent nothing
+    is_silent: bool = False  # it returned, has sent nothing, and has left no timer
     is_broadcast: bool = False
     is_repeated: bool = False  # later calls of its method were not followed
-    is_cut: bool = False  # a host's log was full
+    is_cut: bool = False  # a host's log has ended
     is_measured: bool = False  # it keeps its entries, since it has several readers
     is_open: bool = True  # it still gets entries
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
+    due: dict[str, list[Due]] = field(default_factory=dict)  # after those, by host
     logged_until_s: float = -inf  # all hosts have reported up to this time
+    active_s: float = -inf  # it is known to go on until this time
+    time_limit_s: float = TIME_LIMIT_S
+    captured: Any = None  # its `Account`, once `measure_cost` has one
 
-    def is_over(self, now_s: float) -> bool:
-        """Return whether nothing after this time can belong to it."""
-        tail_s = MAX_TAIL_S if self.has_sent or self.is_action else 0.0
-        return self.ended_s is not None and now_s > self.ended_s + tail_s + QUIET_S
+    def frozen(self, taken: int) -> "FollowedOperation":
+        """Return a copy that stays as it is, with the entries after those `taken`."""
+        return replace(self, entries=self.entries[taken:], due=dict(self.due))
+
+    def extend(self, active_s: float) -> bool:
+        """Note that it goes on until a time; return whether the hosts need to know."""
+        is_later = active_s > self.active_s + 1  # which saves most commands
+        if is_later:
+            self.active_s = active_s
+        return is_later
+
+    @property
+    def deadline_s(self) -> float:
+        """The time after which nothing counts for it."""
+        return inf if self.ended_s is None else self.ended_s + self.time_limit_s
+
+    @property
+    def logs_until_s(self) -> float:
+        """The time at which the hosts stop logging, unless it proves to be active."""
+        if self.ended_s is None:
+            return inf
+        return max(self.ended_s, min(self.active_s, self.deadline_s)) + UNREAD_S
 
 
 class LoopDetector:
@@ -142,6 +165,7 @@ class FollowedOperations:
         self._skipped = 0  # calls since that log began
         self._is_crowded = False  # they have sent messages
         self._silent_methods: set[str] = set()  # their last call sent nothing
+        self._overdue: list[Future[Any]] = []  # replies of hosts that are blocked
         self._lock = threading.Lock()  # never held during a command
 
     def latest(self) -> FollowedOperation | None:
@@ -154,6 +178,11 @@ class FollowedOperations:
     def is_measuring(self) -> bool:
         """Whether a block of `measure` is open."""
         return self._measured is not None
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether a host has not answered in time, as when a node loops forever."""
+        return not all(reply.done() for reply in self._overdue)
 
     @contextmanager
     def measure(self) -> Iterator[list[FollowedOperation]]:
@@ -215,7 +244,8 @@ class FollowedOperations:
         def on_stored(_: object) -> None:
             if all(reply.done() for reply in stored):
                 with self._lock:
-                    operation.is_silent = not operation.has_sent
+                    is_idle = operation.active_s == -inf
+                    operation.is_silent = is_idle and not operation.has_sent
                     if operation.is_silent:
                         self._silent_methods.add(operation.title)
                 self._limit_log()
@@ -260,21 +290,32 @@ class FollowedOperations:
         if self._open():
             self._fetch("causes", True)
 
-    def take(
-        self, operation: FollowedOperation, taken: int
-    ) -> tuple[list[LogEntry], float]:
-        """Return the entries after those `taken`, and the time up to which all came."""
+    def take(self, operation: FollowedOperation, taken: int) -> FollowedOperation:
+        """Return an operation as it is now, with the entries after those `taken`."""
         if operation.is_open:
             self.collect()
         with self._lock:
-            if operation.is_measured:
-                return operation.entries[taken:], operation.logged_until_s
-            entries = operation.entries
-            operation.entries = []
-            return entries, operation.logged_until_s
+            state = operation.frozen(taken if operation.is_measured else 0)
+            if not operation.is_measured:
+                operation.entries = []
+            return state
+
+    def take_measured(self, taken: int) -> list[FollowedOperation]:
+        """Return the measured operations; the first has the new entries of them all."""
+        self.collect()
+        with self._lock:
+            first, *later = self._measured or []
+            return [first.frozen(taken), *(call.frozen(maxsize) for call in later)]
+
+    def renew(self, operation: FollowedOperation, active_s: float) -> None:
+        """Go on logging for an operation that a reader knows to be active."""
+        if operation.extend(active_s):
+            self._limit_log()
 
     def release(self, operation: FollowedOperation) -> None:
         """Log no more for an operation, which a reader has seen to its end."""
+        if operation in (self._measured or ()):
+            return  # its log may serve the other calls of its block
         operation.is_open = False
         if not self._skipped:
             self.loops.reset()
@@ -337,66 +378,90 @@ class FollowedOperations:
         now_s = carrier.now()
         stored = self._request(command, *args)
         pending = [reply for reply in stored if not reply.done()]
-        if pending and not carrier.wait(pending, REPLY_TIMEOUT_S):
+        if pending and (self.is_blocked or not carrier.wait(pending, REPLY_TIMEOUT_S)):
+            if not self.is_blocked:
+                self._overdue = pending
             return
         with self._lock:
             for operation in self._open():
                 operation.logged_until_s = max(operation.logged_until_s, now_s)
-                operation.is_open = not operation.is_over(now_s)
+                operation.is_open = now_s <= self._logs_until_s(operation)
             self._candidates = [call for call in self._candidates if call.is_open]
         if not self._open():
             self._limit_log()
 
-    def _on_entries(self, reply: Future[tuple[int, list[LogEntry]]]) -> None:
+    def _logs_until_s(self, operation: FollowedOperation) -> float:
+        if operation in (self._measured or ()):
+            return inf
+        return -inf if operation.is_silent else operation.logs_until_s
+
+    def _on_entries(self, reply: Future[LogPart]) -> None:
         if reply.exception():  # its host is lost, and the nodes are dead
             return
-        log, entries = reply.result()
+        log, host, entries, due = reply.result()
         senders, broadcasters = _active_causes(entries)
-        is_full = any(entry.way == "full" for entry in entries)
+        is_cut = any(entry.way == "ended" for entry in entries)
+        is_extended = False
         with self._lock:
             for operation in self._open():
                 if log <= operation.cause:  # that log began with it, or later
-                    causes = {operation.cause, operation.cause | VIA_TIMER}
                     operation.entries += entries
-                    operation.has_sent |= bool(causes & senders)
+                    operation.due[host] = due
+                    operation.has_sent |= operation.cause in senders
                     operation.is_silent &= not operation.has_sent
-                    operation.is_cut |= is_full
-                    operation.is_broadcast |= bool(causes & broadcasters)
+                    operation.is_cut |= is_cut
+                    operation.is_broadcast |= operation.cause in broadcasters
+                    is_extended |= _extend_to_timers(operation, due)
             if sent := [call for call in self._candidates if call.has_sent]:
                 self._show(sent[-1])
             is_crowded = log == self._log and SKIPPED in senders
             self._is_crowded |= is_crowded
-        if is_crowded or sent:
+        if is_crowded or sent or is_extended:
             self._limit_log()
 
     def _limit_log(self) -> None:
         """Tell the hosts when to stop, which they then do without being polled."""
         with self._lock:
             log = self._log
-            operations = [it for it in self._open() if not it.is_cut]
-        ends_s = [inf if it.ended_s is None else it.ended_s for it in operations]
-        until_s = max(ends_s, default=-inf) + MAX_TAIL_S + QUIET_S
+            operations = [call for call in self._open() if not call.is_cut]
+            until_s = max(map(self._logs_until_s, operations), default=-inf)
         entries = None
-        if all(it.is_silent and not it.is_measured for it in operations):
-            entries = TAIL_ENTRIES
-        elif self._is_crowded:
-            goes_on = until_s == inf or any(it.is_broadcast for it in operations)
+        if self._is_crowded:
+            goes_on = until_s == inf or any(call.is_broadcast for call in operations)
             entries = CROWDED_ENTRIES if goes_on else TAIL_ENTRIES
         if log:  # else the run is closed
             self._hosts.broadcast("limit_log", log, until_s, entries)
+
+
+def _extend_to_timers(operation: FollowedOperation, due: list[Due]) -> bool:
+    """Keep a call that has left a timer or a task; return whether that is news."""
+    if operation.ended_s is None:
+        return False
+    own_s = (at_s for _, cause, at_s in due if cause == operation.cause)
+    awaited_s = (at_s for at_s in own_s if at_s <= operation.deadline_s)
+    return operation.extend(max(awaited_s, default=-inf))
 
 
 def _active_causes(entries: list[LogEntry]) -> tuple[set[int], set[int]]:
     """Return the causes of the calls that have sent, and of those that broadcast.
 
     A broadcast counts as sent when it begins, though it may wait for the next round.
+    So does a task when other work wakes it, since it then has another number.
     """
-    of_calls = [entry for entry in entries if entry.cause < 0]
-    senders = {entry.cause for entry in of_calls if entry.way == "sent"}
-    broadcasters = {
-        entry.cause
-        for entry in of_calls
-        if entry.way == "event" and (heard := receipt_of(entry.what))
-        if heard.sender is None
-    }
+    senders = set[int]()
+    broadcasters = set[int]()
+    for entry in entries:
+        cause = entry.what[0] if entry.way == "woken" else entry.cause
+        if cause >= 0:
+            continue
+        if entry.way in ("sent", "woken"):
+            senders.add(cause & ~VIA_TIMER)
+        elif entry.way == "event" and begins_broadcast(entry.what):
+            broadcasters.add(cause & ~VIA_TIMER)
     return senders | broadcasters, broadcasters
+
+
+def begins_broadcast(event: Event) -> bool:
+    """Return whether an event reports an item that came from no peer."""
+    heard = receipt_of(event)
+    return heard is not None and heard.sender is None

@@ -88,6 +88,7 @@ class Capture:
         self._spec = CaptureSpec(run, network, self.packets.path, limit_bytes)
         self._source_name = source
         self._strict = strict
+        self._is_quiet = False  # whether it reports only trouble
         self._overwrite = overwrite
         self._accounting = CaptureAccounting(run)
 
@@ -122,7 +123,7 @@ class Capture:
             trouble = "; ".join(filter(None, (balance.trouble, gap)))
             balance = replace(balance, trouble=trouble)
         self._warn_of_clock_step()
-        save_and_report(self.packets, self._metadata(balance))
+        save_and_report(self.packets, self._metadata(balance), self._is_quiet)
         is_complete = balance.closes and not balance.lost and not gap
         if self._strict and error is None and not is_complete:
             reason = f"packets were lost, or are not accounted for: {balance}"

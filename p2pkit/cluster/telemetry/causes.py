@@ -1,8 +1,9 @@
 """The cause log: what one host's nodes send and receive, and what made them send it.
 
 Each node has a `cause`: the number of the call or the receipt that it is handling.
-Timers, requests and connection attempts inherit it. Nothing is added to a message, so a
-host cannot know which receipts belong to an operation; `joined_log` joins them.
+Timers, tasks, requests and connection attempts keep the cause with which they began.
+Nothing is added to a message, so a host cannot know which receipts belong to an
+operation; `joined_log` joins them.
 """
 
 from __future__ import annotations
@@ -12,9 +13,13 @@ from functools import cache
 from math import inf
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from msgspec import Struct
+
 from p2pkit.cluster.telemetry.default_drawing import look_function
 from p2pkit.cluster.telemetry.reporter import read_look
-from p2pkit.core import Address, Node, Record, Tap
+from p2pkit.core import Address, Crashed, Node, NodeState, Record, Reply, Tap
+from p2pkit.core.driver import VIA_TIMER, NodeTimer
+from p2pkit.protocols.registry import find_description
 
 if TYPE_CHECKING:
     from p2pkit.net import Network
@@ -33,17 +38,59 @@ MAX_PAYLOAD_BYTES = 1500
 """The prefix of a payload that is kept; with its size, it identifies a message."""
 
 
-class LogEntry(NamedTuple):
+LOSSES_IN_FLIGHT = ("dropped by hand", "no listener")
+"""Reasons for a loss that need not concern the message that was just sent."""
+
+Way = Literal[
+    "sent",
+    "heard",
+    "unsent",  # the message that the node has just sent is lost
+    "lost",  # an earlier one is
+    "refused",  # the node rejects the message that it has just heard
+    "woken",  # a task goes on
+    "event",
+    "look",
+    "no more looks",
+    "unclassified",  # the class's `Description.useful` has raised
+    "ended",  # the log is ``full``, or its time is up
+]
+
+
+class LogEntry(Struct, gc=False):
     """One message or event at one node."""
 
     at_s: float
     node: str
-    way: Literal["sent", "heard", "lost", "event", "look", "full", "no more looks"]
-    cause: int  # for ``heard``, the number of this receipt
-    kind: str  # the class of the message or event, or the reason for a loss
-    what: Any  # a payload's prefix and size, an event, or a look from `read_look`
+    way: Way
+    cause: int  # for ``heard`` and ``woken``, a new number
+    kind: str  # the class of the message or event, or else a reason
+    # A payload's prefix and size, an event, or a look from `read_look`. For ``woken``,
+    # the task's earlier cause and that of the handler that woke it.
+    what: Any
     peer: Address = ("", 0)
-    is_stream: bool = False  # for ``sent``
+    # The injected delay of each copy that is sent; for a loss, what was left of it.
+    delays_s: tuple[float, ...] = ()
+    # Only for ``sent``
+    is_stream: bool = False
+    is_reply: bool = False
+    is_useful: bool | None = None  # None if its class does not say
+
+
+class Due(NamedTuple):
+    """The earliest time at which a node may do more for a cause, without a message."""
+
+    node: str
+    cause: int
+    at_s: float
+
+
+class LogPart(NamedTuple):
+    """What a log has gained, and all that is due after its last entry."""
+
+    cause: int  # for which the log began
+    host: str  # the name of its first node
+    entries: list[LogEntry]
+    due: list[Due]
 
 
 class CauseLog:
@@ -55,6 +102,7 @@ class CauseLog:
     """
 
     sends = hears = True
+    dropped_due_s = -inf  # set before a message is dropped by hand
 
     def __init__(
         self,
@@ -76,6 +124,14 @@ class CauseLog:
         self._max_count = MAX_ENTRIES
         self._quota: int | None = None
         self._is_stopped = False
+        self._due_at_end: list[Due] = []
+        self._sending: tuple[LogEntry, bytes] | None = None  # until any other entry
+        self._hearing = b""
+        self._useful_of: Callable[[Any], Any] = cache(
+            lambda kind: find_description(kind)[1].useful
+        )
+        for node in nodes.values():
+            self._useful_of(type(node.protocol))  # an import must not delay the call
         self._look_bytes_left = MAX_LOOK_BYTES
         self._look_of: Callable[[Any], Any] = cache(
             lambda kind: look_function(kind, len(nodes))
@@ -102,8 +158,8 @@ class CauseLog:
             self._max_count = min(self._count + (entries or MAX_ENTRIES), MAX_ENTRIES)
         if entries is not None:
             self._end_looks()
-        if self._now() > until_s:
-            self.stop()
+        if self._now() > until_s and not self._is_stopped:
+            self._end("late")
 
     def stop(self) -> None:
         """Log nothing more, and give the driver its own tap back."""
@@ -111,52 +167,130 @@ class CauseLog:
         if self._driver.tap is self:
             self._driver.tap = self._behind
 
-    def take(self, is_idle: bool) -> list[LogEntry]:
+    def take(self, is_idle: bool) -> LogPart:
         """Return the entries since the last call; `is_idle` if no node is reacting."""
         if is_idle:
             self._log_looks()
-        taken, self._entries = self._entries, []
-        return taken
+        entries = self._entries
+        self._entries = []
+        self._sending = None
+        due = self._due_at_end if self._is_stopped else self._due()
+        return LogPart(self.cause, next(iter(self._nodes), ""), entries, due)
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
+        is_useful = self._is_useful(node, message)
         kind = type(message).__name__
-        self._log(node.name, "sent", kind, _identify(data), to, node.is_on_stream)
+        if entry := self._log(node.name, "sent", kind, identify(data), to):
+            entry.is_stream = node.is_on_stream
+            entry.delays_s = (self._driver.faults.fixed_delay_s or 0.0,)
+            entry.is_reply = isinstance(message, Reply)
+            entry.is_useful = is_useful
+            self._sending = entry, data
         if self._behind is not None and self._behind.sends:
             self._behind.sent(node, to, message, data)
 
+    def on_delays(self, delays_s: tuple[float, ...]) -> None:
+        """Note the fault plan's verdict on the datagram that was just sent."""
+        if self._sending is not None:
+            self._sending[0].delays_s = delays_s
+
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        self._log_looks()
-        # By name, since `node` may be an extra socket of the node that reacts.
-        self._nodes[node.name].cause = next(self._numbers)
-        self._log(node.name, "heard", "", _identify(data), sender)
+        self._log_receipt(node.name, sender, data)
         if self._behind is not None and self._behind.hears:
             self._behind.heard(node, sender, message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
-        if reason not in node.counters.rejected:  # else it came from `peer`
-            self._log(node.name, "lost", reason, _identify(data), peer)
+        way: Way = "lost"
+        sending = self._sending
+        if reason in node._counters.rejected:
+            way = "refused"
+            if data is not self._hearing:  # it could not be decoded
+                self._log_receipt(node.name, peer, data)
+        elif sending and sending[1] is data and sending[0].node == node.name:
+            way = "lost" if reason in LOSSES_IN_FLIGHT else "unsent"
+        entry = self._log(node.name, way, reason, identify(data), peer)
+        if entry and reason in LOSSES_IN_FLIGHT:
+            entry.delays_s = (max(0.0, self.dropped_due_s - entry.at_s),)
+        self.dropped_due_s = -inf
         if self._behind is not None:
             self._behind.lost(node, peer, data, reason)
 
-    def on_record(self, record: Record) -> None:
-        self._log(record.node, "event", type(record.event).__name__, record.event)
+    def on_wake(self, node: Node, own: int, kind: str) -> int:
+        """Return a new cause for a task, which stands for its `own` and the node's."""
+        number = next(self._numbers) | node.cause & VIA_TIMER
+        if entry := self._log(node.name, "woken", kind, (own, node.cause)):
+            entry.cause = number
+            return number
+        return own
 
-    def _log(self, name: str, way: Any, kind: str, what: Any, *details: Any) -> None:
+    def on_record(self, record: Record) -> None:
+        sending = self._sending  # a drop emits its event before it is reported
+        self._log(record.node, "event", type(record.event).__name__, record.event)
+        self._sending = sending
+
+    def _is_useful(self, node: Node, message: Any) -> bool | None:
+        if (useful := self._useful_of(type(node.protocol))) is None:
+            return None
+        try:
+            return bool(useful(message))
+        except Exception as error:  # noqa: BLE001  # a tap must not raise
+            self._log(node.name, "unclassified", Crashed.of(error).error, None)
+            return None
+
+    def _log_receipt(self, name: str, sender: Address, data: bytes) -> None:
+        self._log_looks()
+        self._hearing = data
+        # By name, since the receiver may be an extra socket of the node that reacts.
+        self._nodes[name].cause = next(self._numbers)
+        self._log(name, "heard", "", identify(data), sender)
+
+    def _log(
+        self, name: str, way: Way, kind: str, what: Any, peer: Address = ("", 0)
+    ) -> LogEntry | None:
+        self._sending = None
         if self._is_stopped or name not in self._nodes:
-            return
+            return None
         now_s = self._now()
-        if now_s > self._until_s:
-            self.stop()
-            return
         cause = self._nodes[name].cause
+        if now_s > self._until_s or self._count >= self._max_count:
+            self._end("late" if now_s > self._until_s else "full")
+            self._due_at_end.append(Due(name, cause, now_s))  # it is reacting
+            return None
         if self._look_bytes_left > 0 and name not in self._reacting:
             self._log_looks()
             self._reacting[name] = now_s, cause
-        self._entries.append(LogEntry(now_s, name, way, cause, kind, what, *details))
-        self._count += 1 if way == "event" else 1 + len(what[0]) // ENTRY_BYTES
-        if self._count >= self._max_count:
-            self._entries.append(LogEntry(now_s, name, "full", 0, "", None))
-            self.stop()
+        entry = LogEntry(now_s, name, way, cause, kind, what, peer)
+        self._entries.append(entry)
+        self._count += 1 + len(what[0]) // ENTRY_BYTES if peer[0] else 1
+        return entry
+
+    def _end(self, reason: str) -> None:
+        self._entries.append(LogEntry(self._now(), "", "ended", 0, reason, None))
+        self._due_at_end = self._due()
+        self.stop()
+
+    def _due(self) -> list[Due]:
+        earliest_s: dict[tuple[str, int], float] = {}
+        for name, cause, at_s in self._pending():
+            key = name, cause & ~VIA_TIMER
+            earliest_s[key] = min(at_s, earliest_s.get(key, inf))
+        return [Due(name, cause, at_s) for (name, cause), at_s in earliest_s.items()]
+
+    def _pending(self) -> Iterator[tuple[str, int, float]]:
+        """Yield the node, cause and time of each timer, task and connection attempt."""
+        now_s = self._now()
+        for due_s, timer in self._driver._timers():
+            yield from _served_by(timer, due_s)
+        for name, node in self._nodes.items():
+            if node.state is NodeState.DEAD:
+                continue
+            for timer in node.held_timers:
+                yield from _served_by(timer, now_s)
+            for cause in node._connect_causes.values():
+                yield name, cause, now_s
+            for tasks in node._tasks:
+                for cause in tasks.waiting_causes():
+                    yield name, cause, now_s
 
     def _end_looks(self) -> None:
         if self._look_bytes_left > 0:
@@ -183,5 +317,15 @@ class CauseLog:
                 self._entries.append(LogEntry(at_s, name, "look", cause, "", look))
 
 
-def _identify(data: bytes) -> tuple[bytes, int]:
+def _served_by(timer: NodeTimer, due_s: float) -> list[tuple[str, int, float]]:
+    node = timer.node
+    if node is None or timer.is_canceled:
+        return []
+    if timer._serves is None:
+        return [(node.name, timer._cause, due_s)]
+    return [(node.name, cause, due_s + later_s) for cause, later_s in timer._serves()]
+
+
+def identify(data: bytes) -> tuple[bytes, int]:
+    """Return a payload as a log keeps it: its prefix and its size."""
     return bytes(data[:MAX_PAYLOAD_BYTES]), len(data)

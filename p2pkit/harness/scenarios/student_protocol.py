@@ -27,6 +27,7 @@ from p2pkit.core import (
     Timer,
 )
 from p2pkit.core.async_methods import AsyncMethods
+from p2pkit.core.causes import node_of
 from p2pkit.core.context import done
 from p2pkit.core.driver import require_ran
 from p2pkit.core.tasks import AsyncCall, Canceled, end_step
@@ -57,6 +58,7 @@ class ExaminedContext:
         self, inner: Any, spec: ProtocolSpec, guard: Callable[..., Any]
     ) -> None:
         self._inner = inner
+        self._node = node_of(inner)
         self._spec = spec
         self._guard = guard
         self.me = inner.me

@@ -561,10 +561,13 @@ def read(path: Path) -> Note | None:
         raise CaptureError(reason) from error
 
 
-def save_and_report(packets: Packets, note: Note) -> None:
-    """End a capture: keep its packets, save its metadata, and print its counts."""
+def save_and_report(packets: Packets, note: Note, is_quiet: bool = False) -> None:
+    """End a capture: keep its packets, save its metadata, and print its counts.
+
+    If it `is_quiet`, it prints them only if something went wrong.
+    """
     why = "" if note.balance._went_well else f" ({note.why})"
-    summary = f"{note.source}{why}: {note.balance}"
+    summary = counts = f"{note.source}{why}: {note.balance}"
     misses_forged = note.network == "host" and note.source != "tap"
     if misses_forged and note.balance.unheard < -note.balance.lost:
         summary += '; here only source="tap" records what cluster.forge delivers'
@@ -579,7 +582,8 @@ def save_and_report(packets: Packets, note: Note) -> None:
         write(packets.path, note)
     except OSError as error:
         summary += f"; the note beside it could not be written: {error.strerror}"
-    print(summary)  # noqa: T201 (stdout may be None)
+    if not (is_quiet and note.balance._went_well and summary == counts):
+        print(summary)  # noqa: T201 (stdout may be None)
 
 
 def require_free_path(path: Path, *, overwrite: bool) -> None:

@@ -19,6 +19,7 @@ from p2pkit.protocols.anti_entropy.node import AntiEntropy
 from p2pkit.protocols.anti_entropy.store import latest
 from p2pkit.protocols.scripts import BASE_CONTRACT, await_agreement, on_its_side
 from p2pkit.protocols.spread_drawing import arrival, latest_spread
+from p2pkit.protocols.useful import of_class
 
 FRESH = "fresh replica (squares: its keys)"
 STALE = "stale: lacks a later write"
@@ -119,6 +120,7 @@ DESCRIPTIONS = {
             is_state=True,
         ),
         tables=_tables,
+        useful=of_class("Versions"),
         colors=("Versions", "Want", "Digest", "Summary"),
         contracts=(_CONTRACT,),
     )

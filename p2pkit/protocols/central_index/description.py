@@ -19,6 +19,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.central_index.node import CentralIndex
 from p2pkit.protocols.scripts import file_keyword, share, share_songs
+from p2pkit.protocols.useful import of_class
 
 INDEX = "index server"
 PEER = "peer"
@@ -109,6 +110,7 @@ DESCRIPTIONS = {
             combine=_draw_search,
         ),
         tables=_tables,
+        useful=of_class("Offer", "Found", "Piece"),
         colors=("Find", "Found", "Get", "Piece"),
         layout="radial",
         wire="p2pkit.observe.capture.wires.napster:WIRE",

@@ -147,12 +147,13 @@ def _address_of(peer: messages.Peer) -> Address:
     return str(ip_address(peer.host)), peer.port
 
 
+def _is_useful(message: Any) -> bool:
+    has_value = isinstance(message, messages.Held) and message.value is not None
+    return has_value or isinstance(message, messages.Store)
+
+
 _NARRATION = _Narration(
-    _narrate,
-    lambda message: isinstance(message, messages.Held) and message.value is not None,
-    requests=("FindSuccessor", "Relay", "GetLinks", "Fetch", "Store"),
-    replies=("Nearer", "Routed", "Held", "Done", "Links", "Refused"),
-    path=("FindSuccessor", "Relay"),
+    _narrate, requests=("FindSuccessor", "Relay", "GetLinks", "Fetch", "Store")
 )
 
 
@@ -182,6 +183,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         guide="textbook-chord",
+        useful=_is_useful,
         _narration=_NARRATION,
         colors=("FindSuccessor", "Nearer", "Store", "Fetch"),
         recovery=_recover,

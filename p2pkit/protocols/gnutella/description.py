@@ -23,6 +23,7 @@ from p2pkit.protocols.gnutella.messages import Query, QueryHit, Vendor
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
 from p2pkit.protocols.gnutella.servent import Gnutella
 from p2pkit.protocols.gnutella.ultrapeer import Supernodes
+from p2pkit.protocols.gnutella.wire import Http
 from p2pkit.protocols.scripts import (
     BASE_CONTRACT,
     FIRST_HIT,
@@ -159,7 +160,12 @@ def _narrate(
     return ""
 
 
-_NARRATION = _Narration(_narrate, lambda message: isinstance(message, QueryHit))
+def _is_useful(message: Any) -> bool:
+    is_file = isinstance(message, Http) and bool(message.body)
+    return is_file or isinstance(message, QueryHit)
+
+
+_NARRATION = _Narration(_narrate)
 
 
 _GNUTELLA = Description(
@@ -177,6 +183,7 @@ _GNUTELLA = Description(
     drawing=drawing.PLAIN,
     tables=_tables,
     guide="textbook-flooding",
+    useful=_is_useful,
     _narration=_NARRATION,
     colors=("Query", "QueryHit", "Ping", "Pong"),
     wire="p2pkit.observe.capture.wires.gnutella:WIRE",

@@ -16,6 +16,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.hyparview.node import HyParView
 from p2pkit.protocols.scripts import BROADCAST_CONTRACT, broadcast, random_workload
+from p2pkit.protocols.useful import of_class
 
 ACTIVE = "active view"
 PASSIVE = "passive view"
@@ -83,6 +84,7 @@ DESCRIPTIONS = {
             edges={"active": "green", "passive": "selected"},
         ),
         tables=views,
+        useful=of_class("Flooded"),
         colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),
         contracts=(BROADCAST_CONTRACT,),
     )

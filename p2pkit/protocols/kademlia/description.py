@@ -127,7 +127,7 @@ def _narrate(
             return f"{source} asks {target} to list it as a peer of the torrent."
         case messages.Ping():
             return f"{source} pings {target}."
-        case messages.Reply() if _has_result(message):
+        case messages.Reply() if _is_useful(message):
             what = "peers" if message.item is None else "the value"
             return f"{source} returns {what} to {target}."
         case messages.Reply() if message.nodes:
@@ -138,15 +138,15 @@ def _narrate(
     return ""
 
 
-def _has_result(message: Any) -> bool:
-    return isinstance(message, messages.Reply) and bool(message.item or message.peers)
+def _is_useful(message: Any) -> bool:
+    if isinstance(message, messages.Reply):
+        return bool(message.item or message.peers)
+    return isinstance(message, messages.Put | messages.AnnouncePeer)
 
 
 _NARRATION = _Narration(
     _narrate,
-    _has_result,
     requests=("FindNode", "Get", "Put", "GetPeers", "AnnouncePeer"),
-    replies=("Reply", "Error"),
 )
 
 
@@ -186,6 +186,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         guide="textbook-kademlia",
+        useful=_is_useful,
         _narration=_NARRATION,
         colors=("Get", "Put", "FindNode", "Reply"),
         wire="p2pkit.observe.capture.wires.krpc:WIRE",

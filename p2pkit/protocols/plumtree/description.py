@@ -16,6 +16,7 @@ from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.plumtree.node import Plumtree
 from p2pkit.protocols.scripts import BROADCAST_CONTRACT, broadcast, random_workload
 from p2pkit.protocols.spread_drawing import BROADCAST_COLORS, draw_broadcast
+from p2pkit.protocols.useful import of_class
 
 MISSING = "has the id, waits or grafts"
 _COLORS = BROADCAST_COLORS | {MISSING: "yellow", "eager": "blue", "lazy": "gray"}
@@ -64,6 +65,7 @@ DESCRIPTIONS = {
             combine=draw_broadcast,
         ),
         tables=_tables,
+        useful=of_class("Gossip"),
         colors=("Gossip", "IHave", "Graft", "Prune"),
         contracts=(BROADCAST_CONTRACT,),
     )

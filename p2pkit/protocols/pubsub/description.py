@@ -26,6 +26,7 @@ from p2pkit.protocols.scripts import (
     receivers,
 )
 from p2pkit.protocols.spread_drawing import BROADCAST_COLORS, draw_broadcast
+from p2pkit.protocols.useful import of_class
 
 TOPIC = "news"
 UNSUBSCRIBED = "not subscribed"
@@ -121,6 +122,7 @@ _FLOODSUB = Description(
         combine=draw_broadcast,
     ),
     tables=_tables,
+    useful=of_class("Publish"),
     colors=("Publish", "Subscriptions"),
 )
 

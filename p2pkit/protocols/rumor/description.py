@@ -21,6 +21,7 @@ from p2pkit.protocols.rumor.messages import Tell, rumor_id
 from p2pkit.protocols.rumor.mongering import Ask, Feedback, Rumor
 from p2pkit.protocols.scripts import RUMOR_CONTRACT, publish_rumor, random_workload
 from p2pkit.protocols.spread_drawing import RUMOR_COLORS, draw_rumor
+from p2pkit.protocols.useful import of_class
 
 
 def publish(node: Actor, text: str = "hello") -> Script:
@@ -103,6 +104,7 @@ DESCRIPTIONS = {
         tables=_tables,
         guide="textbook-rumor",
         _narration=_NARRATION,
+        useful=of_class("Tell"),
         colors=("Tell", "Feedback", "Ask"),
         contracts=(_CONTRACT,),
     )

@@ -19,7 +19,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.scripts import BASE_CONTRACT, await_spread, random_workload
-from p2pkit.protocols.swim.messages import ViewChanged
+from p2pkit.protocols.swim.messages import Compound, User, ViewChanged
 from p2pkit.protocols.swim.node import Swim
 from p2pkit.protocols.swim.serf import Serf, UserEvent
 
@@ -156,7 +156,13 @@ def _check_members(node: Actor) -> Script:
     expect(not wrong, f"it is wrong about whether {', '.join(wrong)} is alive")
 
 
+def _is_useful(message: object) -> bool:
+    parts = message.parts if isinstance(message, Compound) else [message]
+    return any(isinstance(part, User) for part in parts)
+
+
 _SWIM = Description(
+    useful=_is_useful,
     topic="Membership",
     title="SWIM",
     summary="Failure detection: each node probes one member per period, asks "

@@ -22,6 +22,7 @@ from p2pkit.core import (
     Tally,
     parse_address,
 )
+from p2pkit.core.causes import node_of
 from p2pkit.core.context import BindContext
 from p2pkit.core.driver import monotonic_of
 from p2pkit.protocols.traversal import messages as m
@@ -179,6 +180,7 @@ def _context(ctx: BindContext, **changes: Any) -> BindContext:
     """Return a copy of a context with some methods replaced."""
     names = "me", "rng", "now", "after", "emit", "bind"
     kept = {name: getattr(ctx, name) for name in names}
+    kept["_node"] = node_of(ctx)
     return SimpleNamespace(monotonic=monotonic_of(ctx), **kept, **changes)
 
 

@@ -7,10 +7,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from p2pkit.protocols.wording import counted, listed
+from p2pkit.scenes.story_text import duration_text
 from p2pkit.view.code.comparison import PHASE_CLAIMS, Side
 from p2pkit.view.code.pictures import DrawnOperation
 from p2pkit.view.code.story import Narrator
-from p2pkit.view.model.picture import ROLE_COLORS
+from p2pkit.view.model.picture import PART_COLORS
 
 MAX_CLAUSES = 2
 """Of the headline; the table of outcomes has the rest."""
@@ -40,20 +41,7 @@ def _change(old: float, new: float) -> float:
 
 def _outcome(operation: DrawnOperation) -> str:
     story = operation.story
-    return "an error" if story.error else story.result or "None"
-
-
-def _reach(operation: DrawnOperation) -> int:
-    """Return how many other nodes it asked or reached, as its sentence does."""
-    story = operation.story
-    counts = (
-        sent for sent in story.forward if sent.is_first or story.shape == "lookup"
-    )
-    return len({sent.target for sent in counts} - {story.origin})
-
-
-def _duration(took_s: float) -> str:
-    return f"{1000 * took_s:.3g} ms" if took_s < 1 else f"{took_s:.3g} s"
+    return "an error" if story.error else story.result or "nothing"
 
 
 def headline(original: Side, edited: Side) -> str:
@@ -76,17 +64,18 @@ def headline(original: Side, edited: Side) -> str:
 def _operation_changes(old: DrawnOperation, new: DrawnOperation) -> Iterator[str]:
     if _outcome(old) != _outcome(new):
         yield f"returns {_outcome(new)} instead of {_outcome(old)}"
-    if _reach(old) != _reach(new):
-        verb = "asks" if new.story.shape == "lookup" else "reaches"
-        yield f"{verb} {counted(_reach(new), 'node')} instead of {_reach(old)}"
+    if old.story.reached != new.story.reached:
+        nodes = counted(new.story.reached, "node")
+        yield f"reaches {nodes} instead of {old.story.reached}"
     before, after = (len(operation.story.messages) for operation in (old, new))
     if before != after:
         yield f"costs {counted(after, 'message')} instead of {before:,}"
-    elif old.story.wire_bytes != new.story.wire_bytes:
-        size = counted(new.story.wire_bytes, "byte")
-        yield f"costs {size} instead of {old.story.wire_bytes:,}"
+    elif old.story.cost.wire_bytes != new.story.cost.wire_bytes:
+        size = counted(new.story.cost.wire_bytes, "byte")
+        yield f"costs {size} instead of {old.story.cost.wire_bytes:,}"
     if _change(old.took_s, new.took_s) > NOTABLE_SHARE:
-        yield f"takes {_duration(new.took_s)} instead of {_duration(old.took_s)}"
+        took = duration_text(new.took_s)
+        yield f"takes {took} instead of {duration_text(old.took_s)}"
 
 
 def _new_findings(original: Side, edited: Side) -> Iterator[str]:
@@ -137,7 +126,7 @@ def panels(sides: Sequence[Side], narrators: Sequence[Narrator]) -> list[Any]:
     states = list(map(_final_state, sides, narrators))
     routes = {operation and operation.route for operation in operations}
     shows_state = len(routes) == 1 and states[0]["looks"] != states[-1]["looks"]
-    most_bytes = max((it.story.wire_bytes for it in operations if it), default=0)
+    most_bytes = max((it.story.cost.wire_bytes for it in operations if it), default=0)
     found: list[dict[str, Any]] = []
     for operation, state in zip(operations, states, strict=True):
         panel = {"sentence": "No call to draw: these are the nodes in the end."}
@@ -160,14 +149,14 @@ def _cost(operation: DrawnOperation | None, most_bytes: int) -> dict[str, Any]:
         return {"cost": "", "bar": []}
     story = operation.story
     messages = counted(len(story.messages), "message")
-    duration = _duration(operation.took_s).replace(" ", "\N{NO-BREAK SPACE}")
-    cost = f"{messages}, {story.wire_bytes:,} bytes, {duration}"
+    duration = duration_text(operation.took_s).replace(" ", "\N{NO-BREAK SPACE}")
+    cost = f"{messages}, {story.cost.wire_bytes:,} bytes, {duration}"
     return {
         "sentence": story.sentence,
         "cost": f"at least {cost}" if story.is_lower_bound else cost,
         "bar": [
-            [part.label, ROLE_COLORS[part.role], part.wire_bytes / most_bytes]
-            for part in story.bar
-            if part.wire_bytes
+            [part, PART_COLORS[part], size_bytes / most_bytes]
+            for part, size_bytes in story.cost.parts.items()
+            if size_bytes
         ],
     }

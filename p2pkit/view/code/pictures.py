@@ -69,7 +69,7 @@ def merged_looks(steps: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 class DrawnOperation(NamedTuple):
-    """A call's story, its duration, and its route as SVG if it has one."""
+    """A call's story, the time until its result, and its route as SVG if it has one."""
 
     story: Story
     took_s: float
@@ -79,12 +79,10 @@ class DrawnOperation(NamedTuple):
 def draw_operation(cluster: Cluster, follower: Follower) -> DrawnOperation:
     """Return what the live view would show of a followed call."""
     story = follower.report().story
-    ends_s = [message.at_s + message.took_s for message in story.messages]
-    took_s = max([*ends_s, follower.ended_s or follower.began_s]) - follower.began_s
     route = ""
     if story.forward:
         ids = {node.name: node.id for node in cluster.run.records}
         bits = getattr(cluster.config, "id_bits", 160)
         hints = [describe(cluster.protocol_class).layout]
         route = narrow_route(story, ids, bits, follower.operation.alive, hints)
-    return DrawnOperation(story, round(took_s, 3), route)
+    return DrawnOperation(story, round(story.took_s or 0.0, 3), route)

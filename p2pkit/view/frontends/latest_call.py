@@ -46,9 +46,16 @@ class LatestCall:
         except ClusterError:
             return True
 
+    @property
+    def can_ask(self) -> bool:
+        """Whether the cluster is open, and no node of it is known to be stuck."""
+        if self.is_cluster_closed:
+            return False
+        return not self._cluster.run.watching.operations.is_blocked
+
     def graph(self) -> Any:
-        """Return the overlay; of a closed cluster, as it was last seen."""
-        if not self.is_cluster_closed:
+        """Return the overlay; as it was last seen, if the cluster cannot be asked."""
+        if self.can_ask or (self._graph is None and not self.is_cluster_closed):
             self._graph = overlay_of(self._cluster)
         return self._graph
 

@@ -321,7 +321,7 @@ class LiveView(Closing):
         if not latest or self._path is not None or not (report := latest.report()):
             return still(self._cluster, self._path, self._layout, **style)
         graph = latest.graph()
-        overlay = graph if latest.is_cluster_closed else self._cluster
+        overlay = self._cluster if latest.can_ask else graph
         drawn = still(overlay, report.hops or None, self._layout, **style)
         if self._layout is None and not is_styled(style):
             drawn._figure = figure_of(report.story, graph, latest.description, drawn)

@@ -705,6 +705,15 @@ ROLE_COLORS = {
 }
 """The color of a message, by what it was good for."""
 
+PART_COLORS = {
+    "useful": "#57b894",
+    "protocol overhead": "#7fb2e5",
+    "waste": HUES["yellow"],
+    "unclassified": "#d9c7f5",
+    "headers": "#c3c9d4",
+}
+"""The color of each part of a call's cost; dark text is legible on all of them."""
+
 ROLE_LABELS = {
     "useful": "request or first copy",
     "wasted": "not needed",
@@ -713,7 +722,12 @@ ROLE_LABELS = {
     "other": "going back",
 }
 
-HOP_ROLES = {"duplicate": "wasted", "unneeded": "wasted", "back": "other"}
+HOP_ROLES = {
+    "duplicate": "wasted",
+    "unneeded": "wasted",
+    "back": "other",
+    "again": "other",
+}
 """The key in `ROLE_COLORS` for each `Hop.role` that is not simply useful or lost."""
 
 

@@ -15,7 +15,7 @@ from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, sho
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop
 from p2pkit.scenes.following import Follower, Report
-from p2pkit.scenes.story import Story
+from p2pkit.scenes.story import HEADERS
 from p2pkit.view.model import picture
 
 COLORS: dict[str, Any] = {
@@ -71,42 +71,25 @@ def play_message(
     return {"type": "play", "hops": rows, "speed": speed, "title": title, "step": step}
 
 
-def mark_repeats(play: dict[str, Any], story: Story) -> None:
-    """Give a role to the hops to a node already reached, which are drawn thin."""
-    for hop, message in zip(play["hops"], story.messages, strict=False):
-        if message.is_forward and message.role == "other" and not hop["role"]:
-            hop["role"] = "again"
-
-
-MAX_DRAWN_HOPS = 1_500
-"""Maximum messages of an operation that a view draws; its cost counts them all."""
-
-
 def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
     """Return the fields that make a path a followed operation: its cost and notes."""
-    hops = report.hops
-    notes = report.notes
-    began_s = follower.began_s
-    if len(hops) > MAX_DRAWN_HOPS:
-        notes = [f"Only the first {MAX_DRAWN_HOPS:,} have a step.", *notes]
-    last_s = max((hop.at_s + hop.took_s for hop in hops), default=began_s)
-    if report.story.shape == "lookup" or report.story.error:  # it may end on a timeout
-        last_s = max(last_s, follower.ended_s or began_s)
+    story = report.story
+    notes = story.notes
+    if len(story.messages) > len(report.hops):
+        notes = [f"Only the first {len(report.hops):,} have a step.", *notes]
     cost = {
-        "messages": len(hops),
-        "is_lower_bound": report.is_lower_bound,
-        "bytes": sum(one.size_bytes for one in hops),
-        "wire_bytes": report.cost.wire_bytes,
-        "header_bytes": report.cost.header_bytes,
-        "has_streams": "TCP" in report.cost.layers,
-        "hops": max((x.depth for x in hops if x.role in ("", "edge")), default=0),
-        "last_s": last_s - began_s,
-        "result_s": None if follower.ended_s is None else follower.ended_s - began_s,
+        "messages": len(story.messages),
+        "is_lower_bound": story.is_lower_bound,
+        "is_estimate": story.cost.is_estimate,
+        "wire_bytes": story.cost.wire_bytes,
+        "header_bytes": story.cost.parts[HEADERS],
+        "hops": story.hops,
+        "result_s": story.took_s,
     }
     return {
         "cost": cost,
         "notes": notes,
-        "is_complete": report.is_complete,
+        "is_complete": story.is_complete,
         "is_action": follower.is_action,
     }
 

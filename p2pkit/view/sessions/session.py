@@ -8,7 +8,6 @@ and the commands, to the threads of `view.workers`; a browser has no threads.
 import threading
 from collections.abc import Callable, Mapping
 from itertools import chain
-from math import inf
 from typing import Any, NamedTuple, Protocol
 
 from p2pkit.cluster.telemetry.pacing import Throttle
@@ -124,7 +123,9 @@ class Session:
         return clock is not None and clock.is_running
 
     def _open(self, cluster: Any, places: Mapping[str, Position] | None = None) -> None:
-        feed = cluster.run.watching.open_feed(MARKS_HZ)
+        run = getattr(cluster, "run", None)  # a capture or a stored run has none
+        open_feed = run.watching.open_feed if run else cluster.frames
+        feed = open_feed(marks_hz=MARKS_HZ)
         with close_on_error(feed):
             desk = Controller(cluster, self._speed)
             first = feed.take(TIMEOUT_S)
@@ -154,6 +155,7 @@ class Session:
         self._flights_key: Any = None  # when the flights in `_state` were listed
         # The action being followed, when it was last polled, and what was shown
         self._followed: tuple[Any, float, Any] = None, 0.0, None
+        self._report: Report | None = None
         self._dismiss()
 
     def start(self) -> None:
@@ -503,15 +505,18 @@ class Session:
 
     def _show_report(self, follower: Follower, report: Report, now_s: float) -> None:
         before, _, shown = self._followed
+        if report is self._report and follower is before:
+            self._followed = follower, now_s, shown
+            return
+        self._report = report
         summary = messages.operation_message(follower, report)
         state = follower, summary["cost"], report.is_complete, report.story.sentence
-        self._followed = follower, inf if report.is_complete else now_s, state
+        self._followed = follower, now_s, state
         self._operations += follower is not before
         if state == shown or follower is self._dismissed:
             return
-        hops = report.hops[: messages.MAX_DRAWN_HOPS]
+        hops = report.hops
         message = messages.play_message(hops, None, follower.title, step=False)
-        messages.mark_repeats(message, report.story)
         most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
         message["pictures"] = self._pictures(hops, report.changes, most)
         message |= summary | {"operation": self._operations}

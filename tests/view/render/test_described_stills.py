@@ -118,7 +118,7 @@ def test_path_is_drawn_by_the_protocol_even_if_it_is_not_the_latest(where):
         "n05"
     ]
     assert shown.picture.arrows == ()
-    assert "n05's lookup asked" in repr(shown)
+    assert "n05's lookup reached" in repr(shown)
 
 
 def test_finished_search_is_drawn_as_its_flood_even_if_it_is_not_the_latest():

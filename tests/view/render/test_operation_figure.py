@@ -125,8 +125,9 @@ def test_the_latest_call_outlives_the_cluster(where, tmp_path):
             page = view.save(tmp_path / "run.html").read_text("utf-8")
         svg = ElementTree.fromstring(view.still().svg())
 
-    assert f"{reader.name}'s get returned “<tea>”" in svg.get("aria-label")
-    assert f"{reader.name}'s get returned" in page
+    assert svg.get("aria-label").startswith(f"{reader.name}'s get reached")
+    assert "; it returned “<tea>”" in svg.get("aria-label")
+    assert f"{reader.name}'s get reached" in page
 
 
 def test_a_still_view_follows_calls_after_a_rewind():
@@ -138,4 +139,4 @@ def test_a_still_view_follows_calls_after_a_rewind():
         assert "lookup returned" not in view.still().svg()
         cluster[2].get(1)
 
-        assert "get returned None" in view.still().svg()
+        assert "it returned nothing" in view.still().svg()

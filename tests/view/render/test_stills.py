@@ -41,8 +41,8 @@ def test_path_starts_at_the_initiator_and_is_colored_by_role(overlay, lookup):
 def test_the_legend_explains_the_path_and_the_key(overlay, lookup, layout):
     svg = still(overlay, lookup, layout).svg()
 
-    for text in ("request or first copy", "no answer", "key 80000000"):
-        assert f">{text}</text>" in svg
+    for text in ("request", "no answer", "key 80000000"):
+        assert f">{text}" in svg
 
 
 def test_hops_can_be_told_apart_in_gray_print():

@@ -26,7 +26,7 @@ def test_the_time_of_a_lookup_includes_its_final_timeout(cluster):
 
     report = final_report(cluster)
     summary = messages.operation_message(director(cluster).follower, report)
-    assert summary["cost"]["last_s"] == pytest.approx(took_s)
+    assert summary["cost"]["result_s"] == pytest.approx(took_s)
 
 
 def test_a_call_right_behind_another_is_drawn_a_moment_later(cluster, monkeypatch):

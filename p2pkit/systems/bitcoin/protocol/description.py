@@ -14,6 +14,7 @@ from p2pkit.core.description import (
     Stage,
 )
 from p2pkit.protocols.scripts import await_agreement, require_between
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.bitcoin.protocol import COIN
 from p2pkit.systems.bitcoin.protocol.encoding import to_hex
 from p2pkit.systems.bitcoin.protocol.node import Bitcoin
@@ -106,6 +107,7 @@ DESCRIPTIONS = {
         ),
         drawing=Drawing(_look, colors={PENDING: "orange"}),
         tables=_tables,
+        useful=of_class("Block", "Transaction", "CompactBlock", "BlockTxn"),
         colors=("Block", "Transaction", "Inv", "GetData", "Headers"),
         service="p2pkit.systems.bitcoin.cli:prepare",
         wire="p2pkit.systems.bitcoin.wire:WIRE",

@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Timer
+from p2pkit.core.causes import as_maintenance
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.block import Block
 from p2pkit.systems.bitcoin.protocol.encoding import require
@@ -100,7 +101,9 @@ class Download:
         self.requested[block] = peer
         peer.in_flight += 1
         if self._timer is None:
-            self._timer = self.ctx.after(self.config.timeout_s, self._on_timeout)
+            self._timer = as_maintenance(
+                self.ctx.after(self.config.timeout_s, self._on_timeout)
+            )
 
     def on_block(self, peer: Peer, block: Block) -> None:
         header = block.header
@@ -153,4 +156,6 @@ class Download:
                 self.node.peers.drop(peer, "block-download-timeout")
         self._timer = None
         if self.requested:
-            self._timer = self.ctx.after(self.config.timeout_s / 4, self._on_timeout)
+            self._timer = as_maintenance(
+                self.ctx.after(self.config.timeout_s / 4, self._on_timeout)
+            )

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import Address
+from p2pkit.core.causes import as_maintenance
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.config import Refused
 from p2pkit.systems.bitcoin.protocol.encoding import require
@@ -72,7 +73,11 @@ class Peers:
 
     def open(self, stream: Address, *, is_called: bool) -> None:
         peer = self.handshaking[stream] = Peer(stream, stream, is_called)
-        self.ctx.after(self.config.timeout_s, lambda: self._on_handshake_timeout(peer))
+        as_maintenance(
+            self.ctx.after(
+                self.config.timeout_s, lambda: self._on_handshake_timeout(peer)
+            )
+        )
         if is_called:
             self._send_version(peer)
         elif len(self.handshaking) + len(self.ready) > self.config.max_peers:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, LocalProtocolError, Recent, RemoteProtocolError
+from p2pkit.core.causes import as_maintenance
 from p2pkit.systems.bitcoin.protocol import config as events
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.block import Block
@@ -133,7 +134,9 @@ class Relay:
                 if peer is not source and peer.said.wants_transactions:
                     self.ctx.send(stream, m.Inv(((m.TX, tx.txid),)))
             if source is None:
-                self.ctx.after(REANNOUNCE_S, lambda: self._announce_tx(tx, None))
+                as_maintenance(
+                    self.ctx.after(REANNOUNCE_S, lambda: self._announce_tx(tx, None))
+                )
 
     def _adopt_orphans(self) -> None:
         def has_parents(txid: bytes) -> bool:

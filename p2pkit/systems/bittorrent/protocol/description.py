@@ -22,6 +22,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.placement import Line, line_up
 from p2pkit.protocols.scripts import star
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.bittorrent.protocol import udp_tracker as udp
 from p2pkit.systems.bittorrent.protocol.download import PieceVerified
 from p2pkit.systems.bittorrent.protocol.messages import Choking, Picking
@@ -279,6 +280,7 @@ DESCRIPTIONS = {
             edges={"choked": "selected", "unchoked": "orange"},
         ),
         tables=_tables,
+        useful=of_class("Piece"),
         colors=("Request", "Piece", "Choke", "Unchoke"),
         layout="circle",
         service="p2pkit.systems.bittorrent.cli:prepare",

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from p2pkit.core import Address, Context, Event
+from p2pkit.core.causes import present_cause, working_for
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
@@ -55,6 +56,7 @@ class Downloader:
         self.content = content
         self.neighbors = neighbors
         self._ban = ban
+        self._cause = present_cause(ctx)  # the call that wants the content
         ask_for = partial(blocks, content.metainfo)
         self.picker = Picker(
             content.missing, content.metainfo.count, ask_for, config.picking, ctx.rng
@@ -74,7 +76,8 @@ class Downloader:
                 if self._is_requested(request):
                     self._duplicated.add(request)
             peer.outstanding[request] = self.ctx.now()
-            self.ctx.send(peer.stream, request)
+            with working_for(self.ctx, self._cause):
+                self.ctx.send(peer.stream, request)
 
     def seek(self, places: Sequence[int]) -> None:
         """Prioritize pieces after these playback offsets; retry overdue blocks."""

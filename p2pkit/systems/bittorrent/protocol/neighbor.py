@@ -54,7 +54,7 @@ class Neighbor:
         self.suggested: list[int] = []  # pieces that it suggested to us
         self.offered: dict[int, None] = {}  # pieces that we suggested
         self.outstanding: dict[Request, float] = {}
-        self.queued: dict[Request, None] = {}
+        self.queued: dict[Request, int] = {}  # with the cause of each
         self.depth = 4
         self.max_requests = 100
         self.received = self.last_received = 0

@@ -8,13 +8,13 @@ Read first: ``exchange.py``.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
 from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
 from p2pkit import core
 from p2pkit.core import Address, Edge, LocalProtocolError, Operation, Recent, Rng
+from p2pkit.core.causes import as_maintenance, present_cause, working_for
 from p2pkit.systems.bittorrent.protocol import extensions
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.encryption import MAX_PADDING, PeerStream
@@ -123,7 +123,13 @@ class BitTorrent(core.Protocol):
     def fetch(self, magnet: str) -> Operation[bytes]:
         """Download content into memory by its magnet link, then seed it."""
         operation: Operation[bytes] = Operation("fetch", began_s=self.ctx.now())
-        self.learn(Magnet.read(magnet)).then(partial(self._fetch, operation))
+        cause = present_cause(self.ctx)
+
+        def on_learned(learned: Operation[Metainfo]) -> None:
+            with working_for(self.ctx, cause):
+                self._fetch(operation, learned)
+
+        self.learn(Magnet.read(magnet)).then(on_learned)
         return operation
 
     def learn(self, magnet: Magnet) -> Operation[Metainfo]:
@@ -439,7 +445,9 @@ class BitTorrent(core.Protocol):
     # --- Periodic maintenance, and obtaining the metadata.
 
     def _on_round(self) -> None:
-        self._timer = self.ctx.after(self.config.round_s, self._on_round)
+        self._timer = as_maintenance(
+            self.ctx.after(self.config.round_s, self._on_round)
+        )
         self._rounds += 1
         self._refused.clear()
         for stream, since in list(self._handshaking.items()):
@@ -461,7 +469,7 @@ class BitTorrent(core.Protocol):
         if self.metadata is None:
             self.metadata = Metadata(self.ctx, link, info, self._on_metadata, self.ban)
             first_s = self.config.round_s * self.ctx.rng.random()
-            self._timer = self.ctx.after(first_s, self._on_round)
+            self._timer = as_maintenance(self.ctx.after(first_s, self._on_round))
         elif set(self.metadata.magnet.names).isdisjoint(link.names):
             self._reject_second_torrent()
         else:

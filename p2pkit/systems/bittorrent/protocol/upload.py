@@ -9,6 +9,7 @@ Read first: ``choking.py``. Read next: ``exchange.py``.
 from collections.abc import Sequence
 
 from p2pkit.core import Address, Context, RemoteProtocolError
+from p2pkit.core.causes import present_cause, working_for
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.choking import Choker
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
@@ -66,7 +67,7 @@ class Uploader:
         # Requests queued before a choke are still served: half a piece is useless.
         if not peer.queued:
             self._waiting[peer] = None
-        peer.queued[request] = None
+        peer.queued[request] = present_cause(self.ctx)
         if not self._is_serving:
             self._is_serving = True
             self._due_s = self.ctx.now()
@@ -99,8 +100,8 @@ class Uploader:
             del self._waiting[peer]
             if peer.queued:
                 request = next(iter(peer.queued))
-                del peer.queued[request]
-                sent += self._send_block(peer, request)
+                with working_for(self.ctx, peer.queued.pop(request)):
+                    sent += self._send_block(peer, request)
             if peer.queued:
                 self._waiting[peer] = None  # move it to the back
         self._is_serving = bool(sent or self._waiting)

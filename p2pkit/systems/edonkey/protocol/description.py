@@ -17,6 +17,7 @@ from p2pkit.core.description import (
     Trail,
     expect,
 )
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.edonkey.protocol.node import Edonkey
 from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 
@@ -176,6 +177,7 @@ _PEER = Description(
         },
     ),
     tables=_tables,
+    useful=of_class("SendingPart", "SearchResult"),
     colors=("SendingPart", "FoundSources", "CallbackRequested", "SlotGiven"),
     layout="radial",
     drawing=Drawing(

@@ -21,6 +21,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.systems.ipfs.protocol.bitswap import BlockReceived
 from p2pkit.systems.ipfs.protocol.cid import RAW
+from p2pkit.systems.ipfs.protocol.libp2p.multistream import EncryptedContent
 from p2pkit.systems.ipfs.protocol.node import Ipfs
 
 FILES = 7
@@ -93,6 +94,10 @@ def _tables(node: Ipfs) -> Iterator[PanelTable]:
     yield PanelTable("Bitswap ledgers", ("peer", "blocks it wants"), rows)
 
 
+def _has_blocks(message: Any) -> bool:
+    return isinstance(getattr(message, "data", None), EncryptedContent)
+
+
 DESCRIPTIONS = {
     Ipfs: Description(
         topic="Content distribution",
@@ -121,6 +126,7 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Noise",),
+        useful=_has_blocks,
         service="p2pkit.systems.ipfs.cli:prepare",
         wire="p2pkit.systems.ipfs.wire:WIRE",
         layers="scapy.packet:Raw",

@@ -176,8 +176,9 @@ class Ipfs(Protocol):
         ledger = self.ledgers[peer]
         connection = self.host.peers[peer]
         while ledger.due and connection.backlog_bytes < BATCH_BYTES:
-            if data := ledger.answer(self.blocks).encode():
-                connection.send(data)
+            answer = ledger.answer(self.blocks)
+            if data := answer.encode():
+                connection.send(data, has_content=bool(answer.blocks))
 
     def _fetch(
         self, verb: str, path: str, result: Callable[[Cid], T], *, is_deep: bool = True

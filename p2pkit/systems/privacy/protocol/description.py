@@ -22,6 +22,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.rumor import Learned, rumor_id
 from p2pkit.protocols.scripts import await_spread, random_workload, receivers
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.privacy.protocol.dandelion import Dandelion, Stemmed
 from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 
@@ -153,6 +154,7 @@ DESCRIPTIONS = {
             combine=_draw_rumor,
         ),
         tables=_route_tables,
+        useful=of_class("Stem", "Tell"),
         colors=("Stem", "Tell"),
     ),
     Onion: Description(
@@ -184,6 +186,7 @@ DESCRIPTIONS = {
             combine=_draw_circuit,
         ),
         tables=_relay_tables,
+        useful=of_class("Cell", "Tell"),
         colors=("Cell", "Receipt", "Tell", "Key"),
         layout="circle",
     ),

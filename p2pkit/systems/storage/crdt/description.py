@@ -20,6 +20,7 @@ from p2pkit.core.description import (
 from p2pkit.protocols.anti_entropy.store import SavedState
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import await_agreement, on_its_side, require_between
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.storage.crdt.node import Crdt
 
 FRESH = "converged replica"
@@ -131,6 +132,7 @@ DESCRIPTIONS = {
             is_state=True,
         ),
         tables=_tables,
+        useful=of_class("Versions"),
         colors=("Versions", "Want", "Digest", "Summary"),
         service="p2pkit.systems.storage.cli:prepare",
         recovery=_recover,

@@ -25,6 +25,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.hashing import hash_of
 from p2pkit.protocols.recovery import RestoreCall
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.storage.dynamo.node import Dynamo, SavedState
 from p2pkit.systems.storage.protocol.description import members
 
@@ -138,6 +139,7 @@ DESCRIPTIONS = {
             combine=_combine,
         ),
         tables=_tables,
+        useful=of_class("Stamp", "Write", "State"),
         colors=("Write", "Read", "State", "Stamp"),
         service="p2pkit.systems.storage.cli:prepare",
         recovery=_recover,

@@ -21,6 +21,7 @@ from p2pkit.core.description import (
 from p2pkit.protocols.placement import line_up
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import put
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.storage.protocol.holders import rebuild
 from p2pkit.systems.storage.protocol.members import Members
 from p2pkit.systems.storage.protocol.messages import Fragment, key_of
@@ -119,6 +120,7 @@ DESCRIPTIONS = {
             is_state=True,
         ),
         tables=_tables,
+        useful=of_class("Store", "Fetched"),
         colors=("Store", "Fetch", "Fetched", "Probe"),
         service="p2pkit.systems.storage.cli:prepare",
         recovery=_recover,

@@ -15,6 +15,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.protocols.hyparview.description import views
 from p2pkit.protocols.scripts import await_spread
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.streaming.protocol.messages import FULL_MASK
 from p2pkit.systems.streaming.protocol.node import Stream
 from p2pkit.systems.streaming.protocol.playback import Buffered
@@ -105,6 +106,7 @@ DESCRIPTIONS = {
             edges={"active": "faint"},
         ),
         tables=_tables,
+        useful=of_class("Chunk"),
         colors=("Chunk", "Pull", "Announce", "BufferMap"),
         layout="circle",
         service="p2pkit.systems.streaming.cli:prepare",

@@ -15,6 +15,7 @@ from typing import Any
 
 from p2pkit import core
 from p2pkit.core import Address, Context, Edge, Event, LocalProtocolError, Recent, Timer
+from p2pkit.core.causes import as_maintenance
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols.hyparview import HyParView
 from p2pkit.systems.streaming.protocol import messages as m
@@ -272,7 +273,7 @@ class Relay:
         self._last_seen_s[peer] = self.ctx.now()
         if self._timer is None:
             delay_s = self.config.round_s * self.ctx.rng.random()
-            self._timer = self.ctx.after(delay_s, self._on_round)
+            self._timer = as_maintenance(self.ctx.after(delay_s, self._on_round))
 
     def on_down(self, peer: Address) -> None:
         for table in (self.peers, self._silent, self._last_seen_s, self._sent_maps):
@@ -357,7 +358,9 @@ class Relay:
 
     def _on_round(self) -> None:
         self.stop()
-        self._timer = self.ctx.after(self.config.round_s, self._on_round)
+        self._timer = as_maintenance(
+            self.ctx.after(self.config.round_s, self._on_round)
+        )
         self._drop_silent()
         self.playback.advance()
         request_late_chunks(self)

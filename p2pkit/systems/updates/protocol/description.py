@@ -18,6 +18,7 @@ from p2pkit.core.description import (
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.scripts import await_spread
+from p2pkit.protocols.useful import of_class
 from p2pkit.systems.updates.protocol.fetching import Fetched
 from p2pkit.systems.updates.protocol.node import Updates
 
@@ -142,6 +143,7 @@ DESCRIPTIONS = {
             is_state=True,
         ),
         tables=_tables,
+        useful=of_class("Block", "Release"),
         colors=("Block", "GetBlock", "Release", "Want"),
         service="p2pkit.systems.updates.cli:prepare",
     )

@@ -73,6 +73,8 @@ def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
         return
     y = HEIGHT - 14
     fate = "not seen reached" if sheet.story.is_lower_bound else "not reached"
+    if not sheet.story.is_complete:
+        fate = "not reached so far"
     label = f"{count:,} {fate}"
     sheet.ground.append(heading(MARGIN, y, label))
     if count > MAX_IDLE_NODES or count != len(names):  # some have come or gone since

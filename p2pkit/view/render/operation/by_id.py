@@ -42,7 +42,7 @@ RING_RADII = 230, HEIGHT / 2 - 28
 
 LEAVES_Y = 178
 TREE_NOTE = "The tree of ids. Gray boxes count nodes not asked; arrows show their hop."
-FATES = {"lost": ", no reply", "wasted": ", unneeded"}
+FATES = {"lost": ", lost", "wasted": ", unneeded"}
 
 
 def _requests(story: Story) -> list[StoryMessage]:

@@ -1,8 +1,7 @@
 """The whole picture of an operation: its sentence, its route, and a bar of its cost."""
 
-from collections import Counter
 from collections.abc import Iterable, Mapping
-from textwrap import shorten, wrap
+from textwrap import wrap
 from typing import Any, NamedTuple
 
 from p2pkit.core import short
@@ -10,9 +9,9 @@ from p2pkit.core.description import Description
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.wording import counted
-from p2pkit.scenes.story import CostPart, Story
+from p2pkit.scenes.story import Role, Story
 from p2pkit.view.model.layout import id_bits, id_fraction
-from p2pkit.view.model.picture import ROLE_COLORS, ROLE_LABELS
+from p2pkit.view.model.picture import PART_COLORS, ROLE_COLORS
 from p2pkit.view.render.operation.by_hop import draw_by_hop
 from p2pkit.view.render.operation.by_id import draw_id_tree, draw_ring
 from p2pkit.view.render.operation.sheet import (
@@ -34,12 +33,25 @@ from p2pkit.view.render.svg import svg_image
 from p2pkit.view.text import escape
 
 NARROW_WIDTH = 440
-BAR_HEIGHT = 46
+BAR_HEIGHT = 60
 SENTENCE_CHARS = 98
 SENTENCE_GROUND = "#e5eefb"
 
 MAX_ASKED = 64
 """Maximum nodes of a lookup that is drawn in its id space, rather than by hop."""
+
+ROLE_MEANINGS: dict[Role, str] = {
+    "useful": "first to reach a node",
+    "wasted": "not needed",
+    "other": "to a node already reached",
+    "lost": "lost",
+    "result": "the result came from there",
+}
+ROUTE_MEANINGS: dict[str, dict[Role, str]] = {
+    "copies": {"useful": "new copy", "wasted": "copy seen before"},
+    "requests": {"useful": "request", "wasted": "unneeded request"},
+    "all": {},
+}
 
 ID_SPACES = {
     "id-tree": draw_id_tree,
@@ -170,37 +182,57 @@ def has_own_picture(story: Story, description: Description, scene: Scene) -> boo
 
 
 def _cost_bar(story: Story) -> str:
-    """Return the bytes by role; only a legend and the notes if they are not known."""
-    if not story.bar or not story.wire_bytes:
-        roles = Counter(message.role for message in story.forward)
-        parts = [CostPart(role, ROLE_LABELS[role], n, 0) for role, n in roles.items()]
-        return text(14, 14, " ".join(story.notes), anchor="start") + _legend(parts, 14)
-    total = counted(story.wire_bytes, "byte")
-    if story.is_lower_bound:
-        total = f"at least {total}"
-    packets = f"{counted(story.packets, 'packet')} on the wire"
-    elements = [heading(14, 14, total, 15), text(14, 35, packets, anchor="start")]
-    x = left = 24 + max(text_width(total, 15), text_width(packets, 10.5))
-    for part in story.bar:
-        share = part.wire_bytes / story.wire_bytes
+    """Return the route's legend, and below it the bytes by part or else the notes."""
+    legend = _legend(story)
+    cost = story.cost
+    if not cost.parts:
+        return legend + text(14, 32, " ".join(story.notes), anchor="start")
+    total = _qualified(story, counted(cost.wire_bytes, "byte"))
+    packets = f"{counted(cost.packets, 'packet')} on the wire"
+    if cost.is_estimate:
+        packets = "an estimate, without TCP's ACKs"
+    elements = [heading(14, 31, total, 15), text(14, 51, packets, anchor="start")]
+    x = key_x = left = 24 + max(text_width(total, 15), text_width(packets, 10.5))
+    for part, size_bytes in cost.parts.items():
+        if not size_bytes:
+            continue
+        share = size_bytes / cost.wire_bytes
         width = share * (WIDTH - 14 - left)
-        elements.append(box(x, 3, max(width - 1, 1), 21, ROLE_COLORS[part.role]))
+        elements.append(box(x, 21, max(width - 1, 1), 20, PART_COLORS[part]))
         if width > 32:
-            elements.append(text(x + width / 2, 14, f"{share:.0%}", 13, ON_LIGHT))
+            elements.append(text(x + width / 2, 31, f"{share:.0%}", 13, ON_LIGHT))
         x += width
-    return "".join(elements) + _legend(story.bar, left)
+        label = f"{part} {size_bytes:,}"
+        elements.append(box(key_x, 46, 10, 10, PART_COLORS[part]))
+        elements.append(text(key_x + 14, 51, label, 12, INK, "start"))
+        key_x += 24 + text_width(label, 10.5)
+    return legend + "".join(elements)
 
 
-def _legend(parts: list[CostPart], x: float) -> str:
-    """Return a symbol and a label for each part, in the order of the bar."""
-    labels = [shorten(part.label, 40, placeholder="…") for part in parts]
-    letter = min(6.7, (WIDTH - x - 40 * len(parts)) / len("".join(labels)))
+def _qualified(story: Story, amount: str) -> str:
+    if not story.is_complete:
+        return f"{amount} so far"
+    if story.is_lower_bound:
+        return f"at least {amount}"
+    return f"about {amount}" if story.cost.is_estimate else amount
+
+
+def _legend(story: Story) -> str:
+    """Return a symbol and a label for each role that the route has."""
+    roles = {message.role for message in story.forward}
+    if story.finders:
+        roles.add("result")
     elements = []
-    for part, label in zip(parts, labels, strict=True):
-        elements += [
-            stroke(f"M{x:.1f},35 h14", ROLE_COLORS[part.role], 3),
-            symbol(x + 19, 35, 5, part.role),
-            text(x + 30, 35, label, letter / 0.56, INK, "start"),
-        ]
-        x += 40 + letter * len(label)
+    x = 14.0
+    meanings = ROLE_MEANINGS | ROUTE_MEANINGS[story.route]
+    if not story.cost.parts:  # a trace does not know which message was lost
+        meanings["lost"] = "no answer"
+    for role, label in meanings.items():
+        if role in roles:
+            elements += [
+                stroke(f"M{x:.1f},9 h14", ROLE_COLORS[role], 3),
+                symbol(x + 19, 9, 5, role),
+                text(x + 30, 9, label, 12, INK, "start"),
+            ]
+            x += 44 + text_width(label, 10.5)
     return "".join(elements)

@@ -23,19 +23,17 @@ export function duration(span_s) {
 
 const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 
-export function costText({ messages, last_s, is_lower_bound, wire_bytes, header_bytes }, isComplete) {
-  const amounts = `${counted(messages, "message")} in ${duration(last_s)}; ${wireText(wire_bytes, header_bytes)}`;
+export function costText({ messages, is_lower_bound, is_estimate, wire_bytes, header_bytes }, isComplete) {
+  const amounts = `${counted(messages, "message")}; ${is_estimate ? "about " : ""}${wireText(wire_bytes, header_bytes)}`;
   const text = messages ? `${is_lower_bound && isComplete ? "at least " : ""}${amounts}` : "no messages of its own";
   return `${isComplete ? "Cost" : "So far"}: ${text}`;
 }
 
 // What qualifies the cost, one line each.
-export function costDetails({ bytes, hops, result_s, has_streams }, notes) {
+export function costDetails({ is_estimate, result_s }, notes) {
   return [
-    `${counted(bytes, "byte")} of payload; the longest chain of causes has ${counted(hops, "hop")}.`,
-    ...(has_streams ? ["TCP's handshakes and acknowledgments are not counted."] : []),
+    ...(is_estimate ? ["An estimate: TCP's handshakes and acknowledgments are not counted."] : []),
     ...(result_s === null ? [] : [`Its result came after ${duration(result_s)}.`]),
-    "Followed until a pause of at least 1.5 s.", // `QUIET_S` in operations.py
     ...notes,
   ].join("\n");
 }

@@ -16,7 +16,7 @@ from p2pkit.systems.ipfs.protocol.libp2p.identity import (
     tcp_port,
 )
 from p2pkit.systems.ipfs.protocol.libp2p.noise import Handshake
-from p2pkit.systems.ipfs.protocol.libp2p.yamux import Stream, Yamux
+from p2pkit.systems.ipfs.protocol.libp2p.yamux import HEADER, Stream, Yamux
 
 YAMUX = "/yamux/1.0.0"
 IDENTIFY = "/ipfs/id/1.0.0"
@@ -49,6 +49,7 @@ class Connection:
         self._negotiations: dict[Stream, multistream.Negotiation] = {}
         self._out: Stream | None = None  # carries the application's messages
         self._unsent = bytearray()  # messages queued until it is negotiated
+        self._content_bytes = 0  # queued, of messages with content
 
     @property
     def backlog_bytes(self) -> int:
@@ -59,11 +60,12 @@ class Connection:
         """Whether a message has been partly received."""
         return bool(self._plain) or any(stream.inbox for stream in self._negotiations)
 
-    def send(self, message: bytes) -> None:
+    def send(self, message: bytes, *, has_content: bool = False) -> None:
         """Send a message of the application; it is lost if its stream is reset."""
         self._out = self._out or self._open(self.protocols)
         if self.backlog_bytes < MAX_BUFFER_BYTES:
             self._unsent += encoding.prefix_length(message)
+            self._content_bytes += len(message) if has_content else 0
         self._flush()
 
     def receive(self, message: multistream.Select | multistream.Noise) -> list[bytes]:
@@ -172,6 +174,11 @@ class Connection:
         if self._out not in self._negotiations:
             self._out = None
             self._unsent.clear()
+            self._content_bytes = 0
 
     def _encrypt(self, plain: bytes) -> None:
-        self.ctx.send(self.remote, multistream.Noise(self._sending.encrypt(plain)))
+        data = self._sending.encrypt(plain)
+        if content_bytes := min(self._content_bytes, max(0, len(plain) - HEADER.size)):
+            self._content_bytes -= content_bytes
+            data = multistream.EncryptedContent(data)
+        self.ctx.send(self.remote, multistream.Noise(data))

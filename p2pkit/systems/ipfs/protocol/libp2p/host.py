@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from p2pkit.core import Address, Operation, PeerUnreachable, RemoteProtocolError
+from p2pkit.core.causes import as_maintenance
 from p2pkit.core.context import StreamContext
 from p2pkit.systems.ipfs.protocol.libp2p.connection import Connection
 from p2pkit.systems.ipfs.protocol.libp2p.identity import Identity, Multiaddress
@@ -56,7 +57,9 @@ class Host:
         connection = self._connections[remote] = Connection(
             self.ctx, remote, self.identity, self.protocols, is_dialer=is_dialer
         )
-        self.ctx.after(HANDSHAKE_TIMEOUT_S, partial(self._on_deadline, connection))
+        as_maintenance(
+            self.ctx.after(HANDSHAKE_TIMEOUT_S, partial(self._on_deadline, connection))
+        )
 
     def on_closed(self, remote: Address, why: str = "refused or closed") -> None:
         gone = self._connections.pop(remote, None)

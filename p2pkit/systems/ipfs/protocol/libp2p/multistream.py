@@ -25,6 +25,10 @@ class Select(Message, frozen=True):
     protocol: str
 
 
+class EncryptedContent(bytes):
+    """A frame's data that its sender knows to hold blocks, for the cost of a call."""
+
+
 class Noise(Message, frozen=True):
     """A Noise handshake message or an encrypted frame."""
 

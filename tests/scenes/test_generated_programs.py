@@ -1,0 +1,89 @@
+"""The story and the cost of a call equal what a random program knows about itself."""
+
+import random
+
+import pytest
+
+from p2pkit import Cluster, measure_cost
+from p2pkit.faults import Link, Uniform
+from p2pkit.scenes.director import director
+from tests.scenes.generated_programs import Witness, load, truth
+from tests.scenes.stories import watched
+
+
+def disturb(cluster, seed, pace):
+    rng = random.Random(f"{seed}/link")
+    latency = Uniform(0, rng.choice([0.001, 0.05, 0.2]) * pace)
+    cluster.link(Link(latency=latency, loss=rng.choice([0, 0, 0.1])))
+    cluster.advance(rng.uniform(0, 2) * pace)
+
+
+def told(story):
+    messages = story.messages
+    return sorted((x.source, x.target, x.hop, x.role == "lost") for x in messages)
+
+
+def story_when_complete(cluster):
+    """Return the first story that claims to be final; None if the call is silent."""
+    while cluster.now() < 200:
+        report = director(cluster).latest_report()
+        if report and report.story.title == "run" and report.is_complete:
+            return report.story
+        cluster.advance(0.5)
+    return None
+
+
+def seeds(small, large, per_test):
+    """Return ranges of seeds; those beyond `small` run only in `make thorough`."""
+    return [
+        pytest.param(
+            range(start, start + per_test),
+            id=str(start),
+            marks=[pytest.mark.thorough] if start >= small else [],
+        )
+        for start in range(0, large, per_test)
+    ]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seeds", seeds(100, 2000, 50))
+def test_the_story_has_the_programs_messages_hops_and_losses(seeds):
+    for seed in seeds:
+        with watched(Witness, 6) as cluster:
+            first, second = load(cluster, seed)
+            disturb(cluster, seed, 1)
+            cluster.begin(0, "run", "first", first)
+            cluster.advance(0.3)
+            cluster.run.call(seed % 6, "run", ("second", second), {})
+            story = story_when_complete(cluster)
+            cluster.advance(60)
+            expected = truth(cluster, "first")
+
+        assert (told(story) if story else []) == expected, seed
+        assert not (story and story.notes), seed
+
+
+@pytest.mark.slow
+@pytest.mark.sockets
+@pytest.mark.parametrize("seeds", seeds(4, 100, 4))
+def test_the_cost_has_the_programs_packets(seeds):
+    for seed in seeds:
+        options = {"processes": 2, "seed": seed, "progress": "none", "pace": 0.1}
+        with Cluster(Witness, 6, **options) as cluster:
+            first, second = load(cluster, seed)
+            disturb(cluster, seed, 0.1)
+            other = cluster.begin(seed % 6, "run", "second", second)
+            with measure_cost(cluster) as cost:
+                cluster[0].run("first", first)
+            story = (report := director(cluster).latest_report()) and report.story
+            other.result(60)
+            cluster.advance(1)  # time for any message that the count has missed
+            expected = truth(cluster, "first")
+
+        payloads = [bytes(packet) for packet in cost.packets]
+        assert len(payloads) == sum(not is_lost for *_, is_lost in expected), seed
+        assert all(b"first" in payload for payload in payloads), seed
+        assert not (expected and cost.is_lower_bound), seed
+        if expected:
+            assert told(story) == expected, seed
+            assert story.cost.parts == cost.parts
