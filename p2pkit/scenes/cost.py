@@ -136,9 +136,8 @@ def measure_cost(
     if shown in calls and not any(selection.gaps()):  # its picture gets these numbers
         own = stories[calls.index(shown)]
         is_alone = not any(built.told for built in stories if built is not own)
-        shown.captured = (
-            selection if is_alone else Selection(run, everything, [own])
-        ).account()
+        of_shown = selection if is_alone else Selection(run, everything, [own])
+        shown.captured[len(own.told)] = of_shown.account()
     memberships = [members for _, members in ended]
     gaps = [*selection.gaps(), *_gaps(memberships, stories, timeout_s)]
     if unmeasured:

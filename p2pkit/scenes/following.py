@@ -23,6 +23,9 @@ from p2pkit.scenes.story_text import error_text, gap_notes, result_text, sentenc
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
 
+MAX_MESSAGES = 50_000
+"""Maximum messages of all causes that are read for a picture; about two seconds."""
+
 
 class Report(NamedTuple):
     """The story of an operation so far, and what a view needs to step through it."""
@@ -47,7 +50,7 @@ class Follower:
         self.operation = operation
         self.title = operation.title
         self.is_action = operation.is_action
-        self._log = JoinedLog(run)
+        self._log = JoinedLog(run, MAX_MESSAGES)
         self._taken = 0  # entries
         self._last: Report | None = None
         self._lock = threading.Lock()  # several views may show one cluster
@@ -62,10 +65,10 @@ class Follower:
         with self._lock:
             if self._last is None or not self._last.is_complete:
                 self._last = self._update()
-            captured = self.operation.captured
             story = self._last.story
-            if captured and story.is_complete and story.cost is not captured:
-                self._last = self._last._replace(story=replace(story, cost=captured))
+            cost = self.operation.captured.get(len(story.messages), story.cost)
+            if story.is_complete and cost is not story.cost:
+                self._last = self._last._replace(story=replace(story, cost=cost))
             return self._last
 
     def _update(self) -> Report:

@@ -108,10 +108,14 @@ class JoinedLog:
     states : list
         All events and looks.
     end : LogEntry or None
-        The first sign that a host has stopped logging.
+        The first sign that a host has stopped logging, or that `max_messages` came.
+    unread : set
+        The causes of the entries beyond those.
     """
 
-    def __init__(self, run: ClusterRun) -> None:
+    def __init__(self, run: ClusterRun, max_messages: float = inf) -> None:
+        self._room = max_messages
+        self.unread = set[Cause]()
         self.sends = defaultdict[Cause, list[LoggedMessage]](list)
         self.events = defaultdict[Cause, list[LogEntry]](list)
         self.wakes = defaultdict[Cause, list[LogEntry]](list)
@@ -138,7 +142,7 @@ class JoinedLog:
     def extend(self, entries: list[LogEntry], until_s: float) -> None:
         """Add entries; all hosts have reported up to `until_s`."""
         ends = self._unmatched
-        for entry in entries:
+        for entry in self._within_limit(entries):
             match entry.way:
                 case "sent":
                     self._on_sent(entry)
@@ -161,6 +165,24 @@ class JoinedLog:
             for end in ends
             if not self._match(end) and end.at_s + self.skew_s > until_s
         ]
+
+    def _within_limit(self, entries: list[LogEntry]) -> list[LogEntry]:
+        """Return the earliest entries for which there is room; note the others."""
+        sends = [entry for entry in entries if entry.way == "sent"]
+        if len(sends) <= self._room and not self.unread:
+            self._room -= len(sends)
+            return entries
+        entries = sorted(entries, key=attrgetter("at_s"))
+        count = 0
+        while self._room and not self.unread:
+            self._room -= entries[count].way == "sent"
+            count += 1
+        for entry in entries[count:]:
+            number = entry.what[0] if entry.way == "woken" else entry.cause
+            self.unread.add(cause_at(entry.node, number))
+        if rest := entries[count : count + 1]:
+            self._on_other(LogEntry(rest[0].at_s, "", "ended", 0, "full", None))
+        return entries[:count]
 
     def message_behind(self, cause: Cause) -> LoggedMessage | None:
         """Return the message whose receipt is a cause, or has woken its task."""

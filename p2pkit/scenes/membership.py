@@ -208,6 +208,7 @@ class Membership:
         # A timer beyond the limit counts if the operation was still sending.
         horizon_s = min(last_s, self._end_s) + operation.time_limit_s
         has_more = any(at_s <= horizon_s for at_s in own_s)
+        has_more |= not self._log.unread.isdisjoint(self.causes)
         is_unfinished = bool(awaited_s) or has_more or self._is_cut_short
         end = self._log.end
         if is_unfinished and end and end.kind == "full":

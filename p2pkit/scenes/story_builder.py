@@ -108,12 +108,13 @@ class StoryBuilder:
         story = self.story
         self._mark_forward()
         self._grow_tree()
+        reached = {message.target for message in story.messages if message.is_first}
+        self._reached = reached | {story.origin}
         for message, told in self.told.items():
             told.role = self._role_of(message, told)
             told.part = self._part_of(message, told)
         if not self._operation.error:
             self._trace_result()
-        reached = {message.target for message in story.messages if message.is_first}
         story.others += len(reached - self._operation.alive)  # they have joined since
         targets = {message.target for message in self._members.lost}
         story.down = sorted(targets & self._members.dead)
@@ -210,7 +211,7 @@ class StoryBuilder:
         if not told.is_forward:
             return "result" if message.sent.is_useful else "other"
         is_news = told.is_first or message in self._broadcasts.firsts
-        is_repeat = message.receipts and not is_news and not self._requests
+        is_repeat = told.target in self._reached and not (is_news or self._requests)
         return "other" if is_repeat else "useful"
 
     def _is_wasted(self, message: LoggedMessage, told: StoryMessage) -> bool:

@@ -20,6 +20,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.description import Description
 from p2pkit.protocols import BitTorrent, Ipfs, Kademlia
+from p2pkit.scenes import following
 from p2pkit.scenes.director import director
 from p2pkit.textbook import RandomWalk
 from tests.scenes.stories import final_report, watched
@@ -258,8 +259,11 @@ class Storm(Protocol):
                 self.ctx.send(peer, message)
 
 
-def test_a_storm_is_cut_off_and_named(monkeypatch):
-    monkeypatch.setattr(causes, "MAX_ENTRIES", 5000)
+@pytest.mark.parametrize(
+    "limit", [(causes, "MAX_ENTRIES"), (following, "MAX_MESSAGES")]
+)
+def test_a_storm_is_cut_off_and_named(monkeypatch, limit):
+    monkeypatch.setattr(*limit, 3000)
     with watched(Storm, 4) as cluster:
         view = watch(cluster, where="still")
         cluster[0].shout()

@@ -87,7 +87,8 @@ class FollowedOperation:
     logged_until_s: float = -inf  # all hosts have reported up to this time
     active_s: float = -inf  # it is known to go on until this time
     time_limit_s: float = TIME_LIMIT_S
-    captured: Any = None  # its `Account`, once `measure_cost` has one
+    # The `Account` that `measure_cost` has made, by the number of messages in it
+    captured: dict[int, Any] = field(default_factory=dict)
 
     def frozen(self, taken: int) -> "FollowedOperation":
         """Return a copy that stays as it is, with the entries after those `taken`."""
