@@ -46,6 +46,12 @@ class Config(Settings, frozen=True, kw_only=True):
     tries: Annotated[int, Meta(ge=1, le=20)] = 3
 
 
+class _Signatures:
+    """The types of a student's methods, for ``p2pkit call``."""
+
+    def ping(self, place: int, number: int) -> None: ...
+
+
 class PingProtocol(LabProtocol):
     """A `Protocol` with a clock at 0; a `Pong` answers the `Ping` with its number."""
 
@@ -54,6 +60,7 @@ class PingProtocol(LabProtocol):
     description = "p2pkit.classroom._lab_descriptions:PINGS"
     _requests = (Ping,)
     _replies = (Pong,)
+    _signatures = _Signatures
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)

@@ -86,6 +86,13 @@ class _RumorTracing(TracingContext):
             self.inner.emit(Heard(event.rumor, self.sender, event.hops))
 
 
+class _Signatures:
+    """The types of a student's methods, for ``p2pkit call``."""
+
+    def publish(self, body: bytes) -> None: ...
+    def knows(self, rumor: bytes) -> None: ...
+
+
 class GossipProtocol(LabProtocol):
     """A `Protocol` with rounds; `Known` answers a `Tell`, and `Want` a `Digest`.
 
@@ -108,6 +115,7 @@ class GossipProtocol(LabProtocol):
     _tracing = _RumorTracing
     _requests = (Tell, Digest)
     _replies = (Known, Want)
+    _signatures = _Signatures
     __phase_s: float | None = None  # of this station's rounds
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
@@ -120,7 +128,9 @@ class GossipProtocol(LabProtocol):
 
     def pick(self, count: int = 1) -> list[Address]:
         """Return `count` distinct random contacts, or all if there are fewer."""
-        return self.ctx.rng.sample(self.view, min(count, len(self.view)))
+        # The first node of `p2pkit node` has no contact, and must still get a peer.
+        peers = self.view or [self.ctx.me.address]
+        return self.ctx.rng.sample(peers, min(count, len(peers)))
 
     def somewhen(self, period_s: float) -> float:
         """Return a random delay within a period, to desynchronize the stations."""

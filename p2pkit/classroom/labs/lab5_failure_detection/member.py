@@ -132,7 +132,7 @@ class DetectorProtocol(LabProtocol):
             case Ack():
                 self.on_ack(sender, message)
 
-    def is_down(self, peer: Sequence[Any]) -> bool:
+    def is_down(self, peer: Address) -> bool:
         """Return whether a member has been declared dead here."""
         host, port = peer
         return (host, port) in self.down
