@@ -38,7 +38,9 @@ def capture_cluster(
     Stops after `seconds` if given; otherwise after the call, or on Ctrl-C.
     """
     name, kind = find(protocol)
-    args = [] if verb is None else arguments(find_method(name, kind, verb), texts)
+    if verb is not None:
+        find_method(name, kind, verb)  # a typo fails before any node starts
+        args, _ = arguments(kind, verb, texts)
     path = out or Path(f"{name}.pcapng")
     require_free_path(path, overwrite=overwrite)  # before all nodes are started
     # Start some nodes first, so that the capture shows the others joining. A fixed
@@ -55,7 +57,7 @@ def capture_cluster(
             cluster.add(nodes - first)
         cluster.wait_ready()
         if verb is not None:
-            result = cluster.call(nodes // 2, verb, tuple(args))
+            result = cluster.call(nodes // 2, verb, args)
             say(json.dumps(to_json(result)))
         if verb is None or seconds is not None:
             _wait(seconds)

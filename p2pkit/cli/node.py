@@ -14,13 +14,14 @@ import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
 
 import msgspec
 
 from p2pkit.cli.guard import say, warn
-from p2pkit.cluster.backends.arguments import Method, alternatives, type_hint
+from p2pkit.cluster.backends.arguments import Method, Mismatch, alternatives, type_hint
 from p2pkit.core import (
     Address,
     Contact,
@@ -37,6 +38,8 @@ from p2pkit.core import (
     format_address,
     parse_address,
 )
+from p2pkit.core._plain_data import plain_data
+from p2pkit.core.async_methods import wrap_async_methods
 from p2pkit.core.context import is_public_method, public_methods
 from p2pkit.core.driver import DropWarnings
 from p2pkit.core.errors import os_errors_as
@@ -45,11 +48,17 @@ from p2pkit.protocols.registry import canonical_name as canonical_name
 from p2pkit.protocols.registry import describe, find, load
 
 if TYPE_CHECKING:
+    from p2pkit.cluster.backends.population import Failures
     from p2pkit.net.node import NetNode
 
 ANY_PORT: Address = ("127.0.0.1", 0)
 NAME = "n00"
 MAX_SHARED_BYTES = 256 << 20
+
+Arguments = tuple[tuple[Any, ...], tuple[Mismatch, ...]]
+"""The values for a call, and how they differ from the method's annotations."""
+
+NO_ARGUMENTS: Arguments = (), ()
 
 
 @dataclass(frozen=True)
@@ -229,22 +238,58 @@ class Reporter:
             self.ended.set()
 
 
+class _SingleNode:
+    """One node in this process, which joins and is called as those of a cluster are."""
+
+    def __init__(
+        self, plan: NodePlan, seed: int, on_record: Callable[[Record], None]
+    ) -> None:
+        from p2pkit.cluster.backends.population import Population
+        from p2pkit.net import Network
+
+        def on_any_record(record: Record) -> None:
+            on_record(record)
+            self._population.on_record(record)
+
+        wrap_async_methods(plan.protocol_class)
+        self._plan = plan
+        self.network = Network(seed=seed, on_record=on_any_record, outside=plan.outside)
+        self._population = Population(
+            self.network, plan.protocol_class, plan.config, self.network.faults
+        )
+
+    def start(self, node_id: int | None = None) -> NetNode:
+        """Create the node, which listens but has not joined."""
+        plan = self._plan
+        node = self.network.add(
+            NAME, plan.protocol_class, plan.listen, config=plan.config, node_id=node_id
+        )
+        self._population.nodes[NAME] = node
+        return node
+
+    def join(self) -> Operation[Failures]:
+        """Begin to join through the plan's contacts."""
+        return self._population.do("join", [(NAME, list(self._plan.bootstrap))])
+
+    async def call(self, verb: str, timeout_s: float, arguments: Arguments) -> Any:
+        """Call a public method, and return its result."""
+        args, mismatches = arguments
+        operation = self._population.do("call", NAME, verb, args, {}, mismatches)
+        return await self.network.run(operation, timeout_s)
+
+
 async def _serve(
     plan: NodePlan, node_id: int | None, seed: int, service: Service
 ) -> None:
-    from p2pkit.net import Network
-
     reporter = Reporter()
     on_signals(reporter.ended.set)
-    network = Network(seed=seed, on_record=reporter.on_record, outside=plan.outside)
-    async with network:
-        node = network.add(
-            NAME, plan.protocol_class, plan.listen, config=plan.config, node_id=node_id
-        )
+    single = _SingleNode(plan, seed, reporter.on_record)
+    async with single.network:
+        node = single.start(node_id)
         listen = format_address(node.me.address)
         ready = {"event": "ready", "protocol": plan.protocol, "listen": listen}
         reporter.print_line(json.dumps(ready | {"id": Id(node.me.id).hex()}))
-        node.protocol.bootstrap(list(plan.bootstrap)).then(_warn_if_failed)
+        single.join().then(partial(_warn_if_failed, node))
         async with service(node) as line:
             if line:
                 reporter.print_line(json.dumps(line))
@@ -255,9 +300,10 @@ async def _serve(
         raise P2PError(reason)
 
 
-def _warn_if_failed(joined: Operation[Any]) -> None:
-    if joined.error is not None:
-        warn(f"{joined.error}; this node waits, and tries again")
+def _warn_if_failed(node: NetNode, joined: Operation[Failures]) -> None:
+    if node.state != "dead":
+        for _, reason in joined.result:
+            warn(f"{reason}; this node waits, and tries again")
 
 
 def on_signals(call: Callable[[], None]) -> None:
@@ -291,8 +337,8 @@ def run_call(
     """Join the overlay, call the method, wait `stay_s`, print the result as JSON."""
     # Parse the arguments first, so that a typo fails without network traffic.
     method = find_method(plan.protocol, plan.protocol_class, verb)
-    args = arguments(method, texts)
-    addresses = [arg for arg in args if isinstance(arg, tuple)]
+    bound = arguments(plan.protocol_class, verb, texts)
+    addresses = [arg for arg in bound[0] if isinstance(arg, tuple)]
     for address in addresses:
         require_loopback(address, outside=plan.outside)
     is_default = plan.listen == ANY_PORT and not plan.bootstrap
@@ -300,7 +346,7 @@ def run_call(
         plan = replace(plan, listen=(_source_address(addresses[0]), plan.listen[1]))
     shown = " ".join([verb, *texts])
     try:
-        result = run_loop(lambda: _call(plan, verb, args, timeout_s, stay_s))
+        result = run_loop(lambda: _call(plan, verb, bound, timeout_s, stay_s))
     except (PeerUnreachable, RequestTimeout) as error:
         if plan.bootstrap or addresses:
             raise
@@ -357,56 +403,64 @@ def _join_hint(plan: NodePlan) -> str:
 
 
 async def _call(
-    plan: NodePlan, verb: str, args: list[Any], timeout_s: float, stay_s: float
+    plan: NodePlan, verb: str, bound: Arguments, timeout_s: float, stay_s: float
 ) -> Any:
-    from p2pkit.net import Network
-
-    config = plan.config
-    if hasattr(config, "read_only"):  # so that peers do not route to this brief node
-        config = msgspec.structs.replace(config, read_only=True)
-    seed = secrets.randbits(64)
-    on_record = DropWarnings().on_record
-    async with Network(seed=seed, on_record=on_record, outside=plan.outside) as network:
-        node = network.add(NAME, plan.protocol_class, plan.listen, config=config)
+    if hasattr(plan.config, "read_only"):  # so that peers do not route to this node
+        config = msgspec.structs.replace(plan.config, read_only=True)
+        plan = replace(plan, config=config)
+    single = _SingleNode(plan, secrets.randbits(64), DropWarnings().on_record)
+    # If a protocol has `sync`, its other methods act on a local replica.
+    syncs = is_public_method(plan.protocol_class, "sync")
+    # A member may have become the only holder of values, ours or those of others.
+    leaves = plan.bootstrap and verb != "leave" and _can_leave(plan.protocol_class)
+    async with single.network:
+        node = single.start()
         if plan.bootstrap:
-            joined = node.protocol.bootstrap(list(plan.bootstrap))
-            await network.run(joined, timeout_s)
-            if next(iter(node.protocol.neighbors()), None) is None:
-                asked = ", ".join(map(format_address, plan.bootstrap))
-                hint = f"check that a {plan.protocol} node is there"
-                reason = f"no node answered at {asked}: {hint}"
-                raise RequestTimeout(reason)
-        # If a protocol has `sync`, its other methods act on a local replica.
-        sync = is_public_method(plan.protocol_class, "sync") and node.protocol.sync
-        if sync:
-            await network.run(sync(), timeout_s)
-        # A member may have become the only holder of values, ours or those of others.
-        is_member = plan.bootstrap and verb != "leave"
-        leave = _find_leave(node.protocol) if is_member else None
+            await _join(single, node, plan, timeout_s)
+        if syncs:
+            await single.call("sync", timeout_s, NO_ARGUMENTS)
         try:
-            began = getattr(node.protocol, verb)(*args)
-            if isinstance(began, Operation):
-                began = await network.run(began, timeout_s)
+            result = await single.call(verb, timeout_s, bound)
         except P2PError:
-            if leave:
+            if leaves:
                 with suppress(P2PError):  # the call's own error is reported
-                    await network.run(leave(), timeout_s)
+                    await single.call("leave", timeout_s, NO_ARGUMENTS)
             raise
-        if sync:
-            await network.run(sync(), timeout_s)
+        if syncs:
+            await single.call("sync", timeout_s, NO_ARGUMENTS)
         await asyncio.sleep(stay_s)
-        if leave:
-            await network.run(leave(), timeout_s)
+        if leaves:
+            await single.call("leave", timeout_s, NO_ARGUMENTS)
         node.stop()
-    return began
+    return result
 
 
-def _find_leave(protocol: Any) -> Callable[[], Operation[Any]] | None:
-    """Return the protocol's ``leave()`` operation, if it has one without parameters."""
-    leave = getattr(protocol, "leave", None)
-    if not inspect.ismethod(leave) or _inspect.signature(leave).parameters:
-        return None
-    return leave if returns_operation(leave) else None
+async def _join(
+    single: _SingleNode, node: NetNode, plan: NodePlan, timeout_s: float
+) -> None:
+    """Return once the node has joined and has a neighbor."""
+
+    def has_neighbor() -> bool:
+        return next(iter(node.protocol.neighbors()), None) is not None
+
+    joining = single.join()
+    # A `bootstrap` that returns at once may go on in its handlers.
+    patience_s = timeout_s if joining.done else 0.0
+    joining.verb = "bootstrap"  # for the message of a timeout
+    for _, reason in await single.network.run(joining, timeout_s):
+        raise P2PError(reason)
+    if not await single.network.run_until(has_neighbor, patience_s):
+        asked = ", ".join(map(format_address, plan.bootstrap))
+        hint = f"check that a {plan.protocol} node is there"
+        reason = f"no node answered at {asked}: {hint}"
+        raise RequestTimeout(reason)
+
+
+def _can_leave(kind: type[Any]) -> bool:
+    """Return whether a protocol has a ``leave()`` operation without parameters."""
+    if not is_public_method(kind, "leave") or Method(kind.leave).parameters:
+        return False
+    return returns_operation(kind.leave)
 
 
 # Values: parsing command-line arguments, and printing results as JSON.
@@ -459,7 +513,8 @@ def to_json(value: Any) -> Any:
     if isinstance(value, dict):
         pairs = ((to_json(key), to_json(item)) for key, item in value.items())
         return {k if isinstance(k, str) else json.dumps(k): v for k, v in pairs}
-    return value
+    is_scalar = value is None or isinstance(value, (int, float, str))
+    return value if is_scalar else to_json(plain_data(value))
 
 
 def _fields(struct: msgspec.Struct) -> dict[str, Any]:
@@ -485,44 +540,53 @@ def _is_address(value: Any) -> bool:
     return False
 
 
-def arguments(verb: Callable[..., Any], texts: Sequence[str]) -> list[Any]:
-    """Parse a method's arguments from strings, according to its type annotations.
+def arguments(kind: type[Any], verb: str, texts: Sequence[str]) -> Arguments:
+    """Return a method's arguments from strings, converted as a cluster converts them.
 
     Raises `LocalProtocolError` if there are too few or too many, or one is malformed.
     """
-    method = Method(verb)
-    parameters = [one for one in method.parameters if one.kind < one.KEYWORD_ONLY]
-    needed = sum(one.default is one.empty for one in parameters)
-    if not needed <= len(texts) <= len(parameters):
-        names = [one.name.upper() for one in parameters]
-        words = [*names[:needed], *(f"[{name}]" for name in names[needed:])]
-        takes = " ".join(words) or "no arguments"
-        reason = f"{method.name} takes {takes}, not {len(texts)} arguments"
-        raise LocalProtocolError(reason)
-    values = []
-    for one, text in zip(parameters, texts, strict=False):
+    method = _typed_method(kind, verb)
+    values: list[Any] = list(texts)
+    for index, parameter in enumerate(method.parameters[: len(texts)]):
         try:
-            values.append(_parse_union(alternatives(one.annotation), text))
+            values[index] = _literal(alternatives(parameter.annotation), texts[index])
         except (ValueError, LocalProtocolError) as error:
-            reason = f"{text!r} is no {one.name}: {error}"
+            reason = f"{texts[index]!r} is no {parameter.name}: {error}"
             raise LocalProtocolError(reason) from error
     try:
-        return list(method.bind(tuple(values), {}, lambda _: None)[0])
-    except TypeError as error:  # also for a required keyword-only parameter
+        args, _, mismatches = method.bind(tuple(values), {}, lambda _: None)
+    except TypeError as error:
         raise LocalProtocolError(str(error)) from None
+    return args, mismatches
 
 
-def _parse_union(choices: Sequence[Any], text: str) -> Any:
+def _typed_method(kind: type[Any], verb: str) -> Method:
+    """Return a method's parameters; without annotations, those that it overrides."""
+
+    def is_typed(method: Method) -> bool:
+        return any(parameter.annotation is not Any for parameter in method.parameters)
+
+    from p2pkit.cluster.control.calls import method_of
+
+    own = method_of(kind, verb)
+    bases = *kind.__mro__, getattr(kind, "_signatures", object)
+    methods = (method_of(base, verb) for base in bases if is_public_method(base, verb))
+    alike = (x for x in methods if len(x.parameters) == len(own.parameters))
+    return next(filter(is_typed, alike), own)
+
+
+def _literal(choices: Sequence[Any], text: str) -> Any:
+    """Return what a caller in Python would write; for bytes and addresses, the text."""
+    if bytes in choices and text.startswith("hex:"):
+        return bytes.fromhex(text.removeprefix("hex:"))
     if choices[0] is bytes:
-        return _parse_bytes(text)
+        return text
     if Id in choices or (int in choices and len(text) == 40):
         return _parse_key(text)
     if int in choices:
         return int(text, 0)
-    if bytes in choices:
-        return _parse_bytes(text)
-    if Address in choices or any(get_origin(one) is tuple for one in choices):
-        return parse_address(text)
+    if bytes in choices or Address in choices:
+        return text
     if Contact in choices:
         return _parse_contact(text)
     if float in choices:
@@ -541,12 +605,6 @@ def _parse_key(text: str) -> Id:
         reason = f"a key or id must have 40 hexadecimal digits, not {len(digits)}"
         raise ValueError(reason)
     return Id.parse(digits)
-
-
-def _parse_bytes(text: str) -> bytes:
-    if text.startswith("hex:"):
-        return bytes.fromhex(text.removeprefix("hex:"))
-    return text.encode()
 
 
 def _parse_contact(text: str) -> Contact:

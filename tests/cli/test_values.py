@@ -2,7 +2,8 @@ import json
 
 import pytest
 
-from p2pkit.cli.node import arguments, event_line, settings, to_json
+from p2pkit.cli.node import arguments as bound
+from p2pkit.cli.node import event_line, settings, to_json
 from p2pkit.core import (
     Address,
     Contact,
@@ -25,6 +26,10 @@ class Verbs:
     def near(self, address: Address, odds: float, sure: bool, name: str) -> None: ...
 
     def meet(self, contact: Contact) -> None: ...
+
+
+def arguments(method, texts):
+    return list(bound(Verbs, method.__name__, texts)[0])
 
 
 class Config(Settings, frozen=True, kw_only=True):

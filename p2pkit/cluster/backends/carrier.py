@@ -1,19 +1,23 @@
 """The interface between a run and its backend: ``real.py`` or ``virtual.py``."""
 
+from __future__ import annotations
+
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager
 from threading import get_ident
-from typing import Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from p2pkit.cluster.processes.programs import SpawnedProgram
 from p2pkit.cluster.telemetry.reporter import HostUpdate
 from p2pkit.core import ClusterError, Counters, Crashed, Record, Timer
 from p2pkit.core.trace_losses import Losses
 from p2pkit.faults import Link, NetworkModel, Rule
 from p2pkit.protocols.peer_sampling import CyclonConfig
 from p2pkit.protocols.peer_sampling.layer import with_peer_sampling
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.processes.programs import SpawnedProgram
 
 HONEST_KIND = 0
 """Index of the `NodeKind` of the honest nodes; attackers have the later ones."""

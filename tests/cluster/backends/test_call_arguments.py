@@ -171,10 +171,10 @@ def test_rejects_a_topic_that_peers_would_reject():
 
 
 def test_command_line_checks_the_parsed_values():
-    assert arguments(Kademlia.put, ["123"]) == [b"123"]
-    assert arguments(Student.unresolved, ["a", "b", "c"]) == ["a", "b", b"c"]
+    assert arguments(Kademlia, "put", ["123"]) == ((b"123",), ())
+    assert arguments(Student, "unresolved", [*"abc"])[0] == ("a", "b", b"c")
     with pytest.raises(LocalProtocolError, match="peer must be a Neighbor"):
-        arguments(BitTorrent.ban, ["n01"])
+        arguments(BitTorrent, "ban", ["n01"])
 
 
 NUMBERS = [-1, 0, 1, 2, 300, 70_000, 2**32, 2**64, 2**200, 10**400, 10**5000]
