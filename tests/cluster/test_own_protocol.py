@@ -14,6 +14,7 @@ from p2pkit.core import (
     LocalProtocolError,
     Message,
     MsgpackCodec,
+    P2PError,
     Protocol,
 )
 from p2pkit.faults import Link
@@ -104,6 +105,36 @@ def test_background_crash_warns_once_with_its_line(cluster):
 
     assert len(told) == 1
     cluster.advance(0.01)
+
+
+class Directory(Greeter):
+    def peek(self, error):
+        raise error("ann")
+
+    async def get(self, error, after_s):
+        if after_s:
+            await self.sleep(after_s)
+        raise error("ann")
+
+    async def wait(self):
+        self.ctx.after(0, lambda: 1 / 0)
+        await self.sleep(30)
+
+
+@pytest.mark.parametrize("carrier", ["virtual", slow("real")])
+def test_a_crash_in_a_method_says_how_to_refuse_a_call(carrier):
+    with Cluster(Directory, 4, 1, carrier=carrier) as nodes:
+        calls = [("peek",), ("get", 0), ("get", 0.01)]
+        for index, (verb, *args) in enumerate(calls):
+            with pytest.raises(P2PError, match=r"^ann$"):
+                nodes.call(index, verb, (P2PError, *args))
+            with pytest.raises(ClusterError, match=f"let {verb} raise p2pkit.core.P2P"):
+                nodes.call(index, verb, (KeyError, *args))
+        with pytest.raises(ClusterError, match="ZeroDivisionError") as crash:
+            nodes[3].wait()
+
+        assert "refuse" not in str(crash.value)
+        assert not nodes.alive
 
 
 class BrokenInspect(Greeter):

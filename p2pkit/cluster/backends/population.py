@@ -61,6 +61,9 @@ MAX_CONCURRENT = 16
 """Concurrent operations per batch: enough to keep a host's loop busy, few enough that
 replies arrive before peers retransmit."""
 
+DRIVER_CALLS = ("bootstrap", "maintain", "save")
+"""Methods that the cluster itself calls, so that no user could be refused."""
+
 
 class Population:
     """Executes commands: `do` dispatches to the method ``do_<command>``.
@@ -116,7 +119,9 @@ class Population:
         if self._log is not None:
             self._log.on_record(record)
         if isinstance(record.event, Crashed):
-            self._fail_pending(record.node, crash_error(record.node, record.event))
+            self._held_calls.pop(record.node, None)
+            for operation in list(self._waiting.pop(record.node, {})):
+                operation.fail(crash_error(record.node, record.event, operation.verb))
 
     def do_add(self, nodes: Iterable[tuple[Any, ...]]) -> list[tuple[int, Address]]:
         """Construct nodes from the arguments of `_add`; return ids and addresses."""
@@ -404,7 +409,8 @@ class Population:
                 refused.definite = False  # a part of the method has run
                 raise refused from None
             self.nodes[name].crash(error)
-            raise crash_error(name, Crashed.of(error)) from None
+            verb = getattr(call, "__name__", "")
+            raise crash_error(name, Crashed.of(error), verb) from None
         self.nodes[name]._run_expedited()
         if self.nodes[name].state == "dead":  # its code went on after a power failure
             reason = f"{name} died during the call"
@@ -636,9 +642,15 @@ class Batch:
         population._track(name, operation).then(ended)
 
 
-def crash_error(name: str, event: Crashed) -> ClusterError:
-    """Return the error for callers that wait on a crashed node."""
-    crashed = NodeCrashed(event.sentence(name))
+def crash_error(name: str, event: Crashed, verb: str = "") -> ClusterError:
+    """Return the error for a caller that waits for the method `verb` of a node."""
+    reason = event.sentence(name)
+    if verb not in DRIVER_CALLS and f", in {verb}\n" in event.traceback:
+        reason += (
+            f"\nTo refuse a call without crashing the node, let {verb} raise "
+            "p2pkit.core.P2PError or a subclass of it."
+        )
+    crashed = NodeCrashed(reason)
     crashed.node = name
     crashed.event = event
     crashed.add_note(event.traceback)
