@@ -8,11 +8,16 @@ from contextlib import contextmanager
 from reprlib import Repr
 from typing import Any, Self
 
+from p2pkit.core._notebook_errors import short_traceback
+
 
 class P2PError(Exception):
     """The base class of all errors that p2pkit raises deliberately."""
 
     definite: bool = True
+
+    def _render_traceback_(self) -> list[str]:
+        return short_traceback(self)
 
 
 class ProtocolError(P2PError):

@@ -491,3 +491,49 @@ def test_clusters_side_by_side_keep_working(fresh):
     assert fresh.value(STATES) == [True] * 4
     assert fresh.value("a[0].inspect(), b[0].inspect()") == ({}, {})
     fresh.run("a.close(), b.close()")
+
+
+# Tracebacks.
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("net.close(); net[0].inspect()", "ClusterError: this cluster is closed"),
+        ("net.kill(0); net[0].inspect()", "ClusterError: n00 is dead"),
+        ("net[7]", "IndexError: there is no node 7"),
+        ("net[0].inspect(1)", "TypeError: inspect(): too many"),
+        ("net[0].shout()", "UnknownVerb: Quiet has no method 'shout'"),
+        ("Cluster(Quiet, nodes=0)", "ClusterError: "),
+    ],
+)
+def test_a_diagnosed_mistake_shows_only_the_users_line(kernel, line, message):
+    with pytest.raises(CellError) as shown:
+        kernel.run(f'net = small(Quiet, "real")\n{line}')
+    kernel.run("net.close()")
+
+    place, source, error = str(shown.value).splitlines()
+    assert place.startswith("Cell In[")
+    assert place.endswith("line 2")
+    assert source.strip() == line
+    assert error.startswith(message)
+
+
+def test_an_unexpected_error_keeps_its_full_traceback(kernel):
+    with pytest.raises(CellError, match=r"(?s)run\.py.*ZeroDivisionError"):
+        kernel.run('small(Quiet, "virtual").wait_until(lambda _: 1 / 0)')
+
+
+def test_a_diagnosed_error_shows_the_users_own_error_before_it(kernel):
+    cell = """
+        from p2pkit.core import P2PError
+        def look_up():
+            try:
+                {}["ann"]
+            except KeyError as error:
+                raise P2PError("no such user") from error
+        look_up()
+    """
+    shown = r"(?s)in look_up.*KeyError: 'ann'.*look_up\(\).*P2PError: no such user$"
+    with pytest.raises(CellError, match=shown):
+        kernel.run(cell)

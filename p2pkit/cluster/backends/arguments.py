@@ -29,6 +29,7 @@ from p2pkit.core import (
     format_address,
     parse_address,
 )
+from p2pkit.core._notebook_errors import diagnosed
 
 FindNode = Callable[[Any], Contact | None]
 """Returns the node that a handle, name, index or address refers to, if there is one."""
@@ -136,7 +137,7 @@ class Method:
         except TypeError as error:
             names = ", ".join(one.name for one in self.parameters)
             reason = f"{self.name}({names}): {error}"
-            raise TypeError(reason) from None
+            raise diagnosed(TypeError(reason)) from None
         mismatches = []
         for name, value in bound.arguments.items():
             parameter = self._signature.parameters[name]

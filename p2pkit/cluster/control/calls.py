@@ -12,6 +12,7 @@ from p2pkit.cluster.backends.arguments import Method
 from p2pkit.cluster.backends.carrier import HostRunner
 from p2pkit.cluster.control.hosts import timeout_error
 from p2pkit.core import ClusterError, P2PError, brief
+from p2pkit.core._notebook_errors import diagnosed
 from p2pkit.core.context import is_public_method, public_methods
 
 Call = tuple[int, str, tuple[Any, ...]]
@@ -67,7 +68,7 @@ def after_callbacks(reply: Future[Any]) -> Future[Any]:
 def _require_triple(call: Sized) -> None:
     if len(call) != 3:
         reason = f"a call is (node, method, arguments), not {brief(call)}"
-        raise TypeError(reason)
+        raise diagnosed(TypeError(reason))
 
 
 class CallBatch:

@@ -54,6 +54,7 @@ from p2pkit.core import (
     Targets,
     brief,
 )
+from p2pkit.core._notebook_errors import diagnosed
 from p2pkit.core.complete_graph import Members, Others, as_others
 from p2pkit.core.driver import DropWarnings, LazyRng
 from p2pkit.faults import Flapping, Link, Partition, Rule
@@ -246,7 +247,7 @@ class ClusterRun:
             if index not in self.by_name:
                 names = ", ".join(itertools.islice(self.by_name, 3))
                 reason = f"no node is called {brief(index)}: they are {names} and so on"
-                raise IndexError(reason)
+                raise diagnosed(IndexError(reason))
             return self.by_name[index]
         try:
             return self.records[index]
@@ -256,7 +257,7 @@ class ClusterRun:
         except IndexError:
             last = len(self.records) - 1
             reason = f"there is no node {index}: they are numbered 0 to {last}"
-            raise IndexError(reason) from None
+            raise diagnosed(IndexError(reason)) from None
 
     def current_task(self) -> HostConfig:
         """Return the `HostConfig` for a new host, with the current fault plan."""
