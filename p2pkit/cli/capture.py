@@ -6,6 +6,7 @@ import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from p2pkit.cli.guard import say
 from p2pkit.cli.node import arguments, find_method, to_json
@@ -38,6 +39,7 @@ def capture_cluster(
     Stops after `seconds` if given; otherwise after the call, or on Ctrl-C.
     """
     name, kind = find(protocol)
+    args: tuple[Any, ...] = ()
     if verb is not None:
         find_method(name, kind, verb)  # a typo fails before any node starts
         args, _ = arguments(kind, verb, texts)

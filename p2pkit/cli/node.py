@@ -560,7 +560,7 @@ def arguments(kind: type[Any], verb: str, texts: Sequence[str]) -> Arguments:
     return args, mismatches
 
 
-def _typed_method(kind: type[Any], verb: str) -> Method:
+def _typed_method(kind: Any, verb: str) -> Method:
     """Return a method's parameters; without annotations, those that it overrides."""
 
     def is_typed(method: Method) -> bool:

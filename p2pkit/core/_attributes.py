@@ -89,7 +89,11 @@ _QUEUE_CLASSES = ("queue.Queue", "asyncio.queues.Queue")
 _KNOWN_PACKAGES = {"p2pkit", *sys.stdlib_module_names} - {"__main__", "builtins"}
 """Packages whose collections have attributes only to store their items."""
 
-_STORAGE = {UserDict: "data", UserList: "data", defaultdict: "default_factory"}
+_STORAGE: dict[type, str] = {
+    UserDict: "data",
+    UserList: "data",
+    defaultdict: "default_factory",
+}
 """The attribute that a subclass of each of these collections inherits."""
 
 _INITIAL_MACHINERY = WeakKeyDictionary[type, dict[str, bool]]()
@@ -178,7 +182,7 @@ def collection_attributes(value: Any) -> dict[str, Any]:
     """Return what a collection holds besides its items, as a subclass of `list` may."""
     if not has_attributes_besides_items(type(value)):
         return {}
-    storage = [name for base, name in _STORAGE.items() if isinstance(value, base)]
+    storage = [_STORAGE.get(base) for base in type(value).__mro__]
     attributes = _instance_attributes(value).items()
     return {name: field for name, field in attributes if name not in storage}
 

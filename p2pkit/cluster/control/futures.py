@@ -134,7 +134,8 @@ class _Waiters(list[Any]):
     def append(self, waiter: Any) -> None:
         if not isinstance(waiter.event, _WaiterEvent):
             waiter.event = _WaiterEvent()
-        waiter.event.futures.append(self._future())
+        futures: list[Any] = waiter.event.futures
+        futures.append(self._future())
         super().append(waiter)
 
 
