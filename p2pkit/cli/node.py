@@ -499,9 +499,7 @@ def to_json(value: Any) -> Any:
     if isinstance(value, float) and not math.isfinite(value):
         return json.dumps(value)  # as a string: JSON has no Infinity or NaN
     if isinstance(value, bytes):
-        text = value.decode(errors="surrogateescape")  # a surrogate is not printable
-        printable = all(letter.isprintable() or letter in "\n\t" for letter in text)
-        return text if printable else {"hex": value.hex()}
+        return _bytes_to_json(value)
     if isinstance(value, Contact):
         return {"id": Id(value.id).hex(), "address": format_address(value.address)}
     if isinstance(value, msgspec.Struct):
@@ -515,6 +513,12 @@ def to_json(value: Any) -> Any:
         return {k if isinstance(k, str) else json.dumps(k): v for k, v in pairs}
     is_scalar = value is None or isinstance(value, (int, float, str))
     return value if is_scalar else to_json(plain_data(value))
+
+
+def _bytes_to_json(data: bytes) -> str | dict[str, str]:
+    text = data.decode(errors="surrogateescape")  # a surrogate is not printable
+    printable = all(letter.isprintable() or letter in "\n\t" for letter in text)
+    return text if printable else {"hex": data.hex()}
 
 
 def _fields(struct: msgspec.Struct) -> dict[str, Any]:

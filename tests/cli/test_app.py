@@ -127,7 +127,7 @@ def test_lab_passes_its_arguments_to_jupyterlab(p2pkit, tmp_path):
         (["node", "kademlia", "--listen", "127.0.0.1:0", "--id", "12"], "40 hex"),
         (["call", "kademlia", "nonsense"], "it has announce, get"),
         (["call", "kademlia", "get", "12"], "40 hexadecimal digits"),
-        (["call", "kademlia", "get"], "get takes KEY"),
+        (["call", "kademlia", "get"], "get(key): missing"),
         (["call", "kademlia", "ping", "0.0.0.0:1"], "--allow-outside"),
         (["demo", "chrod", "--no-browser"], "do you mean chord?"),
         (["demo", "nonsense", "--no-browser"], "no protocol 'nonsense'; there are"),

@@ -148,9 +148,9 @@ def test_only_remote_hosts_give_up_on_a_silent_controller(is_remote):
 SUSPENDED = """
 import os, signal
 from p2pkit import Cluster
-from tests.cluster.processes.test_host_deaths import Mortal
+from p2pkit.textbook import Rumor
 
-class Freezer(Mortal):
+class Freezer(Rumor):
     async def freeze(self, pid, seconds):
         os.kill(pid, signal.SIGSTOP)
         await self.sleep(seconds)
