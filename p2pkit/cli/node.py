@@ -551,7 +551,9 @@ def arguments(kind: type[Any], verb: str, texts: Sequence[str]) -> Arguments:
     """
     method = _typed_method(kind, verb)
     values: list[Any] = list(texts)
-    for index, parameter in enumerate(method.parameters[: len(texts)]):
+    parameters = [x for x in method.parameters if x.kind < x.KEYWORD_ONLY]
+    parameters += [x for x in parameters if x.kind is x.VAR_POSITIONAL] * len(texts)
+    for index, parameter in enumerate(parameters[: len(texts)]):
         try:
             values[index] = _literal(alternatives(parameter.annotation), texts[index])
         except (ValueError, LocalProtocolError) as error:

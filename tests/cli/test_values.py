@@ -25,6 +25,8 @@ class Verbs:
 
     def near(self, address: Address, odds: float, sure: bool, name: str) -> None: ...
 
+    def seek(self, *places: int) -> None: ...
+
     def meet(self, contact: Contact) -> None: ...
 
 
@@ -41,6 +43,7 @@ class Config(Settings, frozen=True, kw_only=True):
 def test_arguments_are_parsed_by_their_type_annotations():
     assert arguments(Verbs.put, ["hello"]) == [b"hello"]
     assert arguments(Verbs.put, ["hex:00ff", "7"]) == [b"\x00\xff", 7]
+    assert arguments(Verbs.seek, ["1", "2"]) == [1, 2]
     assert arguments(Verbs.get, [HEX]) == [int(HEX, 16)]
     read = arguments(Verbs.near, ["127.0.0.1:80", "0.5", "true", "x"])
     assert read == [("127.0.0.1", 80), 0.5, True, "x"]
