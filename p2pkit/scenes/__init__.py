@@ -2,7 +2,8 @@
 
 - A scene: ``start``, then ``director``, which runs ``scripts`` and ``actions``.
 - A guide or an example: ``examples``, ``scenario``, ``slides``.
-- One operation: ``joined_log``, ``membership``, ``broadcasts``, ``following``.
+- One operation: ``joined_log``, ``membership``, ``broadcasts``, ``background``,
+  ``following``.
 - Its steps: ``lookup_steps``, ``narration``, ``steps``, ``packets``.
 - What its picture says: ``story``, ``story_builder``, ``path_story``, ``story_text``.
 - What calls cost on the wire: ``cost``, ``cost_packets``.

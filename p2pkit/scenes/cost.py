@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
@@ -17,11 +18,12 @@ from p2pkit.cluster.options import require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, validate
 from p2pkit.observe.capture.packets import Packets, reserved
+from p2pkit.protocols.wording import counted
 from p2pkit.scenes.cost_packets import Selection
 from p2pkit.scenes.joined_log import JoinedLog
 from p2pkit.scenes.membership import Membership, dead_nodes
 from p2pkit.scenes.story_builder import StoryBuilder
-from p2pkit.scenes.story_text import STORM, gap_notes, is_storm
+from p2pkit.scenes.story_text import STORM, gap_notes
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
@@ -29,6 +31,9 @@ if TYPE_CHECKING:
 MIN_POLL_S = 0.005
 MAX_POLL_S = 0.25
 """The pause between two looks at whether the calls have ended grows within these."""
+
+LONG_WAIT_S = 5.0
+"""Seconds until the next timer, from which a measurement says why it waits."""
 
 PAUSE_PER_MESSAGE_S = 1e-4
 """Each look reads all their messages, so many of them make the pause longer still."""
@@ -68,7 +73,8 @@ class Cost:
         if not self.parts:
             return "<Cost: not measured yet>"
         bound = "at least " if self.is_lower_bound else ""
-        total = f"{bound}{self.wire_bytes:,} bytes in {len(self.packets):,} packets"
+        packets = counted(len(self.packets), "packet")
+        total = f"{bound}{self.wire_bytes:,} bytes in {packets}"
         parts = ", ".join(
             f"{name} {size:,}" for name, size in self.parts.items() if size
         )
@@ -158,15 +164,28 @@ def _gaps(
 ) -> Iterator[str]:
     """Yield why the calls may have more messages; one may have what another lacks."""
     gaps = set[str]().union(*(members.gaps for members in memberships))
-    counted = {message for members in memberships for message in members.parents}
-    if all(counted.issuperset(members.left_out) for members in memberships):
+    known = {message for members in memberships for message in members.parents}
+    if all(known.issuperset(members.left_out) for members in memberships):
         gaps.discard("background")
     if "late" in gaps or not all(members.is_complete for members in memberships):
         gaps.discard("late")
         yield f"Incomplete: it had not ended after timeout_s={timeout_s:g}."
     yield from gap_notes(gaps)
-    if any(is_storm(built.story, gaps) for built in stories):
+    if not (known or gaps) and any(members.may_send_later for members in memberships):
+        yield (
+            "Nothing was sent for these calls, unless periodic timers do it; those "
+            "are followed if the class emits an event for what is new to a node."
+        )
+    if any(built.story.is_storm for built in stories):
         yield STORM
+
+
+def _explain_wait(left_s: float) -> None:
+    text = (
+        f"Waiting {left_s:.0f} s for a timer that the calls have set, since it may "
+        "send; pass timeout_s= to measure_cost to stop earlier."
+    )
+    print(text, file=sys.stderr)  # noqa: T201
 
 
 def _wait(
@@ -181,6 +200,7 @@ def _wait(
         waited_s = 0.0 if call.ended_s is None else began_s - call.ended_s
         call.time_limit_s = max(call.time_limit_s, timeout_s) + waited_s
     taken = 0
+    has_explained = False
     while True:
         dead = dead_nodes(run)
         first, *_ = states = operations.take_measured(taken)
@@ -190,6 +210,10 @@ def _wait(
         waited_s = cluster.now() - began_s
         if waited_s >= timeout_s or all(members.is_complete for _, members in ended):
             return log, ended
+        next_s = min(members.next_s for _, members in ended if not members.is_complete)
+        if not has_explained and next_s > cluster.now() + LONG_WAIT_S:
+            has_explained = True
+            _explain_wait(next_s - cluster.now())
         pause_s = min(max(MIN_POLL_S, waited_s / 4), MAX_POLL_S)
         messages = sum(len(members.parents) for _, members in ended)
         pause_s = max(pause_s, min(waited_s, messages * PAUSE_PER_MESSAGE_S))

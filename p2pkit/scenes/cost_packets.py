@@ -132,11 +132,6 @@ class Selection:
                 f"Incomplete: {self._missing:,} messages were not found in the "
                 "capture; they may be encrypted, or may not have left their sender."
             )
-        if not (self._chosen or self._dropped or self._missing) and len(self._capture):
-            yield (
-                "Nothing was sent for these calls, unless periodic timers did it; "
-                "those are followed if the class emits Heard events."
-            )
 
     def remarks(self) -> Iterator[str]:
         """Yield what was left out, and what the capture's source cannot see."""

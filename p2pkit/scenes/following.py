@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
+from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
@@ -83,8 +84,6 @@ class Follower:
         if members.is_complete:
             self._log = JoinedLog(run)  # frees the entries
             operations.release(self.operation)
-        else:
-            operations.renew(self.operation, members.active_until_s)
         built = StoryBuilder(run, state, members)
         built.story.notes = gap_notes(members.gaps, log.class_error)
         self._word(built.story, state, members)
@@ -121,10 +120,11 @@ def _changes(
 ) -> Iterator[Change]:
     """Yield the operation's events and all looks, with the step of each."""
     ids = members.broadcasts.ids
+    has_looks = log.looks_until_s == inf or members.ended_s < log.looks_until_s
     for entry in log.states:
         cause = cause_of(entry)
         if entry.way == "look":  # if some are missing, the last ones are stale
-            is_shown = not log.lacks_looks and entry.at_s <= members.ended_s
+            is_shown = has_looks and entry.at_s <= members.ended_s
         else:
             is_shown = cause in members.causes or (
                 bool(ids) and mentions(entry.what, ids)

@@ -126,7 +126,7 @@ class JoinedLog:
         self.unexplained = defaultdict[str, list[LoggedMessage]](list)
         self.states: list[LogEntry] = []
         self.end: LogEntry | None = None
-        self.lacks_looks = False
+        self.looks_until_s = inf  # later ones were not read
         self.class_error = ""  # of its `Description.useful`
         self.skew_s = ROUNDING_S if run.is_virtual else MAX_SKEW_S
         self._name_of = cache(run.frame_builder.names.of_address)
@@ -211,7 +211,7 @@ class JoinedLog:
                 if self.end is None or entry.at_s < self.end.at_s:
                     self.end = entry
             case "no more looks":
-                self.lacks_looks = True
+                self.looks_until_s = min(self.looks_until_s, entry.at_s)
             case "unclassified":
                 self.class_error = entry.kind
             case "look":

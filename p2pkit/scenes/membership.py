@@ -6,7 +6,7 @@ began. It has ended when none of its messages is in flight, and none of its time
 tasks is due within its time limit.
 
 Other timers may carry on what it left at a node, as the rounds of gossip do. Only then
-does it also wait for silence.
+does it also wait for silence, see ``background.py``.
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING
 
-from p2pkit.cluster.control.operations import UNREAD_S, FollowedOperation
+from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.telemetry.causes import Due, LogEntry
 from p2pkit.cluster.telemetry.reporter import FLIGHT_TIMEOUT_S
-from p2pkit.core import Heard, P2PError
+from p2pkit.core import Heard
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.epidemic import receipt_of
+from p2pkit.scenes.background import Background
 from p2pkit.scenes.broadcasts import Broadcasts
 from p2pkit.scenes.joined_log import (
     Cause,
@@ -33,15 +34,6 @@ from p2pkit.scenes.joined_log import (
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
-
-QUIET_S = 1.5
-"""Seconds without a message after which no periodic round is expected to carry it."""
-
-QUIET_ROUNDS = 2.5
-"""The same in rounds, for slow gossip."""
-
-RETRY_S = 3.0
-"""Further seconds after a loss, since a round may wait for a timeout."""
 
 
 def dead_nodes(run: ClusterRun) -> set[str]:
@@ -66,8 +58,10 @@ class Membership:
         Its messages that did not arrive.
     dead : set
         The nodes that were dead when the log was last read.
-    active_until_s : float
-        It goes on at least until this time.
+    is_carried : bool
+        Whether work with other causes has sent copies of its broadcasts.
+    next_s : float
+        The earliest time at which it may act again.
     ended_s : float
         When it was last known to act.
     is_complete : bool
@@ -76,6 +70,8 @@ class Membership:
         The keys in `story_text.GAPS` of the reasons why it may lack messages.
     left_out : list
         The messages that the gap ``background`` concerns.
+    may_send_later : bool
+        Whether it returned nothing at a node that has periodic timers.
     """
 
     def __init__(
@@ -122,7 +118,8 @@ class Membership:
             if informed := self.broadcasts.informed.get(message.source):
                 parents[message] = self.causes.get(cause_of(informed))
         self.parents = {message: parents[message] for message in _in_order(parents)}
-        self._has_carried = bool(carried)
+        self.is_carried = bool(carried)
+        self._is_cut_short |= not self._log.unread.isdisjoint(self.causes)
         events = (self._log.events.get(cause, ()) for cause in self.causes)
         self.events = sorted(chain(*events), key=lambda event: event.at_s)
 
@@ -188,118 +185,55 @@ class Membership:
         operation = self._operation
         returned_s = inf if operation.ended_s is None else operation.ended_s
         last_s = max(map(_last_seen_s, self.parents), default=operation.began_s)
-        due = [
-            due for due in chain(*operation.due.values()) if due.node not in self.dead
-        ]
-        own_s = [timer.at_s for timer in due if self._owns(timer)]
-        others = [timer for timer in due if not self._owns(timer)]
+        own_s, others = self._timers()
+        background = Background(self._run, self._log, operation, self, others)
+        quiet_s = background.quiet_s(last_s)
         awaited_s = [at_s for at_s in own_s if at_s <= operation.deadline_s]
         if any(map(self._is_in_flight, self.parents)) or returned_s > self._now_s:
             awaited_s.append(self._now_s)
-        if (quiet_s := self._quiet_s(last_s, others)) > self._now_s:
+        if quiet_s > self._now_s:
             awaited_s.append(quiet_s)
-        self.active_until_s = min(awaited_s, default=-inf)
-        self.ended_s = max(
-            last_s, returned_s, quiet_s, *(end.at_s for end in self.events[-1:])
-        )
-        has_stopped = operation.logged_until_s >= self._end_s or not operation.is_open
-        self.is_complete = not awaited_s or (has_stopped and returned_s < inf)
-        self.is_complete |= self._is_closed and not operation.is_open
+        self.next_s = min(awaited_s, default=-inf)
+        acted_s = (event.at_s for event in self.events[-1:])
+        self.ended_s = max(last_s, returned_s, quiet_s, *acted_s)
+        self.is_complete = not awaited_s or self._has_log_ended()
         # A timer beyond the limit counts if the operation was still sending.
         horizon_s = min(last_s, self._end_s) + operation.time_limit_s
-        has_more = any(at_s <= horizon_s for at_s in own_s)
-        has_more |= not self._log.unread.isdisjoint(self.causes)
-        is_unfinished = bool(awaited_s) or has_more or self._is_cut_short
-        end = self._log.end
-        if is_unfinished and end and end.kind == "full":
-            self.gaps.add("full")
-        elif is_unfinished and self.is_complete:
-            self.gaps.add("closed" if self._is_closed else "late")
-        self.left_out = [*self._handed_over(), *self._unrecognized(), *self._repeated()]
+        if awaited_s or min(own_s, default=inf) <= horizon_s or self._is_cut_short:
+            self._note_unfinished()
+        self.left_out = background.left_out()
+        self.may_send_later = background.may_send_later()
         if self.left_out:
             self.gaps.add("background")
 
-    def _owns(self, due: Due) -> bool:
-        cause = cause_at(due.node, due.cause)
-        return cause in self.causes and cause not in self._shared
+    def _timers(self) -> tuple[list[float], list[Due]]:
+        """Return when its own timers and tasks are due, and all the others."""
+        own_s = []
+        others = []
+        for due in chain(*self._operation.due.values()):
+            cause = cause_at(due.node, due.cause)
+            if due.node in self.dead:
+                continue
+            if cause in self.causes and cause not in self._shared:
+                own_s.append(due.at_s)
+            else:
+                others.append(due)
+        return own_s, others
 
-    # What periodic rounds and other background work may carry on.
+    def _has_log_ended(self) -> bool:
+        operation = self._operation
+        has_returned = operation.ended_s is not None
+        is_past_end = has_returned and operation.logged_until_s >= self._end_s
+        return is_past_end or (
+            not operation.is_open and (has_returned or self._is_closed)
+        )
 
-    def _quiet_s(self, last_s: float, others: list[Due]) -> float:
-        """Return until when one of the `others`' timers may still carry it on."""
-        if informed := self.broadcasts.informed:
-            holders = set(informed)
-            quiet_s = last_s + self._round_wait_s()
-        else:
-            dead_ends = self._dead_ends()
-            holders = {message.target for message in dead_ends}
-            arrivals_s = (message.arrived_s for message in dead_ends)
-            quiet_s = max(arrivals_s, default=-inf) + QUIET_S
-        has_round = any(due.node in holders and due.at_s <= quiet_s for due in others)
-        return quiet_s if has_round else -inf
-
-    def _round_wait_s(self) -> float:
-        if not self.parents:  # it waits for its first round
-            return UNREAD_S
-        began_s = min(entry.at_s for entry in self.broadcasts.informed.values())
-        first_delay_s = next(iter(self.parents)).sent.at_s - began_s
-        round_s = max(getattr(self._run.task.config, "round_s", 0.0), first_delay_s)
-        return max(QUIET_S, QUIET_ROUNDS * round_s) + (RETRY_S if self.lost else 0.0)
-
-    def _dead_ends(self) -> list[LoggedMessage]:
-        """Return the messages that were no answer, and led to no other."""
-        continued = set(self.parents.values())
-        return [
-            message
-            for message, parent in self.parents.items()
-            if message.receipts and message not in continued
-            if not message.sent.is_reply and message.target != self._operation.origin
-            if parent is None or message.target != parent.source
-        ]
-
-    def _handed_over(self) -> Iterator[LoggedMessage]:
-        """Yield what other tasks sent when it had woken them, as through a queue."""
-        for cause in self.causes:
-            for wake in self._log.woken_by.get(cause, ()):
-                if wake.kind == "stated":
-                    continue
-                sends = self._log.sends.get(cause_of(wake), ())
-                yield from (sent for sent in sends if sent not in self._members)
-
-    def _unrecognized(self) -> Iterator[LoggedMessage]:
-        """Yield what may be further copies, if rounds carry its broadcast."""
-        for message in self.broadcasts.similar if self._has_carried else ():
-            is_other = message not in self._members
-            if is_other and self.broadcasts.may_be_copy(message.sent):
-                yield message
-
-    def _repeated(self) -> Iterator[LoggedMessage]:
-        """Yield what other timers sent like a message that had just ended there."""
-        if self.broadcasts.informed:
-            return
-        received = {(end.target, end.sent.kind): end for end in self._dead_ends()}
-        for kind in {kind for _, kind in received}:
-            for message in self._log.unexplained[kind]:
-                end = received.get((message.source, kind))
-                is_round = (
-                    message.sent.cause & VIA_TIMER and message not in self._members
-                )
-                if end and is_round and self._may_repeat(end, message.sent):
-                    yield message
-
-    def _may_repeat(self, received: LoggedMessage, sent: LogEntry) -> bool:
-        """Return whether a message follows another soon, with any of its texts."""
-        if not 0 <= sent.at_s - received.arrived_s <= QUIET_S:
-            return False
-        try:
-            message = self._run.wire_class.codec.decode(received.sent.what[0])
-        except P2PError:  # only its first bytes were kept
-            return True
-        names = getattr(message, "__struct_fields__", ())
-        values = (getattr(message, name) for name in names)
-        texts = [text for text in values if isinstance(text, str | bytes) and text]
-        encoded = (text.encode() if isinstance(text, str) else text for text in texts)
-        return not texts or any(text in sent.what[0] for text in encoded)
+    def _note_unfinished(self) -> None:
+        end = self._log.end
+        if end and end.kind == "full":
+            self.gaps.add("full")
+        elif self.is_complete:
+            self.gaps.add("closed" if self._is_closed else "late")
 
 
 def _last_seen_s(message: LoggedMessage) -> float:

@@ -87,6 +87,7 @@ class Story(Struct, kw_only=True):
     by_hop: list[HopSummary] = []
     cost: Account = field(default_factory=Account)
     notes: list[str] = []  # in which ways the counts may be inexact
+    is_storm: bool = False  # nodes go on and on forwarding what they have seen
     is_complete: bool = True
     is_lower_bound: bool = False
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import Finished, Record
+from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.capture.encapsulation import FRAMING, PAYLOAD
 from p2pkit.protocols.registry import find_description
 from p2pkit.scenes.joined_log import LoggedMessage, cause_of
@@ -38,6 +39,9 @@ from p2pkit.scenes.story import (
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
+
+STORM_RATIO = 50
+"""Forwarded messages for each node reached, beyond which a call is called a storm."""
 
 
 def copies_on_wire(run: ClusterRun, message: LoggedMessage) -> int:
@@ -120,6 +124,7 @@ class StoryBuilder:
         story.down = sorted(targets & self._members.dead)
         story.is_complete = self._members.is_complete
         story.is_lower_bound = bool(self._members.gaps)
+        story.is_storm = self._is_storm()
         story.by_hop = summarize_hops(story.forward)
         story.cost = self._account()
         if story.key is not None and not self._broadcasts.kinds:
@@ -247,6 +252,21 @@ class StoryBuilder:
         if message in self._broadcasts.firsts or message.sent.is_useful:
             return USEFUL
         return UNCLASSIFIED if message.sent.is_useful is None else OVERHEAD
+
+    def _is_storm(self) -> bool:
+        """Return whether it goes on, and consists of messages passed on at once."""
+        story = self.story
+        if story.is_complete and not story.is_lower_bound:
+            return False
+        # A message with a hop count differs from its cause, but so does a transfer's.
+        is_full = "full" in self._members.gaps
+        echoes = sum(
+            cause.sent.kind == message.sent.kind
+            and (is_full or cause.sent.what == message.sent.what)
+            for message, cause in self._members.parents.items()
+            if cause and not message.sent.cause & VIA_TIMER
+        )
+        return echoes > max(STORM_RATIO * (story.reached + 1), len(self.told) / 2)
 
     # The result.
 

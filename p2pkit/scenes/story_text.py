@@ -14,9 +14,6 @@ MAX_RESULT_CHARS = 40
 MAX_ERROR_CHARS = 90
 MAX_NAMED = 3
 
-STORM_RATIO = 100
-"""Messages for each node reached, beyond which an endless call is called a storm."""
-
 GAPS = {
     "full": "Incomplete: there was too much traffic to record.",
     "late": "Incomplete: it was still active at the time limit.",
@@ -80,13 +77,6 @@ def gap_notes(gaps: Collection[str], class_error: str = "") -> list[str]:
     return notes
 
 
-def is_storm(story: Story, gaps: Collection[str]) -> bool:
-    """Return whether an operation filled the log without reaching new nodes."""
-    is_repetitive = len(story.messages) > STORM_RATIO * (story.reached + 1)
-    kinds = {message.kind for message in story.messages}
-    return "full" in gaps and is_repetitive and len(kinds) == 1
-
-
 def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> str:
     """Return who asked, how far it went, what was wasted, and what came of it.
 
@@ -107,10 +97,10 @@ def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> 
         _ending(story),
     ]
     sentences = ["; ".join(filter(None, clauses)) + "."]
-    if is_storm(story, gaps):
+    if story.is_storm:
         sentences.append(STORM)
-    elif "background" in gaps:
-        sentences.append(GAPS["background"].removeprefix("Incomplete: ").capitalize())
+    elif notes := gap_notes({*gaps} - {"closed"}):
+        sentences.append(notes[0].removeprefix("Incomplete: ").capitalize())
     return " ".join(sentences)
 
 

@@ -109,7 +109,8 @@ def test_an_endless_call_is_a_lower_bound_however_often_it_is_read(is_read):
         story = final_report(cluster).story
 
     assert story.is_lower_bound
-    assert len(story.messages) == (9 if is_read else 4)
+    assert len(story.messages) == 9
+    assert story.sentence.endswith("It was still active at the time limit.")
 
 
 def test_a_sleep_that_has_lost_its_race_is_not_awaited():
@@ -187,6 +188,54 @@ def test_work_that_a_call_hands_to_a_background_method_makes_a_lower_bound():
         story = final_report(cluster).story
 
     assert (len(story.messages), story.is_lower_bound) == (1, True)
+
+
+class Granted(Node):
+    """Its call ends on a message that another node's call sends."""
+
+    def wait(self):
+        self.now()
+        self._granted = Operation("wait")
+        return self._granted
+
+    def receive(self, sender, message):
+        if hasattr(self, "_granted"):
+            self._granted.finish(None)
+
+
+def test_a_call_that_another_cause_ends_is_a_lower_bound():
+    with watched(Granted, 2) as cluster:
+        waiting = cluster.begin(0, "wait")
+        cluster.advance(1)
+        cluster.run.call(1, "now", (), {})
+        waiting.result()
+
+        assert final_report(cluster).story.is_lower_bound
+
+
+class Outbox(Node):
+    def tick(self):
+        self.ctx.after(5, self.tick)
+
+    def queue(self):
+        pass
+
+    def read(self):
+        return 1
+
+
+@pytest.mark.sockets
+@pytest.mark.slow
+def test_a_silent_call_is_exact_unless_a_timer_may_send_for_it():
+    with Cluster(Outbox, 2, 1, progress="none").wait_ready() as cluster:
+        cluster[0].tick()
+        bounds = []
+        for call in cluster[0].queue, cluster[0].read, cluster[1].queue:
+            with measure_cost(cluster) as cost:
+                call()
+            bounds.append(cost.is_lower_bound)
+
+    assert bounds == [True, False, False]
 
 
 def test_a_class_says_which_of_its_messages_are_useful():

@@ -108,7 +108,7 @@ def test_the_log_ends_although_nobody_reads_it():
     with watched(Chord, 4) as cluster:
         cluster[1].put(b"tea")
         assert cluster.run.carrier.simulation.tap is not None
-        cluster.advance(30)
+        cluster.advance(70)
 
         assert cluster.run.carrier.simulation.tap is None
         assert shown(cluster) == ("n01", "put")

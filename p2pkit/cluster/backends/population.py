@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.cluster.backends.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.backends.carrier import HONEST_KIND, NodeCrashed, NodeKind
 from p2pkit.cluster.backends.converged_start import fill_tables
-from p2pkit.cluster.telemetry.causes import CauseLog, LogPart
+from p2pkit.cluster.telemetry.causes import SKIPPED, CauseLog, LogPart
 from p2pkit.cluster.telemetry.reporter import (
     HostUpdate,
     LossSampler,
@@ -176,6 +176,8 @@ class Population:
             return copy(value)
         if value.done and value.error is None:
             return copy(value.result)
+        if cause < SKIPPED:  # log what ends a followed call, as for a task
+            Operation.then(value, lambda _: self.nodes[name]._cause_after_wait(cause))
         return self._track(name, value)
 
     def do_apply(

@@ -16,13 +16,14 @@ from contextlib import contextmanager
 from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from math import inf
 from sys import maxsize
 from typing import Any
 
 from p2pkit.cluster.control.calls import after_callbacks
 from p2pkit.cluster.control.hosts import Hosts
-from p2pkit.cluster.telemetry.causes import Due, LogEntry, LogPart
+from p2pkit.cluster.telemetry.causes import SKIPPED, Due, LogEntry, LogPart
 from p2pkit.core import CaptureError, Event
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.core.libraries import ipython_shell
@@ -30,9 +31,6 @@ from p2pkit.observe.epidemic import receipt_of
 
 TIME_LIMIT_S = 60.0
 """Seconds after its result within which a timer's work counts for an operation."""
-
-UNREAD_S = 15.0
-"""Seconds that the hosts log for an operation after it was last known to be active."""
 
 REPLY_TIMEOUT_S = 2.0
 """Maximum seconds that a blocked host can delay a call or a picture."""
@@ -58,9 +56,6 @@ CROWDED_ENTRIES = 20_000
 TAIL_ENTRIES = 500
 """The same after its result."""
 
-SKIPPED = -2
-"""The cause of a loop's later calls. Operations have the even numbers below it."""
-
 
 @dataclass(eq=False)
 class FollowedOperation:
@@ -85,7 +80,6 @@ class FollowedOperation:
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
     due: dict[str, list[Due]] = field(default_factory=dict)  # after those, by host
     logged_until_s: float = -inf  # all hosts have reported up to this time
-    active_s: float = -inf  # it is known to go on until this time
     time_limit_s: float = TIME_LIMIT_S
     # The `Account` that `measure_cost` has made, by the number of messages in it
     captured: dict[int, Any] = field(default_factory=dict)
@@ -94,24 +88,10 @@ class FollowedOperation:
         """Return a copy that stays as it is, with the entries after those `taken`."""
         return replace(self, entries=self.entries[taken:], due=dict(self.due))
 
-    def extend(self, active_s: float) -> bool:
-        """Note that it goes on until a time; return whether the hosts need to know."""
-        is_later = active_s > self.active_s + 1  # which saves most commands
-        if is_later:
-            self.active_s = active_s
-        return is_later
-
     @property
     def deadline_s(self) -> float:
         """The time after which nothing counts for it."""
         return inf if self.ended_s is None else self.ended_s + self.time_limit_s
-
-    @property
-    def logs_until_s(self) -> float:
-        """The time at which the hosts stop logging, unless it proves to be active."""
-        if self.ended_s is None:
-            return inf
-        return max(self.ended_s, min(self.active_s, self.deadline_s)) + UNREAD_S
 
 
 class LoopDetector:
@@ -245,8 +225,8 @@ class FollowedOperations:
         def on_stored(_: object) -> None:
             if all(reply.done() for reply in stored):
                 with self._lock:
-                    is_idle = operation.active_s == -inf
-                    operation.is_silent = is_idle and not operation.has_sent
+                    is_active = operation.has_sent or _has_timer(operation)
+                    operation.is_silent = not is_active
                     if operation.is_silent:
                         self._silent_methods.add(operation.title)
                 self._limit_log()
@@ -307,11 +287,6 @@ class FollowedOperations:
         with self._lock:
             first, *later = self._measured or []
             return [first.frozen(taken), *(call.frozen(maxsize) for call in later)]
-
-    def renew(self, operation: FollowedOperation, active_s: float) -> None:
-        """Go on logging for an operation that a reader knows to be active."""
-        if operation.extend(active_s):
-            self._limit_log()
 
     def release(self, operation: FollowedOperation) -> None:
         """Log no more for an operation, which a reader has seen to its end."""
@@ -394,7 +369,7 @@ class FollowedOperations:
     def _logs_until_s(self, operation: FollowedOperation) -> float:
         if operation in (self._measured or ()):
             return inf
-        return -inf if operation.is_silent else operation.logs_until_s
+        return -inf if operation.is_silent else operation.deadline_s
 
     def _on_entries(self, reply: Future[LogPart]) -> None:
         if reply.exception():  # its host is lost, and the nodes are dead
@@ -402,7 +377,6 @@ class FollowedOperations:
         log, host, entries, due = reply.result()
         senders, broadcasters = _active_causes(entries)
         is_cut = any(entry.way == "ended" for entry in entries)
-        is_extended = False
         with self._lock:
             for operation in self._open():
                 if log <= operation.cause:  # that log began with it, or later
@@ -412,12 +386,11 @@ class FollowedOperations:
                     operation.is_silent &= not operation.has_sent
                     operation.is_cut |= is_cut
                     operation.is_broadcast |= operation.cause in broadcasters
-                    is_extended |= _extend_to_timers(operation, due)
             if sent := [call for call in self._candidates if call.has_sent]:
                 self._show(sent[-1])
             is_crowded = log == self._log and SKIPPED in senders
             self._is_crowded |= is_crowded
-        if is_crowded or sent or is_extended:
+        if is_crowded or sent:
             self._limit_log()
 
     def _limit_log(self) -> None:
@@ -434,28 +407,28 @@ class FollowedOperations:
             self._hosts.broadcast("limit_log", log, until_s, entries)
 
 
-def _extend_to_timers(operation: FollowedOperation, due: list[Due]) -> bool:
-    """Keep a call that has left a timer or a task; return whether that is news."""
-    if operation.ended_s is None:
-        return False
+def _has_timer(operation: FollowedOperation) -> bool:
+    """Return whether a call has left a timer or a task, which may send later."""
+    due = chain(*operation.due.values())
     own_s = (at_s for _, cause, at_s in due if cause == operation.cause)
-    awaited_s = (at_s for at_s in own_s if at_s <= operation.deadline_s)
-    return operation.extend(max(awaited_s, default=-inf))
+    return min(own_s, default=inf) <= operation.deadline_s
 
 
 def _active_causes(entries: list[LogEntry]) -> tuple[set[int], set[int]]:
     """Return the causes of the calls that have sent, and of those that broadcast.
 
     A broadcast counts as sent when it begins, though it may wait for the next round.
-    So does a task when other work wakes it, since it then has another number.
+    So does a call that wakes another task, or whose own task other work wakes.
     """
     senders = set[int]()
     broadcasters = set[int]()
     for entry in entries:
-        cause = entry.what[0] if entry.way == "woken" else entry.cause
+        if entry.way == "woken":
+            senders.update(cause & ~VIA_TIMER for cause in entry.what if cause < 0)
+        cause = entry.cause
         if cause >= 0:
             continue
-        if entry.way in ("sent", "woken"):
+        if entry.way == "sent":
             senders.add(cause & ~VIA_TIMER)
         elif entry.way == "event" and begins_broadcast(entry.what):
             broadcasters.add(cause & ~VIA_TIMER)

@@ -25,11 +25,17 @@ if TYPE_CHECKING:
     from p2pkit.net import Network
     from p2pkit.sim import Simulation
 
+SKIPPED = -2
+"""The cause of a loop's later calls. Operations have the even numbers below it."""
+
 MAX_ENTRIES = 100_000
 """Maximum entries that a host logs for one operation; about 30 MB."""
 
 MAX_LOOK_BYTES = 20_000_000
 """Maximum size of the looks that a host reads for one operation, changed or not."""
+
+MAX_LOOKS_S = 15.0
+"""Seconds after an operation's result for which a host goes on reading looks."""
 
 ENTRY_BYTES = 512
 """A payload counts as one more entry for each multiple of this size."""
@@ -118,7 +124,7 @@ class CauseLog:
         self._now = driver.now
         self._numbers = numbers
         self._behind: Tap | None = None
-        self._until_s = inf
+        self._until_s = self._looks_until_s = inf
         self._entries: list[LogEntry] = []
         self._count = 0
         self._max_count = MAX_ENTRIES
@@ -153,6 +159,7 @@ class CauseLog:
     def limit(self, until_s: float, entries: int | None) -> None:
         """Stop at a time; with `entries`, after that many more, and without looks."""
         self._until_s = until_s
+        self._looks_until_s = inf if until_s == inf else self._now() + MAX_LOOKS_S
         if entries != self._quota:  # the same limit again does not renew it
             self._quota = entries
             self._max_count = min(self._count + (entries or MAX_ENTRIES), MAX_ENTRIES)
@@ -256,6 +263,8 @@ class CauseLog:
             self._end("late" if now_s > self._until_s else "full")
             self._due_at_end.append(Due(name, cause, now_s))  # it is reacting
             return None
+        if now_s > self._looks_until_s:
+            self._end_looks()
         if self._look_bytes_left > 0 and name not in self._reacting:
             self._log_looks()
             self._reacting[name] = now_s, cause

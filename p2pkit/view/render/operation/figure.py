@@ -224,6 +224,13 @@ def _legend(story: Story) -> str:
         roles.add("result")
     elements = []
     x = 14.0
+    if not story.finders and any(message.leads for message in story.forward):
+        label = "led to the reply that ended the call"
+        elements.append(
+            stroke(f"M{x},9 h22", ROLE_COLORS["result"], 9, 'opacity=".35"')
+        )
+        elements.append(text(x + 30, 9, label, 12, INK, "start"))
+        x += 44 + text_width(label, 10.5)
     meanings = ROLE_MEANINGS | ROUTE_MEANINGS[story.route]
     if not story.cost.parts:  # a trace does not know which message was lost
         meanings["lost"] = "no answer"

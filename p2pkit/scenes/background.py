@@ -1,0 +1,147 @@
+"""What periodic rounds and other work with a cause of its own may do for an operation.
+
+No log can tell that, so it is the one case in which an operation waits for silence, and
+in which its count may be a lower bound although it has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cached_property
+from math import inf
+from typing import TYPE_CHECKING
+
+from p2pkit.cluster.control.operations import FollowedOperation
+from p2pkit.cluster.telemetry.causes import Due, LogEntry
+from p2pkit.core import P2PError
+from p2pkit.core.driver import VIA_TIMER
+from p2pkit.scenes.joined_log import JoinedLog, LoggedMessage, cause_at, cause_of
+
+if TYPE_CHECKING:
+    from p2pkit.cluster.control.run import ClusterRun
+    from p2pkit.scenes.membership import Membership
+
+QUIET_S = 1.5
+"""Seconds without a message after which no periodic round is expected to carry it."""
+
+QUIET_ROUNDS = 2.5
+"""The same in rounds, for slow gossip."""
+
+RETRY_S = 3.0
+"""Further seconds after a loss, since a round may wait for a timeout."""
+
+FIRST_ROUND_S = 15.0
+"""Maximum seconds that a broadcast waits for the round that sends its first copy."""
+
+
+class Background:
+    """The work beside an operation's `members`; `others` are that work's timers."""
+
+    def __init__(
+        self,
+        run: ClusterRun,
+        log: JoinedLog,
+        operation: FollowedOperation,
+        members: Membership,
+        others: list[Due],
+    ) -> None:
+        self._run = run
+        self._log = log
+        self._operation = operation
+        self._members = members
+        self._broadcasts = members.broadcasts
+        self._others = others
+
+    def quiet_s(self, last_s: float) -> float:
+        """Return until when a round may carry on what was last seen at `last_s`."""
+        if self._broadcasts.informed:
+            holders = set(self._broadcasts.informed)
+            quiet_s = last_s + self._round_wait_s()
+        else:
+            holders = {message.target for message in self._dead_ends}
+            arrivals_s = (message.arrived_s for message in self._dead_ends)
+            quiet_s = max(arrivals_s, default=-inf) + QUIET_S
+        return quiet_s if self._has_timer(holders, quiet_s) else -inf
+
+    def may_send_later(self) -> bool:
+        """Return whether a call without an answer may have left work for a timer."""
+        operation = self._operation
+        is_answered = operation.result is not None or bool(operation.error)
+        return not is_answered and self._has_timer(
+            {operation.origin}, operation.deadline_s
+        )
+
+    def left_out(self) -> list[LoggedMessage]:
+        """Return the messages with other causes that may have served the operation."""
+        suspects = *self._exchanged(), *self._unrecognized(), *self._repeated()
+        return [message for message in suspects if message not in self._members.parents]
+
+    def _has_timer(self, nodes: set[str], until_s: float) -> bool:
+        return any(due.node in nodes and due.at_s <= until_s for due in self._others)
+
+    def _round_wait_s(self) -> float:
+        members = self._members
+        if not members.parents:
+            return FIRST_ROUND_S
+        began_s = min(entry.at_s for entry in self._broadcasts.informed.values())
+        first_delay_s = next(iter(members.parents)).sent.at_s - began_s
+        round_s = max(getattr(self._run.task.config, "round_s", 0.0), first_delay_s)
+        return max(QUIET_S, QUIET_ROUNDS * round_s) + (RETRY_S if members.lost else 0.0)
+
+    @cached_property
+    def _dead_ends(self) -> list[LoggedMessage]:
+        """The messages that were no answer, and led to no other."""
+        parents = self._members.parents
+        continued = set(parents.values())
+        return [
+            message
+            for message, parent in parents.items()
+            if message.receipts and message not in continued
+            if not message.sent.is_reply and message.target != self._operation.origin
+            if parent is None or message.target != parent.source
+        ]
+
+    def _exchanged(self) -> Iterator[LoggedMessage]:
+        """Yield what woke its tasks, and what other tasks sent when it woke them."""
+        log = self._log
+        for cause in self._members.causes:
+            for wake in log.woken_by.get(cause, ()):
+                if wake.kind != "stated":
+                    yield from log.sends.get(cause_of(wake), ())
+            for wake in log.wakes.get(cause, ()):
+                waker = wake.what[1]
+                if wake.kind != "stated" and not waker & VIA_TIMER:
+                    message = log.message_behind(cause_at(wake.node, waker))
+                    yield from filter(None, [message])
+
+    def _unrecognized(self) -> Iterator[LoggedMessage]:
+        """Yield what may be further copies, if rounds carry its broadcast."""
+        for message in self._broadcasts.similar if self._members.is_carried else ():
+            if self._broadcasts.may_be_copy(message.sent):
+                yield message
+
+    def _repeated(self) -> Iterator[LoggedMessage]:
+        """Yield what timers sent like a message that had just ended at their node."""
+        if self._broadcasts.informed:
+            return
+        received = {(end.target, end.sent.kind): end for end in self._dead_ends}
+        for kind in {kind for _, kind in received}:
+            for message in self._log.unexplained[kind]:
+                end = received.get((message.source, kind))
+                is_round = end and message.sent.cause & VIA_TIMER
+                if end and is_round and self._may_repeat(end, message.sent):
+                    yield message
+
+    def _may_repeat(self, received: LoggedMessage, sent: LogEntry) -> bool:
+        """Return whether a message follows another soon, with any of its texts."""
+        if not 0 <= sent.at_s - received.arrived_s <= QUIET_S:
+            return False
+        try:
+            message = self._run.wire_class.codec.decode(received.sent.what[0])
+        except P2PError:  # only its first bytes were kept
+            return True
+        names = getattr(message, "__struct_fields__", ())
+        values = (getattr(message, name) for name in names)
+        texts = [text for text in values if isinstance(text, str | bytes) and text]
+        encoded = (text.encode() if isinstance(text, str) else text for text in texts)
+        return not texts or any(text in sent.what[0] for text in encoded)
