@@ -80,35 +80,44 @@ def _quick_copy(node: Any, name: str, value: Any) -> Any:
             return None if is_dict else _flat_objects(value)
         if type(first) is tuple and not _BUILT_IN.issuperset(map(type, first)):
             return None
-        if type(first) is tuple and _are_immutable(node, name, value):
-            return {key: value[key] for key in sorted(value)} if is_dict else value[:]
-        marshal.dumps(value)  # refuses subclasses, which msgspec takes for their bases
-        plain = msgspec.to_builtins(
-            value, builtin_types=(bytes,), order="deterministic"
-        )
-        is_complete = plain == value
+        if type(first) in (list, dict) or not _are_immutable(node, name, value):
+            return _built_in_copy(value)
+        return {key: value[key] for key in sorted(value)} if is_dict else value[:]
     except Exception:  # noqa: BLE001  # `plain_data` copies or names what msgspec cannot
         return None
-    return plain if is_complete else None
+
+
+def _built_in_copy(value: Any) -> Any:
+    """Return the copy of nested lists and dictionaries; None if msgspec alters them."""
+    marshal.dumps(value)  # refuses subclasses, which msgspec takes for their bases
+    plain = msgspec.to_builtins(value, builtin_types=(bytes,), order="deterministic")
+    return plain if plain == value else None
 
 
 def _are_immutable(node: Any, name: str, value: Any) -> bool:
-    """Return whether a list or dictionary holds only tuples of scalars.
+    """Return whether a list or dictionary holds only scalars and tuples of them.
 
-    Only the items that are new since the last call are read.
+    Only the types of items that are new since the last call are read.
     """
     if type(value) is dict and not SCALARS.issuperset(map(type, value)):
         return False
-    items = list(value.values() if type(value) is dict else value)
-    accepted = _IMMUTABLE_ITEMS.setdefault(node, {})
-    known = accepted.get(name, [])
-    new = [*compress(items, map(is_not, items, known)), *items[len(known) :]]
-    if any(type(item) is not tuple for item in new):
-        return False
-    if not SCALARS.issuperset(map(type, chain.from_iterable(new))):
-        return False
-    accepted[name] = items
+    items = list(value.values()) if type(value) is dict else value
+    known = _IMMUTABLE_ITEMS.setdefault(node, {}).setdefault(name, [])
+    del known[len(items) :]
+    if appended := items[len(known) :]:
+        if not _are_flat(appended):
+            return False
+        known += appended
+    if known != items:
+        if not _are_flat(compress(items, map(is_not, items, known))):
+            return False
+        known[:] = items
     return True
+
+
+def _are_flat(items: Iterable[Any]) -> bool:
+    rows = (item if type(item) is tuple else (item,) for item in items)
+    return SCALARS.issuperset(map(type, chain.from_iterable(rows)))
 
 
 def _flat_objects(values: list[Any]) -> list[dict[str, Any]] | None:
