@@ -48,7 +48,6 @@ from p2pkit.protocols.registry import canonical_name as canonical_name
 from p2pkit.protocols.registry import describe, find, load
 
 if TYPE_CHECKING:
-    from p2pkit.cluster.backends.population import Failures
     from p2pkit.net.node import NetNode
 
 ANY_PORT: Address = ("127.0.0.1", 0)
@@ -267,9 +266,9 @@ class _SingleNode:
         self._population.nodes[NAME] = node
         return node
 
-    def join(self) -> Operation[Failures]:
+    def join(self) -> Operation[Any]:
         """Begin to join through the plan's contacts."""
-        return self._population.do("join", [(NAME, list(self._plan.bootstrap))])
+        return self._population.do("bootstrap", NAME, list(self._plan.bootstrap))
 
     async def call(self, verb: str, timeout_s: float, arguments: Arguments) -> Any:
         """Call a public method, and return its result."""
@@ -300,10 +299,9 @@ async def _serve(
         raise P2PError(reason)
 
 
-def _warn_if_failed(node: NetNode, joined: Operation[Failures]) -> None:
-    if node.state != "dead":
-        for _, reason in joined.result:
-            warn(f"{reason}; this node waits, and tries again")
+def _warn_if_failed(node: NetNode, joined: Operation[Any]) -> None:
+    if joined.error is not None and node.state != "dead":
+        warn(f"{joined.error}; this node waits, and tries again")
 
 
 def on_signals(call: Callable[[], None]) -> None:
@@ -446,9 +444,7 @@ async def _join(
     joining = single.join()
     # A `bootstrap` that returns at once may go on in its handlers.
     patience_s = timeout_s if joining.done else 0.0
-    joining.verb = "bootstrap"  # for the message of a timeout
-    for _, reason in await single.network.run(joining, timeout_s):
-        raise P2PError(reason)
+    await single.network.run(joining, timeout_s)
     if not await single.network.run_until(has_neighbor, patience_s):
         asked = ", ".join(map(format_address, plan.bootstrap))
         hint = f"check that a {plan.protocol} node is there"

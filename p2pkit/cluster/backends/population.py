@@ -132,6 +132,10 @@ class Population:
         calls = ((name, partial(self._bootstrap, name, via)) for name, via in orders)
         return Batch(self, calls).all_done
 
+    def do_bootstrap(self, name: str, via: list[Address]) -> Operation[Any]:
+        """Bootstrap one node as `do_join` does, and keep the error if it fails."""
+        return self._track(name, self._call_guarded(name, self._bootstrap, (name, via)))
+
     def do_converge(self) -> None:
         """Fill the routing tables of all nodes, in place of their bootstrap."""
         fill_tables(self.kinds[HONEST_KIND].protocol_class, list(self.nodes.values()))

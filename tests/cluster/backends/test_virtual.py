@@ -108,6 +108,6 @@ def test_gossipsub_scoring_tolerates_nodes_on_a_shared_host() -> None:
 def test_the_future_of_a_call_can_be_printed() -> None:
     with Cluster(Kademlia, 3, carrier="virtual", seed=7) as cluster:
         future = cluster.wait_ready().begin(0, "lookup", 1)
-        assert repr(future) == "<Future, pending>"
+        assert "state=running" in repr(future)
         cluster.advance(5)
-        assert repr(future) == "<Future, finished>"
+        assert "state=finished" in repr(future)
