@@ -85,18 +85,15 @@ class Interpreter(Protocol):
         self._lock = Lock()
         self._sent, self._received = [], []
 
-    def load(self, blocks, peers, index, background):
+    def load(self, blocks, peers, index):
         self._blocks, self._index = blocks, index
         self._peers = [tuple(peer) for peer in peers]
-        self._is_busy = background is not None
-        if self._is_busy:
-            self.spawn(self._keep_busy(background))
 
-    def rest(self):
-        self._is_busy = False
+    def get_busy(self, block):
+        self.spawn(self._keep_busy(block))
 
     async def _keep_busy(self, block):
-        while self._is_busy:
+        while True:
             async with self._lock:
                 await self.sleep(0.7 * self.config.pace)
             await self._run("background", [self._index], block)
@@ -186,7 +183,9 @@ def load(cluster, seed):
     blocks, (first, second, background) = generate(seed, len(cluster))
     peers = [node.address for node in cluster]
     for index, node in enumerate(cluster):
-        node.load(blocks, peers, index, background if index % 2 == 0 else None)
+        node.load(blocks, peers, index)
+    for node in cluster[::2]:
+        node.get_busy(background)
     return first, second
 
 
