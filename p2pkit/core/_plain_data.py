@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable
 from copy import copy
 from enum import Enum
 from functools import partial
-from itertools import chain, compress, repeat
-from operator import attrgetter, is_not
+from itertools import chain, compress, count, repeat
+from operator import attrgetter, is_not, ne, or_
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -44,8 +44,8 @@ MAX_SIMPLE_DEPTH = 4
 _LEAVES = SCALARS | {Id, Contact}
 _BUILT_IN = SCALARS | {tuple, list, dict}
 
-_IMMUTABLE_ITEMS = WeakKeyDictionary[Any, dict[str, list[Any]]]()
-"""By node and attribute, the items that `_are_immutable` accepted last."""
+_FLAT_ITEMS = WeakKeyDictionary[Any, dict[str, list[Any]]]()
+"""By node and attribute, the items of a collection that are known to hold no others."""
 
 
 def plain_attributes(node: Any) -> dict[str, Any]:
@@ -80,11 +80,35 @@ def _quick_copy(node: Any, name: str, value: Any) -> Any:
             return None if is_dict else _flat_objects(value)
         if type(first) is tuple and not _BUILT_IN.issuperset(map(type, first)):
             return None
-        if type(first) in (list, dict) or not _are_immutable(node, name, value):
-            return _built_in_copy(value)
-        return {key: value[key] for key in sorted(value)} if is_dict else value[:]
+        known = _FLAT_ITEMS.setdefault(node, {}).setdefault(name, [])
+        return _flat_copy(value, type(first), known) or _built_in_copy(value)
     except Exception:  # noqa: BLE001  # `plain_data` copies or names what msgspec cannot
         return None
+
+
+def _flat_copy(value: Any, item_type: type, known: list[Any]) -> Any:
+    """Return the copy of a collection of scalars or rows of them; else None.
+
+    Only the items that differ from those `known` since the last call are examined.
+    """
+    del known[len(value) :]
+    if item_type is dict:
+        return _copy_rows(value, known) if type(value) is list else None
+    if item_type is list or not _are_immutable(value, known):
+        return None
+    return value[:] if type(value) is list else {k: value[k] for k in sorted(value)}
+
+
+def _copy_rows(rows: list[Any], known: list[Any]) -> list[Any] | None:
+    if set(map(type, rows)) != {dict}:
+        return None
+    known += [None] * (len(rows) - len(known))
+    for index in compress(count(), map(ne, known, rows)):
+        row = rows[index]
+        if not SCALARS.issuperset(map(type, chain(row, row.values()))):
+            return None
+        known[index] = dict(sorted(row.items()))
+    return list(map(or_, known, rows))  # the sorted keys, with the present values
 
 
 def _built_in_copy(value: Any) -> Any:
@@ -94,16 +118,11 @@ def _built_in_copy(value: Any) -> Any:
     return plain if plain == value else None
 
 
-def _are_immutable(node: Any, name: str, value: Any) -> bool:
-    """Return whether a list or dictionary holds only scalars and tuples of them.
-
-    Only the types of items that are new since the last call are read.
-    """
+def _are_immutable(value: Any, known: list[Any]) -> bool:
+    """Return whether a list or dictionary holds only scalars and tuples of them."""
     if type(value) is dict and not SCALARS.issuperset(map(type, value)):
         return False
     items = list(value.values()) if type(value) is dict else value
-    known = _IMMUTABLE_ITEMS.setdefault(node, {}).setdefault(name, [])
-    del known[len(items) :]
     if appended := items[len(known) :]:
         if not _are_flat(appended):
             return False

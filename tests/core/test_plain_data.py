@@ -188,19 +188,25 @@ def test_a_log_of_tuples_is_copied_again_after_any_change():
     assert second == {"log": [(1, "a"), (2, "b"), (3, [1])]}
 
 
-def test_a_log_that_is_edited_at_random_is_copied_as_a_new_one_is():
+@pytest.mark.parametrize("has_rows", [False, True])
+def test_a_log_that_is_edited_at_random_is_copied_as_a_new_one_is(has_rows):
     rng = random.Random(1)
     node = Protocol(None)
     node.value = [0]
     for _ in range(2000):
         number = rng.randrange(4)
         item = rng.choice([number, (number, "set")])
+        if has_rows:
+            item = {"term": item if rng.random() < 0.05 else number, "done": False}
+        if node.value and type(row := rng.choice(node.value)) is dict:
+            row["done"] = rng.choice([0, False, True])
         if rng.random() < 0.05:
             item = rng.choice([(number, [1]), Operation("write"), deque([number])])
         start = rng.randrange(len(node.value) + 1)
         node.value[start : start + rng.randrange(3)] = [item] * rng.randrange(3)
+        del node.value[:-6]
 
-        assert node.inspect()["value"] == inspected(deque(node.value))
+        assert repr(node.inspect()["value"]) == repr(inspected(deque(node.value)))
 
 
 def test_the_timer_of_a_helper_object_is_none_as_the_nodes_own():
