@@ -260,7 +260,7 @@ class StoryBuilder:
             return False
         # A message with a hop count differs from its cause, but so does a transfer's.
         is_full = "full" in self._members.gaps
-        echoes = sum(
+        echoes: int = sum(
             cause.sent.kind == message.sent.kind
             and (is_full or cause.sent.what == message.sent.what)
             for message, cause in self._members.parents.items()

@@ -137,7 +137,7 @@ class CauseLog:
             lambda kind: find_description(kind)[1].useful
         )
         for node in nodes.values():
-            self._useful_of(type(node.protocol))  # an import must not delay the call
+            self._useful_of(node.protocol.__class__)  # no import may delay the call
         self._look_bytes_left = MAX_LOOK_BYTES
         self._look_of: Callable[[Any], Any] = cache(
             lambda kind: look_function(kind, len(nodes))
