@@ -145,6 +145,11 @@ class FrameBuilder:
             unique = f"{text} {count}"
         return Note(now_s, unique, None, names, latency_s)
 
+    def active_notes(self) -> list[Note]:
+        """Return the timeline notes of the ongoing faults."""
+        with self._lock:
+            return list(self._active_notes.values())
+
     def is_active(self, key: object) -> bool:
         """Return whether the timeline note with this key is still ongoing."""
         return key in self._active_notes

@@ -19,12 +19,12 @@ from p2pkit.view.render.lamport import (
     WIDTH,
     Arrow,
     Chart,
-    box,
     polygon,
     stroke,
     text,
     to_svg,
 )
+from p2pkit.view.render.shapes import box
 
 CALL_COLORS = {"ok": "#9ccbb0", "unknown": "#e8d59a", "failed": "#d9d9d9"}
 ROLE_COLORS = "#dfe3e8", "#a8d4f0", "#f4b6c8", "#b9e2b0", "#d5c3ee", "#f3e58f"
@@ -123,7 +123,15 @@ class Overview(Chart):
             tops = [self._y(one) - half + 2 for one in victims] or [self._top - 14.0]
             high = self._lane - 4.0 if victims else 13.0
             for y in tops[: 1 if until_s == step.at_s else None]:
-                yield box(x, y, max(far - x, 3.0), high, FAULT_COLOR, 0.55, str(step))
+                yield box(
+                    x,
+                    y,
+                    max(far - x, 3.0),
+                    high,
+                    FAULT_COLOR,
+                    opacity=0.55,
+                    title=str(step),
+                )
                 yield text(x + 3, y + 10, f"{number}. {step.do}", 10, color="#6b4c12")
 
     def _draw_roles(self) -> Iterator[str]:
@@ -151,7 +159,9 @@ class Overview(Chart):
                 far = self.x(min(until_s, self._times_s[-1]))
                 role = str(state.values[name]).strip("'")
                 if far > x and not state.is_down:
-                    yield box(x, self._y(node) - 5, far - x, 10, colors[role], 1, role)
+                    yield box(
+                        x, self._y(node) - 5, far - x, 10, colors[role], title=role
+                    )
         x = self._left
         for role, color in colors.items():
             yield box(x, 5, 18, 10, color)
@@ -228,7 +238,7 @@ class Overview(Chart):
             color = CALL_COLORS[call.outcome]
             at, anchor = (left, "start") if left > x else (x - 4, "end")
             shapes += [
-                box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, 1, str(call)),
+                box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, title=str(call)),
                 text(at, y + 12, label, 11, anchor, RED if is_blamed else "#222222"),
             ]
         return to_svg(shapes, WIDTH, ROW_HEIGHT * len(ends) + 8, "Operation history")

@@ -34,8 +34,9 @@ class StillSaver:
     def send(self, text: str) -> None:
         """Count a message, and save a still now and then, for a call and at the end."""
         self._count += text.startswith('{"type":"frames"')
-        if text.startswith('{"type":"play"') and '"is_preferred":true' in text:
-            self._count = MESSAGES_PER_SAVE  # its picture is already drawn
+        is_call = text.startswith('{"type":"play"') and '"is_complete":true' in text
+        if is_call or text.startswith('{"type":"about","changes":{"since"'):
+            self._count = MESSAGES_PER_SAVE
         if self._count >= MESSAGES_PER_SAVE or text.startswith('{"type":"ended"'):
             self.save()
 

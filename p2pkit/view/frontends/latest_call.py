@@ -9,6 +9,7 @@ from p2pkit.core.libraries import notebook_shell
 from p2pkit.scenes.director import director
 from p2pkit.scenes.following import Report
 from p2pkit.view.model.layout import overlay_of
+from p2pkit.view.model.route import changes_since
 
 
 class LatestCall:
@@ -58,6 +59,17 @@ class LatestCall:
         if self.can_ask or (self._graph is None and not self.is_cluster_closed):
             self._graph = overlay_of(self._cluster)
         return self._graph
+
+    def changes(self) -> str:
+        """Return a sentence on how the cluster has changed since the latest call."""
+        follower = self._director.follower
+        if follower is None or not self.can_ask:
+            return ""
+        run = self._cluster.run
+        states = {node.name: node.state for node in run.records}
+        operation = follower.operation
+        notes = run.frame_builder.active_notes()
+        return changes_since(operation.began_s, operation.alive, states, notes)
 
     def report(self) -> Report | None:
         """Return the report of the latest operation since the view was opened."""

@@ -18,8 +18,7 @@ from p2pkit.view.frontends.latest_call import LatestCall
 from p2pkit.view.frontends.server import Page
 from p2pkit.view.model.layout import Position, layout_name
 from p2pkit.view.model.picture import OperationScene
-from p2pkit.view.render.operation.figure import Figure, is_styled
-from p2pkit.view.render.stills import Still, figure_of, still
+from p2pkit.view.render.stills import Call, Still, still, still_of_view
 from p2pkit.view.render.svg import require_suffix
 from p2pkit.view.sessions import recording
 from p2pkit.view.sessions.guides import GuidedRun
@@ -53,7 +52,7 @@ class LiveView(Closing):
         self._settings = settings
         self._session: Session | None = None
         self._page: Page | None = None
-        self._cell = CellOutput(self.__repr__, self._image)
+        self._cell = CellOutput(self.__repr__, self._still)
         self._cell.guide = guide
         self._path: Any = None  # the path to draw on a still
         self._latest: LatestCall | None = None
@@ -203,7 +202,7 @@ class LiveView(Closing):
         return self
 
     def still(self) -> Still:
-        """Return a still picture of the latest operation, or else of the overlay."""
+        """Return a still picture of the overlay, with the latest operation."""
         if self._session is not None:
             self._session.catch_up()
         return self._still()
@@ -306,41 +305,34 @@ class LiveView(Closing):
     def _ipython_display_(self) -> None:
         self._cell.show_value()
 
-    def _image(self) -> Any:
-        """Return what a cell stores, without drawing an overlay that it would hide."""
-        return self._live_figure() or self._still()
-
-    def _live_figure(self) -> Figure | None:
-        shown = self._settings.as_dict()
-        if self._session is None or is_styled(shown) or shown["at_s"] is not None:
-            return None
-        return self._session.figure
-
     def _still_of_call(self, style: dict[str, Any]) -> Still:
         latest = self._latest
-        if not latest or self._path is not None or not (report := latest.report()):
+        if self._path is not None:
             return still(self._cluster, self._path, self._layout, **style)
+        overlay = self._cluster
+        trace = getattr(overlay, "trace", ())
+        if not latest or not (report := latest.report()):
+            return still_of_view(overlay, None, self._layout, style, trace, None)
         graph = latest.graph()
-        overlay = self._cluster if latest.can_ask else graph
-        drawn = still(overlay, report.hops or None, self._layout, **style)
-        if self._layout is None and not is_styled(style):
-            drawn._figure = figure_of(report.story, graph, latest.description, drawn)
-        return drawn
+        call = Call(report.story, latest.description, latest.changes())
+        overlay = overlay if latest.can_ask else graph
+        return still_of_view(
+            overlay, report.hops or None, self._layout, style, trace, call
+        )
 
     def _still(self) -> Still:
         shown = self._settings.as_dict()
         style = {name: shown[name] for name in ("color_by", "size_by", "kinds")}
-        if self._session is None:
+        session = self._session
+        if session is None:
             return self._still_of_call(style)
-        reel = self._session.frame_store
+        reel = session.frame_store
         scene = reel.film.scene(shown["at_s"])
-        if (steps := self._session.pictures) and scene.legend.is_of_operation:
+        if (steps := session.pictures) and scene.legend.is_of_operation:
             scene = OperationScene(scene, steps, reel.key)
         trace = getattr(self._cluster, "trace", ())
         layout = reel.layout_for_still(scene)
-        drawn = still(scene, self._session.path, layout, trace=trace, **style)
-        drawn._figure = self._live_figure()
-        return drawn
+        return still_of_view(scene, session.path, layout, style, trace, session.call)
 
 
 class CellOutput:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from math import hypot, inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -39,6 +40,14 @@ if TYPE_CHECKING:
 
 MAX_EDGES = 3000
 """Maximum edges drawn; more merge into a gray disc and slow down the page."""
+
+MAX_FAINT_EDGES = 600
+"""Maximum edges of the dense kinds in a still, which a notebook has to store."""
+
+MAX_LINKS = 30_000
+"""Maximum directed edges that are exported; a browser takes seconds to draw these."""
+
+FAINT_LABEL = "link"
 
 MAX_LABELS = 80
 """Maximum overlay size at which every node is labeled with its name."""
@@ -99,7 +108,10 @@ class Swatch(NamedTuple):
 
 
 class Line(NamedTuple):
-    """One hop of a path, as drawn."""
+    """One hop of a path, as drawn; by default its `label` is its number.
+
+    One that `leads` to the result lies on a green band.
+    """
 
     source: str
     target: str
@@ -108,6 +120,8 @@ class Line(NamedTuple):
     dashed: bool
     number: int
     title: str
+    label: str | None = None
+    leads: bool = False
 
 
 class OperationScene(Scene):
@@ -124,7 +138,6 @@ class OperationScene(Scene):
         self.samples = ()  # of the latest operation, which may be another one
         for step in steps:
             self.apply(replace(step, number=scene.number))
-        self.has_trails = any(look.trails for look in self.living_looks().values())
 
 
 class Picture(NamedTuple):
@@ -134,8 +147,8 @@ class Picture(NamedTuple):
     the key's position. `layout` is the layout's name, empty if positions were given.
     `backdrop` holds the branches of a prefix tree, and `scene` the protocol's looks.
     `viewer` is the node whose ranges, own edges and view of its peers are drawn.
-    `has_trails` tells whether the looks' trails are drawn, which then show any path.
-    A page has no trails, so it draws all of `path` and adds `hop_legend`.
+    `has_trails` tells whether the looks' trails are drawn; those of an operation give
+    way to a `path`. `links` are all directed edges, of which `edges` may be a part.
     """
 
     dots: tuple[NodeMarker, ...]
@@ -151,18 +164,15 @@ class Picture(NamedTuple):
     viewer: str | None = None
     has_trails: bool = True
     hop_legend: tuple[Swatch, ...] = ()
-
-    @property
-    def arrows(self) -> tuple[Line, ...]:
-        """The hops to draw: beside the protocol's trails, only those that failed."""
-        return tuple(line for line in self.path if line.dashed or not self.has_trails)
+    links: tuple[tuple[str, str], ...] = ()
+    link_count: int = 0  # more than `links` if those were cut
 
     @property
     def has_keys(self) -> bool:
         """Whether the looks mark the path's key, so that it needs no cross."""
         looks = self.scene.living_looks().values() if self.scene else ()
         is_marked = any(look.keys for look in looks)
-        return is_marked and self.has_trails and self.layout in ID_LAYOUTS
+        return is_marked and self.layout in ID_LAYOUTS
 
     @property
     def is_circular(self) -> bool:
@@ -179,8 +189,13 @@ def picture(
     size_by: ColorBy | None = None,
     trace: Iterable[Record] = (),
     kinds: Sequence[str] | None = None,
+    *,
+    has_all_links: bool = False,
 ) -> Picture:
-    """Compose the picture of an overlay; the parameters are those of `still`."""
+    """Compose the picture of an overlay; the parameters are those of `still`.
+
+    With `has_all_links`, the kinds that are too dense to follow are drawn too, faintly.
+    """
     scene: Scene | None = graph.graph.get("scene")
     layout, where = _lay_out(graph, scene, layout)
     name = layout if isinstance(layout, str) else ""
@@ -191,26 +206,30 @@ def picture(
     if key is None and isinstance(scene, OperationScene):
         key = scene.key
     target = None if key is None else _key_place(graph, key, layout, where)
-    has_trails = not lines or (isinstance(scene, OperationScene) and scene.has_trails)
+    has_trails = not (lines and scene and scene.legend.is_of_operation)
 
     viewer = _viewer_of(scene, lines)
+    if has_all_links and lines and name not in ID_LAYOUTS and scene and viewer:
+        viewer = viewer if scene.looks[viewer].sees is not None else None
     local = _local_kinds(scene) if scene and kinds is None else []
     # In a row, the colors of the nodes show which of them the viewer knows.
     owner = None if name == "id-tree" else viewer
     edge_groups = _edge_groups(graph, kinds, local, owner)
+    if has_all_links and name != "id-tree":
+        edge_groups = _faint_links(graph, local, edge_groups) + edge_groups
     edges = tuple(pair for group in edge_groups for pair in group.pairs)
+    links, link_count = _links(graph, kinds)
 
-    borders = {} if has_trails else _node_borders(hops, lines)
+    borders = _node_borders(hops, lines)
     borders |= {viewer: SOURCE_BORDER} if viewer else {}
     dots, legend = _node_markers(graph, where, color_by, size_by, borders)
     legend += _edge_legend(edge_groups, scene)
-    arrow_legend, hop_legend = _split_legend(path_legend(hops, lines), has_trails)
     drawn = Picture(
         dots=_with_path_labels(dots, lines),
         edges=edges,
         path=lines,
         target=target,
-        legend=legend + arrow_legend,
+        legend=legend,
         caption=_caption(graph, scene, len(edges), hops, lines),
         edge_groups=edge_groups,
         layout=name,
@@ -218,7 +237,9 @@ def picture(
         scene=scene,
         viewer=viewer,
         has_trails=has_trails,
-        hop_legend=hop_legend,
+        hop_legend=path_legend(hops, lines),
+        links=links,
+        link_count=link_count,
     )
     if key is not None and target is not None and not drawn.has_keys:
         cross = Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}")
@@ -226,12 +247,31 @@ def picture(
     return _with_own_colors(drawn, scene) if scene and color_by == "state" else drawn
 
 
-def _split_legend(
-    entries: tuple[Swatch, ...], has_trails: bool
-) -> tuple[tuple[Swatch, ...], tuple[Swatch, ...]]:
-    """Return a path's entries for the hops in `Picture.arrows`, and for the others."""
-    others = tuple(x for x in entries if has_trails and x.mark != "dash")
-    return tuple(x for x in entries if x not in others), others
+def _links(
+    graph: Overlay, kinds: Sequence[str] | None
+) -> tuple[tuple[tuple[str, str], ...], int]:
+    """Return up to `MAX_LINKS` edges of these kinds, and how many there are."""
+    if kinds is not None:
+        edges = graph.edges.data("kinds", default=("",))
+        chosen = [(a, b) for a, b, has in edges if any(kind in has for kind in kinds)]
+        return tuple(_sample_evenly(chosen, MAX_LINKS)), len(chosen)
+    count = graph.number_of_edges()
+    stride = max(1, -(-count // MAX_LINKS))
+    # A live scene has only the degrees of a large complete graph.
+    degrees = graph.nodes.data("quantities", default={})
+    stated = int(sum(quantities.get("degree", 0) for _, quantities in degrees))
+    return tuple(islice(graph.edges, 0, None, stride)), count or stated
+
+
+def _faint_links(
+    graph: Overlay, local: Sequence[str], groups: Sequence[EdgeGroup]
+) -> tuple[EdgeGroup, ...]:
+    """Return the edges of the `local` kinds that the other groups lack."""
+    drawn = {pair for group in groups for pair in group.pairs}
+    pairs = ((min(a, b), max(a, b)) for a, b in graph.edges) if local else ()
+    rest = [pair for pair in dict.fromkeys(pairs) if pair not in drawn]
+    faint = tuple(_sample_evenly(rest, MAX_FAINT_EDGES))
+    return (EdgeGroup(FAINT_LABEL, EDGE_COLOR, "", faint),) if faint else ()
 
 
 def _with_path_labels(

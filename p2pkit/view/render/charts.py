@@ -19,7 +19,7 @@ from p2pkit.view.render.shapes import (
     MUTED,
     box,
     polyline,
-    text,
+    small_text,
     text_on,
 )
 
@@ -58,7 +58,7 @@ def charts(scene: Scene, top: float) -> tuple[list[str], float]:
     """Return a scene's charts, one below the other from `top`, and where they end."""
     parts = []
     for plot in filter(None, (_chart(scene), _pieces(scene), _blocks(scene))):
-        parts.append(text(plot.title, PLOT_LEFT, top, "start"))
+        parts.append(small_text(plot.title, PLOT_LEFT, top, "start"))
         group = "".join(plot.parts)
         parts.append(f'<g transform="translate(0 {top + 14:.0f})">{group}</g>')
         top += plot.height + 36
@@ -91,11 +91,11 @@ def _bars(scene: Scene, values: Mapping[str, float], height: float) -> Iterator[
     for row, (name, value) in enumerate(values.items()):
         y = row * height
         end = left + (PLOT_RIGHT - left) * max(value, 0) / longest
-        yield box(left, y, end + 1, y + 0.7 * height, _series_color(scene, name, 0))
+        yield box(left, y, end + 1 - left, 0.7 * height, _series_color(scene, name, 0))
         if height >= MIN_NAMED_ROW:
             middle = y + 0.35 * height
-            yield text(name, left - 6, middle, "end")
-            yield text(f"{value:,.4g}", end + 6, middle, "start")
+            yield small_text(name, left - 6, middle, "end")
+            yield small_text(f"{value:,.4g}", end + 6, middle, "start")
 
 
 def _pieces(scene: Scene) -> Plot | None:
@@ -111,17 +111,17 @@ def _pieces(scene: Scene) -> Plot | None:
         top = row * height
         bottom = top + 0.8 * height
         width = (PLOT_RIGHT - PLOT_LEFT) / len(held.map)
-        parts.append(box(PLOT_LEFT, top, PLOT_RIGHT, bottom, EMPTY))
+        parts.append(box(PLOT_LEFT, top, PLOT_RIGHT - PLOT_LEFT, bottom - top, EMPTY))
         for column, letter in enumerate(held.map):
             if letter in FULLNESS:
                 left = PLOT_LEFT + column * width
                 level = bottom - FULLNESS[letter] * (bottom - top)
-                parts.append(box(left, level, left + width - 1, bottom, HUES["blue"]))
+                parts.append(box(left, level, width - 1, bottom - level, HUES["blue"]))
         if height >= MIN_NAMED_ROW:
             middle = (top + bottom) / 2
             count = f"{held.pieces} of {held.count}"
-            parts.append(text(name, PLOT_LEFT - 6, middle, "end"))
-            parts.append(text(count, PLOT_RIGHT + 6, middle, "start"))
+            parts.append(small_text(name, PLOT_LEFT - 6, middle, "end"))
+            parts.append(small_text(count, PLOT_RIGHT + 6, middle, "start"))
     return Plot("Pieces that each peer has", parts, height * len(names))
 
 
@@ -142,14 +142,14 @@ def _blocks(scene: Scene) -> Plot | None:
     living = (name for name in scene.tips if scene.nodes[name].state != "dead")
     followers = Counter(scene.tips[name] for name in living)
     heights = {scene.blocks[key].height: x for key, (x, _) in at.items()}
-    parts = [text(str(height), x, 4) for height, x in heights.items()]
+    parts = [small_text(str(height), x, 4) for height, x in heights.items()]
     for key, (x, y) in at.items():
         block = scene.blocks[key]
         if block.parent in at:
             parent_x, parent_y = at[block.parent]
             parts.append(polyline([(parent_x + 13, parent_y), (x - 13, y)], MUTED, 1.5))
         color = block_color(block.number)
-        parts.append(box(x - 13, y - 10, x + 13, y + 10, color))
+        parts.append(box(x - 13, y - 10, 26, 20, color))
         if followers[key]:
             parts.append(text_on(color, str(followers[key]), x, y))
     bottom = max((y for _, y in at.values()), default=0) + 10
@@ -180,14 +180,14 @@ def _curves(scene: Scene, top: float, is_stacked: bool) -> Iterator[str]:
         else:
             label = name if len(names) <= MAX_NAMED_CURVES else ""
             yield polyline(points, color, 1.5)
-            yield text(label, PLOT_RIGHT + 6, points[-1][1], "start")
+            yield small_text(label, PLOT_RIGHT + 6, points[-1][1], "start")
     yield polyline(
         [(PLOT_LEFT, top), (PLOT_LEFT, bottom), (PLOT_RIGHT, bottom)], INK, 1
     )
-    yield text(f"{low:,.4g}", PLOT_LEFT - 6, bottom, "end")
-    yield text(f"{high:,.4g}", PLOT_LEFT - 6, top, "end")
-    yield text(f"{first_s:.1f} s", PLOT_LEFT, bottom + 10, "start")
-    yield text(f"{scene.at_s:.1f} s", PLOT_RIGHT, bottom + 10, "end")
+    yield small_text(f"{low:,.4g}", PLOT_LEFT - 6, bottom, "end")
+    yield small_text(f"{high:,.4g}", PLOT_LEFT - 6, top, "end")
+    yield small_text(f"{first_s:.1f} s", PLOT_LEFT, bottom + 10, "start")
+    yield small_text(f"{scene.at_s:.1f} s", PLOT_RIGHT, bottom + 10, "end")
 
 
 def _series_names(scene: Scene) -> list[str]:

@@ -22,7 +22,7 @@ from p2pkit.view.render.shapes import (
     box,
     pill,
     polyline,
-    text,
+    small_text,
     text_on,
 )
 
@@ -65,6 +65,13 @@ def below_nodes(drawing: Drawing, scene: Scene) -> Iterator[str]:
         yield from _trails(drawing, scene)
 
 
+def _frame(
+    left: float, top: float, right: float, bottom: float, color: str, opacity: float
+) -> str:
+    size = right - left, bottom - top
+    return box(left, top, *size, color, 6, opacity=opacity, more=f'stroke="{color}"')
+
+
 def _groups(drawing: Drawing, scene: Scene) -> Iterator[str]:
     groups: dict[str, list[str]] = {}
     for name, look in scene.looks.items():
@@ -74,7 +81,7 @@ def _groups(drawing: Drawing, scene: Scene) -> Iterator[str]:
         pad = GROUP_MARGIN + max(drawing.reaches[name] for name in groups[group])
         color = look_color(scene, group) or MUTED
         top = min(ys) - pad
-        yield box(min(xs) - pad, top, max(xs) + pad, max(ys) + pad, color, 0.1)
+        yield _frame(min(xs) - pad, top, max(xs) + pad, max(ys) + pad, color, 0.1)
         yield pill(group, (min(xs) + max(xs)) / 2, top, color)
 
 
@@ -136,7 +143,7 @@ def _ring(drawing: Drawing, scene: Scene, axis: IdAxis) -> Iterator[str]:
         'stroke-width="14" stroke-opacity="0.25"/>'
     )
     yield polyline([drawing.point(axis.point(0, x)) for x in (-0.03, 0.06)], MUTED, 1.5)
-    yield text("id 0", *drawing.point(axis.point(0, 0.1)))
+    yield small_text("id 0", *drawing.point(axis.point(0, 0.1)))
     viewer = drawing.picture.viewer
     if viewer:
         for first, last, label, color in scene.looks[viewer].ranges:
@@ -165,7 +172,9 @@ def _subtrees(drawing: Drawing, scene: Scene, viewer: str) -> Iterator[str]:
     for (x, y), (parent_x, parent_y) in pairwise(own):
         yield polyline([(parent_x, parent_y), (x, parent_y), (x, y)], INK, 2.5)
         if abs(x - parent_x) > 2 * CHAR_WIDTH:
-            labels.append(text("01"[x > parent_x], (x + parent_x) / 2, parent_y - 8))
+            labels.append(
+                small_text("01"[x > parent_x], (x + parent_x) / 2, parent_y - 8)
+            )
     pad = drawing.row_step / 2 - 0.5
     for first, last, label, color in scene.looks[viewer].ranges:
         inside = [name for name, x in scene.looks.items() if first <= x.at < last]
@@ -179,7 +188,7 @@ def _subtrees(drawing: Drawing, scene: Scene, viewer: str) -> Iterator[str]:
         (left, y) = leftmost[0]
         (right, _) = rightmost[0]
         hue = look_color(scene, color) or INK
-        yield box(left - pad, top + 5, right + pad, y + min(pad, 11) + 2, hue, 0.15)
+        yield _frame(left - pad, top + 5, right + pad, y + min(pad, 11) + 2, hue, 0.15)
         # A narrow box gets only the last word, such as a number.
         for words in (label, *label.split()[-1:]):
             if words and CHAR_WIDTH * len(words) + 10 < right - left + 2 * pad:
@@ -234,8 +243,8 @@ def above_nodes(drawing: Drawing, scene: Scene) -> Iterator[str]:
             left = x + CELL_PX * (i % columns - columns / 2)
             top = y + radius + 3 + CELL_PX * (i // columns)
             hue = look_color(scene, color) or EMPTY
-            yield box(left, top, left + CELL_PX - 1, top + CELL_PX - 1, hue)
+            yield box(left, top, CELL_PX - 1, CELL_PX - 1, hue)
         if look.badge and drawing.has_room_for_badge(name):
             yield text_on(fills[name], look.badge, x, y)
         elif look.badge and f"{name}: {look.badge}" not in labels:
-            yield text(look.badge, x, y)
+            yield small_text(look.badge, x, y)

@@ -20,6 +20,8 @@ from p2pkit.observe.frames import MessageTransit, Note, decoded
 from p2pkit.observe.paths import ANSWERED, UNANSWERED, hops_of, labels, name_of
 from p2pkit.view.model.layout import natural_key
 from p2pkit.view.model.picture import KEY_COLOR, message_colors
+from p2pkit.view.render.shapes import box
+from p2pkit.view.render.shapes import text as shapes_text
 from p2pkit.view.render.svg import Drawn, Point, svg_image
 from p2pkit.view.text import escape
 
@@ -381,7 +383,9 @@ class Chart:
         wide = max(far - x, 2.0)
         if lane is not None:
             y = self._y(lane) - LANE_HEIGHT / 2 + 3
-            bar = box(x, y, wide, LANE_HEIGHT - 6.0, FAULT_COLOR, 0.5, note.text)
+            bar = box(
+                x, y, wide, LANE_HEIGHT - 6.0, FAULT_COLOR, opacity=0.5, title=note.text
+            )
             return [bar, text(x + 3, y + 8, note.text, 9, color="#7a5a1e")]
         y = self._top - 4.0
         at, anchor = (WIDTH - 8, "end") if self._overflows(note) else (x + 3, "start")
@@ -391,7 +395,7 @@ class Chart:
             line = stroke(((x, y), (x, self._bottom)), "#b08a4e", 1.2, "3 3")
             return [line, words]
         high = self._bottom - self._top + 4
-        return [box(x, y, wide, high, FAULT_COLOR, 0.5, note.text), words]
+        return [box(x, y, wide, high, FAULT_COLOR, opacity=0.5, title=note.text), words]
 
     def _lane_of(self, note: Note) -> str | None:
         first = note.text.split(" ")[0].rstrip(":,")
@@ -502,23 +506,6 @@ def _arrowhead(begin: Point, end: Point) -> tuple[Point, ...]:
 # Drawing primitives, as SVG elements.
 
 
-def box(
-    x: float,
-    y: float,
-    width: float,
-    height: float,
-    color: str,
-    opacity: float = 1.0,
-    title: str = "",
-) -> str:
-    """Return a filled rectangle; `title` is its tooltip."""
-    tooltip = f"<title>{escape(title)}</title>" if title else ""
-    return (
-        f'<rect x="{x:.1f}" y="{y:.1f}" width="{width:.1f}" height="{height:.1f}" '
-        f'fill="{color}" fill-opacity="{opacity:g}">{tooltip}</rect>'
-    )
-
-
 def stroke(
     points: Sequence[Point], color: str, width: float = 1.0, dashes: str = ""
 ) -> str:
@@ -542,8 +529,7 @@ def text(
     color: str = "#222222",
 ) -> str:
     """Return a line of text; `y` is its base line, `anchor` start, middle or end."""
-    style = f'font-size="{size:g}" text-anchor="{anchor}" fill="{color}"'
-    return f'<text x="{x:.1f}" y="{y:.1f}" {style}>{escape(words)}</text>'
+    return shapes_text(x, y - 0.35 * size, words, size, color, anchor)
 
 
 def to_svg(

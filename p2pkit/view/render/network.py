@@ -10,14 +10,15 @@ from p2pkit.observe.frames import Scene
 from p2pkit.view.model.layout import Position
 from p2pkit.view.model.picture import (
     ATTACKER_COLOR,
-    EDGE_COLOR,
     KEY_COLOR,
     KEY_MARKER,
     POISONED_LABEL,
+    ROLE_COLORS,
     STATE_COLORS,
     Line,
     NodeMarker,
     Picture,
+    Swatch,
 )
 from p2pkit.view.render.svg import MAX_NUMBERED_HOPS
 
@@ -32,20 +33,27 @@ OPTIONS: dict[str, Any] = {
 }
 
 
-def network_of(picture: Picture) -> Any:
+FAINT_COLOR = "rgba(120,130,145,{:.2f})"
+
+ROUTE_PREFIX = "step-"
+"""What the ids of a route's edges begin with."""
+
+
+def network_of(picture: Picture, sentence: str = "") -> Any:
     """Return a picture as a `pyvis.network.Network`, with its nodes in place."""
     from p2pkit.view.render.offline_network import OfflineNetwork
 
     network = OfflineNetwork(directed=True, cdn_resources="in_line")
     network.toggle_physics(False)
     network.options.edges.smooth.enabled = False
+    network.explain(sentence, _legend(picture), _caption(picture))
     for node in _nodes(picture):
         network.add_node(node.pop("id"), **node)
     network.edges += _edges(picture)  # `add_edge` searches all nodes for each edge
     return network
 
 
-def vis_model(picture: Picture) -> dict[str, Any]:
+def vis_model(picture: Picture, sentence: str = "") -> dict[str, Any]:
     """Return nodes, edges, options, legend and caption as plain data."""
     if find_spec("pyvis"):
         nodes, edges, *_ = network_of(picture).get_network_data()
@@ -56,9 +64,31 @@ def vis_model(picture: Picture) -> dict[str, Any]:
         "nodes": nodes,
         "edges": edges,
         "options": OPTIONS,
-        "legend": [entry._asdict() for entry in picture.legend + picture.hop_legend],
-        "caption": picture.caption,
+        "legend": [entry._asdict() for entry in _legend(picture)],
+        "caption": f"{sentence} {_caption(picture)}".strip(),
     }
+
+
+def _legend(picture: Picture) -> list[Swatch]:
+    """Return the entries for what a page has: nodes, plain links, and the route."""
+    own = [
+        entry
+        for entry in picture.legend
+        if entry.mark not in ("edge", "line") or entry.text == POISONED_LABEL
+    ]
+    return [*own, *picture.hop_legend]
+
+
+def _caption(picture: Picture) -> str:
+    """Return the picture's caption, corrected for what the page leaves out."""
+    parts = picture.caption.split("; ")
+    kept = [part for part in parts if not part.endswith(("them are drawn", "is drawn"))]
+    if len(picture.links) < picture.link_count:
+        cut = (
+            f"only {len(picture.links):,} of {picture.link_count:,} edges are included"
+        )
+        kept.insert(1, cut)
+    return "; ".join(kept)
 
 
 def _nodes(picture: Picture) -> list[dict[str, Any]]:
@@ -84,9 +114,12 @@ def _bent_to_circle(row: list[NodeMarker]) -> list[NodeMarker]:
 def _edges(picture: Picture) -> list[dict[str, Any]]:
     groups = (group for group in picture.edge_groups if group.kind == POISONED_LABEL)
     poisoned = {pair for group in groups for pair in group.pairs}
+    faint = FAINT_COLOR.format(
+        min(0.5, max(0.05, 5 / (len(picture.links) or 1) ** 0.5))
+    )
     edges = []
-    for a, b in picture.edges:
-        color = ATTACKER_COLOR if (a, b) in poisoned else EDGE_COLOR
+    for a, b in picture.links:
+        color = ATTACKER_COLOR if (min(a, b), max(a, b)) in poisoned else faint
         edges.append({"id": f"{a}\n{b}", "from": a, "to": b, "color": color})
     is_numbered = len(picture.path) <= MAX_NUMBERED_HOPS
     return edges + [_step_options(line, is_numbered) for line in picture.path]
@@ -99,10 +132,12 @@ def _scaled(place: Position) -> dict[str, float]:
 def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
     return {
         "id": dot.name,
-        "label": dot.label or " ",  # pyvis shows the name if the label is empty
+        "label": (f"{dot.label} ✕" if dot.shape == "ghost" else dot.label)
+        or " ",  # pyvis shows the name if the label is empty
         "title": dot.title,
         **_scaled(dot.place),
         "size": size * dot.size,
+        "font": {"size": 18, "strokeWidth": 4},
         "shape": dot.shape if dot.shape in ("square", "star") else "dot",
         "borderWidth": dot.ring_width,
         "color": {"background": dot.fill, "border": dot.ring},
@@ -111,14 +146,16 @@ def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
 
 
 def _step_options(line: Line, is_numbered: bool) -> dict[str, Any]:
+    number = str(line.number) if is_numbered else ""
     return {
-        "id": f"step-{line.number}",
+        "id": f"{ROUTE_PREFIX}{line.number}",
         "from": line.source,
         "to": line.target,
-        "label": str(line.number) if is_numbered else "",
+        "label": number if line.label is None else line.label,
+        "font": {"size": 20, "strokeWidth": 5},
         "title": line.title,
-        "color": line.color,
-        "width": line.width,
+        "color": ROLE_COLORS["result"] if line.leads else line.color,
+        "width": 5 if line.leads else 1.5 * line.width,
         "dashes": line.dashed,
         "arrows": "to",
     }
@@ -135,5 +172,5 @@ def overlay_model(scene: Scene, places: Mapping[str, Position]) -> dict[str, Any
         title = f"{name} {short(node.id)}"
         dots.append(NodeMarker(name, place, STATE_COLORS["alive"], "dot", title))
     pairs = dict.fromkeys((min(a, b), max(a, b)) for a, b, _ in scene.edges)
-    edges = tuple((a, b) for a, b in pairs if a in scene.nodes and b in scene.nodes)
-    return vis_model(Picture(tuple(dots), edges, (), None, (), ""))
+    links = tuple((a, b) for a, b in pairs if a in scene.nodes and b in scene.nodes)
+    return vis_model(Picture(tuple(dots), (), (), None, (), "", links=links))

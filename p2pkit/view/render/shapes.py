@@ -27,29 +27,53 @@ def polyline(
 
 
 def text(
-    words: str, x: float, y: float, anchor: str = "middle", style: str = TEXT_HALO
+    x: float,
+    y: float,
+    words: str,
+    size: float = 11,
+    fill: str = "#000",
+    anchor: str = "middle",
+    more: str = "",
 ) -> str:
     """Return a line of text whose middle is at the height `y`."""
     return (
-        f'<text x="{x:.1f}" y="{y + 4:.1f}" font-size="11" text-anchor="{anchor}" '
-        f"{style}>{escape(words)}</text>"
+        f'<text x="{x:.1f}" y="{y + 0.35 * size:.1f}" font-size="{size:.3g}" '
+        f'fill="{fill}" text-anchor="{anchor}"{more and " "}{more}>'
+        f"{escape(words)}</text>"
     )
+
+
+def small_text(words: str, x: float, y: float, anchor: str = "middle") -> str:
+    """Return text that is legible on top of lines."""
+    return text(x, y, words, anchor=anchor, more=TEXT_HALO)
 
 
 def text_on(fill: str, words: str, x: float, y: float) -> str:
     """Return centered text in the color that is legible on `fill`, a ``#rrggbb``."""
     red, green, blue = bytes.fromhex(fill[1:])
     is_light = 0.299 * red + 0.587 * green + 0.114 * blue > 140
-    return text(words, x, y, style=f'fill="{INK if is_light else "#fff"}"')
+    return text(x, y, words, fill=INK if is_light else "#fff")
 
 
 def box(
-    left: float, top: float, right: float, bottom: float, color: str, opacity: float = 1
+    x: float,
+    y: float,
+    width: float,
+    height: float,
+    fill: str,
+    corner: float = 0.0,
+    *,
+    opacity: float = 1.0,
+    title: str = "",
+    more: str = "",
 ) -> str:
-    """Return a filled rectangle; a translucent one has a border and round corners."""
-    size = f'width="{right - left:.1f}" height="{bottom - top:.1f}"'
-    frame = f' rx="6" stroke="{color}" fill-opacity="{opacity:g}"' * (opacity < 1)
-    return f'<rect x="{left:.1f}" y="{top:.1f}" {size} fill="{color}"{frame}/>'
+    """Return a rectangle, by its upper left corner; `title` is its tooltip."""
+    style = [f'x="{x:.1f}" y="{y:.1f}" width="{width:.1f}" height="{height:.1f}"']
+    style += [f'rx="{corner:.1f}"'] if corner else []
+    style.append(f'fill="{fill}"')
+    style += [f'fill-opacity="{opacity:g}"'] if opacity < 1 else []
+    start = " ".join(["<rect", *style, more]).rstrip()
+    return f"{start}><title>{escape(title)}</title></rect>" if title else f"{start}/>"
 
 
 def pill(words: str, x: float, y: float, color: str) -> str:
@@ -57,7 +81,7 @@ def pill(words: str, x: float, y: float, color: str) -> str:
     half = CHAR_WIDTH * len(words) / 2 + 5
     return (
         f'<rect x="{x - half:.1f}" y="{y - 8:.1f}" width="{2 * half:.1f}" height="16" '
-        f'rx="8" fill="#fff" stroke="{color}"/>{text(words, x, y)}'
+        f'rx="8" fill="#fff" stroke="{color}"/>{small_text(words, x, y)}'
     )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.telemetry.default_drawing import uses_default_drawing
@@ -34,14 +34,15 @@ from p2pkit.view.model.picture import (
     path_hops,
     picture,
 )
+from p2pkit.view.model.route import layout_beside_figure, route_of, with_route
 from p2pkit.view.render.network import network_of, vis_model
 from p2pkit.view.render.operation.figure import (
     Figure,
     count_members,
     draw_figure,
-    has_own_picture,
     is_styled,
 )
+from p2pkit.view.render.side_by_side import call_svg
 from p2pkit.view.render.svg import Drawn, svg_image, write_svg
 
 
@@ -64,10 +65,10 @@ def still(
         film. It is not changed.
     path : optional
         An operation, in any form that `observe.paths.hops_of` accepts. A lookup, from
-        ``cluster.trace.of(Finished)``, is drawn among the ids, and a rumor, given by
-        its id or one of its events, as a tree by hop. With a `layout`, `color_by`,
-        `size_by` or `kinds`, the route is drawn on the overlay instead. So is a window
-        of messages, which are colored by time.
+        ``cluster.trace.of(Finished)``, or a rumor, given by its id or one of its
+        events, is drawn on the overlay and in a figure beside it. With a `layout`,
+        `color_by`, `size_by` or `kinds` there is no figure, nor for a window of
+        messages, which are colored by time.
     layout : str or mapping, optional
         See `view.layout.places`. By default the layout of a cluster's description, or
         else one that suits the overlay's structure.
@@ -87,40 +88,85 @@ def still(
         If the layout, the coloring, the path or its source is unknown.
     """
     style = {"color_by": color_by, "size_by": size_by, "kinds": kinds}
-    wants_figure = layout is None and not is_styled(style)
     events = getattr(overlay, "trace", ()) if trace is None else trace
     events = events if isinstance(events, Trace) else list(events)
     graph = _graph_with_tips(overlay, events)
+    call = None
+    if path is not None and layout is None and not is_styled(style):
+        hops = path_hops(graph, path, events, source)
+        story = story_of_path(path, hops, count_members(graph, hops))
+        call = Call(story, _description_of(overlay)) if story.forward else None
+    return _draw(overlay, graph, path, layout, style, source, events, call)
+
+
+class Call(NamedTuple):
+    """The operation that a still shows, and how the cluster has changed since.
+
+    `figure` is given if a live view has drawn it already.
+    """
+
+    story: Story
+    description: Description
+    since: str = ""
+    figure: Figure | None = None
+
+
+def still_of_view(
+    overlay: Any,
+    path: Any,
+    layout: str | Mapping[str, Position] | None,
+    style: Mapping[str, Any],
+    events: Any,
+    call: Call | None,
+) -> Still:
+    """Return the still that shows what a view shows, with all of its links."""
+    graph = _graph_with_tips(overlay, events)
+    return _draw(overlay, graph, path, layout, style, None, events, call, is_view=True)
+
+
+def _draw(
+    overlay: Any,
+    graph: Any,
+    path: Any,
+    layout: str | Mapping[str, Position] | None,
+    style: Mapping[str, Any],
+    source: str | None,
+    events: Trace | list[Record],
+    call: Call | None,
+    *,
+    is_view: bool = False,
+) -> Still:
     scene = overlay if isinstance(overlay, Scene) else Scene()
     if isinstance(overlay, Cluster):
         scene = _scene_of_path(overlay, graph, path, events, source)
-        if layout is None and not any(x.position for x in scene.looks.values()):
-            layout = _description_of(overlay).layout
+    if layout is None and not any(look.position for look in scene.looks.values()):
+        layout = (call.description if call else _description_of(overlay)).layout
+        if call and call.story.forward:
+            layout = layout_beside_figure(layout, graph)
     if scene.looks or scene.holdings or scene.blocks:
         graph = graph.copy()
         graph.graph.update(scene=scene, looks=scene.looks)
-    events = events if path is not None else []
-    drawn = picture(graph, path, layout, color_by, source, size_by, events, kinds)
-    meters = (one for one in _attack_meters(overlay) if one.share is not None)
-    meter_labels = (f"{one.label.lower()} {one.share:.0%}" for one in meters)
-    shown = Still(drawn._replace(caption="; ".join([drawn.caption, *meter_labels])))
-    if path is not None and wants_figure:
-        hops = path_hops(graph, path, events, source)
-        nodes = count_members(graph, hops)
-        story = story_of_path(path, hops, nodes)
-        shown._figure = figure_of(story, graph, _description_of(overlay), shown)
-    return shown
-
-
-def figure_of(
-    story: Story, graph: Any, description: Description, shown: Still
-) -> Figure | None:
-    """Return the picture of an operation, unless the one `shown` says more."""
-    scene = shown.picture.scene or Scene()
-    if has_own_picture(story, description, scene):
-        return None
+    drawn = picture(
+        graph,
+        path,
+        layout,
+        source=source,
+        trace=events if path is not None else [],
+        has_all_links=is_view or call is not None,
+        **style,
+    )
+    meters = (meter for meter in _attack_meters(overlay) if meter.share is not None)
+    meter_labels = (f"{meter.label.lower()} {meter.share:.0%}" for meter in meters)
+    drawn = drawn._replace(caption="; ".join([drawn.caption, *meter_labels]))
+    if call is None:
+        return Still(drawn)
+    story = call.story
+    shown = Still(with_route(drawn, route_of(story)) if story.forward else drawn)
     kinds = (kind for *_, kind in graph.edges.data("kind"))
-    return draw_figure(story, graph, chain([description.layout], kinds))
+    hints = chain([call.description.layout], kinds)
+    shown._figure = call.figure or draw_figure(story, graph, hints, drawn.layout, scene)
+    shown._sentence = f"{story.sentence} {call.since}".strip()
+    return shown
 
 
 def _scene_of_path(
@@ -196,27 +242,31 @@ class Still(Drawn):
 
     def __init__(self, picture: Picture) -> None:
         self.picture = picture
-        self._figure: Figure | None = None  # shown in place of the overlay
+        self._figure: Figure | None = None  # of the operation on it
+        self._sentence = ""
 
     def svg(self) -> str:
         """Return the picture as SVG, sharp at any size."""
-        return self._figure.svg() if self._figure else write_svg(self.picture)
+        if self._figure is None:
+            return write_svg(self.picture)
+        return call_svg(self.picture, self._figure, self._sentence)
 
     def to_pyvis(self) -> Any:
         """Return the overlay and the route as a new `pyvis.network.Network`.
 
-        The route's edges have the ids ``step-1``, ``step-2`` and so on. The network's
-        ``write_html`` and ``show`` write one file that works offline.
+        It has every node, and an edge for each direction of each link. The route's
+        edges have the ids ``step-1``, ``step-2`` and so on, and are no neighbors. The
+        network's ``write_html`` and ``show`` write one file that works offline.
         """
-        return network_of(self.picture)
+        return network_of(self.picture, self._sentence)
 
     @property
     def _caption(self) -> str:
-        return self._figure.sentence if self._figure else self.picture.caption
+        return self._sentence or self.picture.caption
 
     def html(self) -> str:
         """Return the overlay and the route as a page to drag and zoom, about 220 KB."""
-        return write_page(vis_model(self.picture))
+        return write_page(vis_model(self.picture, self._sentence))
 
     def _repr_html_(self) -> str:
         # JupyterLab shows a bare SVG only in a trusted notebook, but an image always.

@@ -6,7 +6,7 @@ import base64
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
-from math import ceil, cos, dist, hypot, pi, sin
+from math import ceil, cos, dist, hypot, pi, sin, sqrt
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -14,7 +14,9 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
 from p2pkit.view.model.layout import Position, angle_in_turns, spread_on_circle
 from p2pkit.view.model.picture import (
+    EDGE_COLOR,
     KEY_COLOR,
+    ROLE_COLORS,
     EdgeGroup,
     Line,
     NodeMarker,
@@ -40,6 +42,8 @@ SIZE = 640
 """Width of the drawing in pixels, without long labels; the legend goes below it."""
 
 CENTER = SIZE / 2
+
+DEAD_COLOR = "#b3261e"
 
 # Radius of a circular layout and half-width of any other, in pixels.
 CIRCLE_RADIUS = 250
@@ -91,10 +95,11 @@ class Drawing:
     `points` and `radii` give each dot's center and size, `reaches` its size with rings
     and cells, and `labels` the names that fit. `left`, `top`, `width` and `height` are
     the view box. `charts` are SVG elements, `legend` holds the positioned legend
-    entries, and `caption_y` is the caption's baseline.
+    entries, and `caption_y` is the caption's baseline. With a `scale`, the pixels from
+    its middle to its rim, it is a small pane that has no charts.
     """
 
-    def __init__(self, picture: Picture) -> None:
+    def __init__(self, picture: Picture, scale: int | None = None) -> None:
         self.picture = picture
         self._is_row = picture.layout == "id-tree"
         self._is_round = picture.is_circular and not self._is_row
@@ -103,6 +108,8 @@ class Drawing:
         if self._is_row:
             wanted = ceil(LINE_HEIGHT * count / 2)
             self._scale = min(max(wanted, MIN_ROW_SCALE), MAX_ROW_SCALE)
+        self._scale = scale or self._scale
+        self._is_pane = scale is not None
         self.row_step = 2 * self._scale / count
         self.points = {dot.name: self.point(dot.place) for dot in picture.dots}
         looks = picture.scene.living_looks() if picture.scene else {}
@@ -112,20 +119,23 @@ class Drawing:
         self.reaches = self.radii | {
             name: decorations.reach(x, self.radii[name]) for name, x in looks.items()
         }
-        self._repeats = _repeat_counts(picture.arrows)
+        self._repeats = _repeat_counts(picture.path)
         self.labels = self._place_labels()
         self.left, self.top, right, bottom = self._bounds()
         self.charts: list[str] = []
         floor = bottom + 14.0
-        if picture.scene:
+        if picture.scene and not self._is_pane:
             self.charts, floor = charts(picture.scene, floor)
-        self.legend, self.caption_y = self._legend(ceil(floor))
+        self.pane_height = ceil(floor) - 12 - self.top
+        self.legend, self.caption_y = _legend_slots(picture, SIZE, ceil(floor))
         self.width = right - self.left
         self.height = self.caption_y + 12 - self.top
 
     def _usual_radius(self, count: int) -> float:
         if self._is_row:
             return min(9.0, 0.42 * self.row_step)
+        if self._is_pane:
+            return max(2.0, min(8.0, 40 / sqrt(count)))
         return max(
             2.5, min(12.0, 450 / count) if self.badges else min(9.0, 300 / count)
         )
@@ -135,7 +145,9 @@ class Drawing:
         if self._is_row:
             return labels_below_row(dots, self.points, self.reaches, self.row_step)
         if self._is_round:
-            return labels_on_circle(dots, self.points, self.reaches)
+            labels = labels_on_circle(dots, self.points, self.reaches)
+            if labels or not self._is_pane:
+                return labels
         looks = self.picture.scene.living_looks() if self.picture.scene else {}
         cells = {
             name: decorations.cell_bounds(look, self.points[name], self.radii[name])
@@ -173,6 +185,9 @@ class Drawing:
         boxes = [(x - r, y - r, x + r, y + r) for x, y, r in discs]
         boxes += map(label_bounds, self.labels)
         lefts, tops, rights, bottoms = zip(*boxes or [(4, 8, 4, 8)], strict=True)
+        if self._is_pane:
+            left, top = (int(min(sides)) - 4 for sides in (lefts, tops))
+            return left, top, ceil(max(rights)) + 4, ceil(max(bottoms)) + 4
         return (
             -ceil(max(0, 4 - min(lefts))),
             -ceil(8 - min(tops)),
@@ -211,7 +226,7 @@ class Drawing:
             sag = min(9 * dist(start, end) ** 0.5, 220)
             return (start[0], y + 4), (x, y + sag), (end[0], y + 4)
         # Bend less between nearby nodes, or the curve would be a hairpin.
-        bend = CURVE_BEND * min(1.0, dist(start, end) / CIRCLE_RADIUS) * self._is_round
+        bend = CURVE_BEND * min(1.0, dist(start, end) / self._scale) * self._is_round
         return start, (x + (CENTER - x) * bend, y + (CENTER - y) * bend), end
 
     def arc(self, source: str, target: str) -> list[Position]:
@@ -232,7 +247,7 @@ class Drawing:
     def edge_path(self, source: str, target: str, among: int) -> str:
         """Return the SVG path data of an edge, one `among` so many of its kind."""
         start, control, end = self.bend(source, target)
-        is_short = dist(start, end) < 1.3 * 2 * pi * CIRCLE_RADIUS / len(self.points)
+        is_short = dist(start, end) < 1.3 * 2 * pi * self._scale / len(self.points)
         bends_inward = self._is_round and not is_short and among <= MAX_CURVED_EDGES
         if self._is_row or bends_inward:
             return "M{:.0f} {:.0f}Q{:.0f} {:.0f} {:.0f} {:.0f}".format(
@@ -256,7 +271,7 @@ class Drawing:
 
     def numbers(self) -> list[tuple[Line, Position]]:
         """Return the hops that show their number, each with the number's position."""
-        path = self.picture.arrows
+        path = [line for line in self.picture.path if line.label != ""]
         if len(path) > MAX_NUMBERED_HOPS:
             return []
         found: list[tuple[Line, Position]] = []
@@ -275,18 +290,22 @@ class Drawing:
     def opacity(self, strand: EdgeGroup) -> float:
         """Return the opacity of an edge group: the more edges, the fainter."""
         faint = 0.3 if self.picture.backdrop else 1.0
+        if self.picture.path and strand.color != EDGE_COLOR:
+            faint *= 0.4
         return faint * max(0.15, min(1.0, 150 / max(len(strand.pairs), 1)))
 
-    def _legend(self, y: int) -> tuple[list[LegendSlot], int]:
-        spots = []
-        x = 20.0
-        for entry in self.picture.legend:
-            needs = LEGEND_GAP + _extra_width(entry) + 7.2 * len(entry.text)
-            if x + needs > SIZE and x > 20:
-                x, y = 20.0, y + LEGEND_ROW
-            spots.append(LegendSlot(entry, x, y))
-            x += needs
-        return spots, y + (28 if spots else 4)
+
+def _legend_slots(picture: Picture, width: int, y: int) -> tuple[list[LegendSlot], int]:
+    """Return the legend's entries in rows from `y` on, and the caption's baseline."""
+    spots = []
+    x = 20.0
+    for entry in picture.legend + picture.hop_legend:
+        needs = LEGEND_GAP + _extra_width(entry) + 7.2 * len(entry.text)
+        if x + needs > width and x > 20:
+            x, y = 20.0, y + LEGEND_ROW
+        spots.append(LegendSlot(entry, x, y))
+        x += needs
+    return spots, y + (28 if spots else 4)
 
 
 def _extra_width(entry: Swatch) -> int:
@@ -475,7 +494,6 @@ def write_svg(picture: Picture) -> str:
     left = drawing.left
     top = drawing.top
     width = drawing.width
-    scene = picture.scene
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="{left} {top} {width} '
         f'{drawing.height}" width="{width}" height="{drawing.height}" '
@@ -483,10 +501,40 @@ def write_svg(picture: Picture) -> str:
         f"<title>{escape(picture.caption)}</title>",
         f'<rect x="{left}" y="{top}" width="{width}" height="{drawing.height}" '
         'fill="#ffffff"/>',
+        *_overlay_parts(drawing),
+        *(_legend_entry(spot) for spot in drawing.legend),
+        f'<text x="14" y="{drawing.caption_y}" font-size="12" fill="#555">'
+        f"{escape(picture.caption)}</text>",
+        "</svg>",
+    ]
+    return "\n".join(part for part in parts if part)
+
+
+def overlay_svg(drawing: Drawing, width: int, height: int) -> str:
+    """Return a drawing without its legend, fitted into a pane of this size."""
+    corner = f"{drawing.left} {drawing.top}"
+    return (
+        f'<svg viewBox="{corner} {drawing.width} {drawing.pane_height}" '
+        f'width="{width}" height="{height}">{"".join(_overlay_parts(drawing))}</svg>'
+    )
+
+
+def legend_svg(picture: Picture, width: int, y: int) -> tuple[str, int]:
+    """Return a picture's legend and its caption from `y` on, and their lower edge."""
+    caption = Swatch("note", "", picture.caption)
+    with_caption = picture._replace(hop_legend=(*picture.hop_legend, caption))
+    spots, _ = _legend_slots(with_caption, width, y)
+    return "".join(map(_legend_entry, spots)), int(spots[-1].y) + 8
+
+
+def _overlay_parts(drawing: Drawing) -> list[str]:
+    picture = drawing.picture
+    scene = picture.scene
+    return [
         _branches_svg(drawing),
         *(_edge_group(strand, drawing) for strand in picture.edge_groups),
         *(decorations.below_nodes(drawing, scene) if scene else ()),
-        *(_hop_svg(line, drawing) for line in picture.arrows),
+        *(_hop_svg(line, drawing) for line in picture.path),
         *(_leader_line(*label.leader) for label in drawing.labels if label.leader),
         *(_node_svg(dot, drawing) for dot in picture.dots),
         *(decorations.above_nodes(drawing, scene) if scene else ()),
@@ -494,12 +542,7 @@ def write_svg(picture: Picture) -> str:
         *(_hop_number_svg(line, at) for line, at in drawing.numbers()),
         _key_svg(drawing),
         *(_label_svg(label) for label in drawing.labels),
-        *(_legend_entry(spot) for spot in drawing.legend),
-        f'<text x="14" y="{drawing.caption_y}" font-size="12" fill="#555">'
-        f"{escape(picture.caption)}</text>",
-        "</svg>",
     ]
-    return "\n".join(part for part in parts if part)
 
 
 def _key_svg(drawing: Drawing) -> str:
@@ -542,9 +585,13 @@ def _hop_svg(line: Line, drawing: Drawing) -> str:
     if len(drawing.picture.path) <= MAX_ARROWS:
         tip = arrowhead(drawing.up_to_border(curve, line.target), line.color)
     dash = _dashes("5 4" if line.dashed else "")
+    way = (
+        f'<path d="M{x1:.0f} {y1:.0f}Q{xc:.0f} {yc:.0f} {x2:.0f} {y2:.0f}" fill="none" '
+    )
+    band = f'{way}stroke="{ROLE_COLORS["result"]}" stroke-width="10" opacity=".35"/>'
     return (
-        f'<path d="M{x1:.1f} {y1:.1f}Q{xc:.1f} {yc:.1f} {x2:.1f} {y2:.1f}" fill="none" '
-        f'stroke="{line.color}" stroke-width="{line.width:.1f}"{dash}>'
+        f'{band if line.leads else ""}{way}stroke="{line.color}" '
+        f'stroke-width="{line.width:.1f}"{dash}>'
         f"<title>{escape(line.title)}</title></path>{tip}"
     )
 
@@ -554,7 +601,7 @@ def _hop_number_svg(line: Line, at: Position) -> str:
     return (
         f'<circle cx="{x:.1f}" cy="{y:.1f}" r="8" fill="#fff" stroke="{line.color}"/>'
         f'<text x="{x:.1f}" y="{y + 3.5:.1f}" font-size="10" text-anchor="middle">'
-        f"{line.number}</text>"
+        f"{line.label or line.number}</text>"
     )
 
 
@@ -563,7 +610,10 @@ def _node_svg(dot: NodeMarker, drawing: Drawing) -> str:
     radius = drawing.radii[dot.name]
     border = dot.ring_width * min(1.0, radius / 6)  # or it would hide a small fill
     style = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{border:.2g}"'
-    return shape(dot.shape, at, radius, style, escape(dot.title))
+    node = shape(dot.shape, at, radius, style, escape(dot.title))
+    if dot.shape == "ghost":
+        node += _cross_svg(at, max(3.0, 0.6 * radius), DEAD_COLOR, 2)
+    return node
 
 
 def shape(kind: str, at: Position, radius: float, style: str, title: str = "") -> str:
@@ -615,6 +665,15 @@ def _legend_entry(spot: LegendSlot) -> str:
     x, y = spot.x + 16 + _extra_width(spot.entry), spot.y + 4
     style = f'x="{x:.0f}" y="{y:.0f}" font-size="12"'
     return f"{_legend_symbol(spot)}<text {style}>{escape(spot.entry.text)}</text>"
+
+
+def legend_symbol(entry: Swatch) -> str:
+    """Return the symbol of a legend's entry as an image of its own."""
+    symbol = _legend_symbol(LegendSlot(entry, 11, 8))
+    size = f'width="{22 + _extra_width(entry)}" height="16"'
+    return (
+        f'<svg {size} style="vertical-align: middle">{symbol}</svg>' if symbol else ""
+    )
 
 
 def _legend_symbol(spot: LegendSlot) -> str:

@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.frames import Film, Frame, Mark, Scene
-from p2pkit.view.model.layout import EAGER, ID_LAYOUTS, Layouter, Position
+from p2pkit.view.model.layout import EAGER, ID_LAYOUTS, Layouter, Position, overlay_of
 from p2pkit.view.model.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
+from p2pkit.view.model.route import layout_beside_figure
 from p2pkit.view.render.network import overlay_model
 from p2pkit.view.sessions.messages import plain_frame
 
@@ -39,6 +40,8 @@ class FrameStore:
         self._is_default = is_default
         self.film = Film(MAX_HISTORY_ITEMS)
         self._layouter = Layouter(layout, id_bits)
+        self._id_bits = id_bits
+        self._resting: Layouter | None = None  # while a figure has changed the layout
         self.key: int | None = None  # the path's target key, if it is a lookup
         self.colors = message_colors(important[: len(MESSAGE_COLORS)])
         self._fixed_colors = bool(important)
@@ -53,6 +56,26 @@ class FrameStore:
     def _is_free(self) -> bool:
         """Whether the positions in the nodes' looks go before the layout."""
         return self._is_default or self._layouter.is_free
+
+    @property
+    def layout(self) -> str | None:
+        """The name of the layout in use; None if it has none."""
+        return self._layouter.layout
+
+    def make_room(self, has_figure: bool) -> dict[str, Position]:
+        """Use the layout that suits a figure beside it, or none; return the changes."""
+        before = self._layouter
+        if has_figure and self._is_default and before.layout == "id-tree":
+            layout = layout_beside_figure(before.layout, overlay_of(self.film.scene()))
+            self._layouter = Layouter(layout, self._id_bits)
+            self._resting = before
+        elif not has_figure and self._resting is not None:
+            self._layouter = self._resting
+            self._resting = None
+        else:
+            return {}
+        self._layouter.update(self.film.scene())
+        return dict(self._layouter.places)
 
     def layout_for_still(self, scene: Scene) -> str | dict[str, Position] | None:
         """Return the layout in which a still of `scene` looks like the view."""
@@ -155,6 +178,7 @@ class FrameStore:
         moved = self._layouter.update(self.film.scene())  # it may hold old edges
         moved |= self._layouter.relayout(layout)
         self._is_default &= layout is None
+        self._resting = self._resting if layout is None else None
         places = {**moved, **self.key_position()}
         return {"type": "places", "places": places, "is_free": self._is_free}
 

@@ -6,7 +6,7 @@ and the commands, to the threads of `view.workers`; a browser has no threads.
 """
 
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from itertools import chain
 from typing import Any, NamedTuple, Protocol
 
@@ -22,13 +22,12 @@ from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import Position, overlay_of
 from p2pkit.view.model.picture import key_of
+from p2pkit.view.model.route import changes_since, route_of
 from p2pkit.view.render.operation.figure import (
-    Figure,
     count_members,
     draw_figure,
-    has_own_picture,
-    is_styled,
 )
+from p2pkit.view.render.stills import Call
 from p2pkit.view.sessions import commands, messages, panels
 from p2pkit.view.sessions.controller import Controller, HistoryLine
 from p2pkit.view.sessions.frame_store import FrameStore
@@ -148,7 +147,10 @@ class Session:
 
     def _reset_view_state(self) -> None:
         self.path: Any = None  # the path being played
-        self.figure: Figure | None = None  # its picture, unless the overlay shows it
+        self.call: Call | None = None  # its story and its figure
+        # When the call began, and who was alive
+        self._began: tuple[float, Collection[str]] | None = None
+        self.frame_store.make_room(has_figure=False)
         self.frame_store.key = None
         self._playing = NO_PATH | {"number": self._playing["number"] + 1}
         self._state: dict[str, Any] = self.controller.state()
@@ -390,37 +392,53 @@ class Session:
         message: dict[str, Any],
         key: int | None = None,
         story: Story | None = None,
+        began: tuple[float, Collection[str]] | None = None,
     ) -> None:
         """Set or clear the animated path in all current and future views."""
         with self._lock:
             self.path = path
-            self.figure = None
+            self.call = None
+            self._began = began
+            self.frame_store.key = key
+            has_route = story is not None and bool(story.forward)
+            moved = self.frame_store.make_room(has_route)
             if story is not None:
                 message = message | self._draw_story(story)
-            self.frame_store.key = key
             number = self._playing["number"] + 1
             label = "" if key is None else f"key {short(key, self._id_bits)}"
             self._playing = {**message, "number": number, "key": label}
             self._playing["key_at"] = None if key is None else key / 2**self._id_bits
-            places = self.frame_store.key_position()
+            places = moved | self.frame_store.key_position()
             self.broadcast({"type": "places", "places": places})
+            self._tell_changes()
             self.broadcast(self._playing)
 
     def _draw_story(self, story: Story) -> dict[str, Any]:
-        """Return the sentence and the figure, as fields of a ``play`` message."""
+        """Return the sentence, the figure and the route, for a ``play`` message."""
+        if not (story.forward or story.cost.parts):  # a window of messages
+            return {"sentence": story.sentence}
         director = self.controller.director
         description = director.description if director else Description()
         scene = self.frame_store.film.scene()
         graph = overlay_of(scene, is_bare=True)
         graph.graph["id_bits"] = self._id_bits
         hints = chain([description.layout], (kind for *_, kind in scene.edges))
-        if (figure := draw_figure(story, graph, hints)) is None:
-            return {"sentence": story.sentence}
-        is_plain = self._layout is None and not is_styled(self.settings.as_dict())
-        is_preferred = is_plain and not has_own_picture(story, description, scene)
-        self.figure = figure if is_preferred else None
-        parts = {**figure.parts(), "is_preferred": is_preferred}
-        return {"sentence": story.sentence, "figure": parts}
+        figure = draw_figure(story, graph, hints, self.frame_store.layout, scene)
+        self.call = Call(story, description, figure=figure)
+        route = route_of(story)._asdict() if story.forward else None
+        return {"sentence": story.sentence, "figure": figure.parts(), "route": route}
+
+    def _tell_changes(self) -> None:
+        """Tell the views how the cluster has changed since the call that they show."""
+        since = ""
+        if self.call is not None and self._began is not None:
+            scene = self.frame_store.film.scene()
+            states = {name: node.state for name, node in scene.nodes.items()}
+            since = changes_since(*self._began, states, scene.notes.values())
+            self.call = self.call._replace(since=since)
+        if since != self._state.get("since", ""):
+            self._state["since"] = since
+            self.broadcast({"type": "about", "changes": {"since": since}})
 
     @property
     def pictures(self) -> list[Frame]:
@@ -520,7 +538,9 @@ class Session:
         most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
         message["pictures"] = self._pictures(hops, report.changes, most)
         message |= summary | {"operation": self._operations}
-        self._show_path(hops or None, message, key_of(report.lookup), report.story)
+        began = follower.operation.began_s, follower.operation.alive
+        key = key_of(report.lookup)
+        self._show_path(hops or None, message, key, report.story, began)
 
     def recall_operation(self) -> None:
         """Show the latest operation, although it began before this session."""
@@ -569,3 +589,5 @@ class Session:
         with self._lock:
             if feed is self._feed:
                 self.broadcast(self.frame_store.append(frames, now_s))
+                if self.call and any(frame.notes or frame.nodes for frame in frames):
+                    self._tell_changes()

@@ -69,7 +69,8 @@ class Looks {
 
   fill(scene, node, settings) {
     const own = settings.color_by === "state" && !this.isStar(node) && this.drawing.fill(node);
-    if (own) return own;
+    const onRoute = this.routeFill(scene, node, settings, own);
+    if (onRoute || own) return onRoute || own;
     if (node.state === "dead") return this.drawing.isLarge ? this.inks.paper : this.colors.states.dead;
     if (settings.color_by === "state" || node.state === "foreign") {
       if (node.role === ATTACKER && node.state === "alive") return this.colors.attacker;
@@ -80,6 +81,13 @@ class Looks {
     const share = this.share("color", scene.quantity(node.name, settings.color_by));
     const ramp = this.colors.ramp;
     return ramp[Math.min(Math.floor(share * ramp.length), ramp.length - 1)];
+  }
+
+  // The color of a node for the route that is shown, unless it has one that says more.
+  routeFill(scene, node, settings, own) {
+    const { route } = this.drawing.view.player;
+    if (!route || settings.color_by !== "state" || node.state !== "alive" || this.isStar(node)) return undefined;
+    return route.fillOf(node.name, own || scene.tips.has(node.name), !scene.legend.is_of_operation, this.theme.isDark);
   }
 
   // In eight steps, so that a value that hardly changes does not redraw everything.
@@ -118,10 +126,16 @@ class Looks {
   // The fewer edges of a kind there are, the stronger each is drawn.
   edge(scene, kind, isCut) {
     const count = this.counts.get(kind) ?? 1, isSparse = count < 400 && count < 8 * scene.nodes.size;
-    const style = scene.legend.edges[kind], isFaint = isCut || style === "faint";
-    const strength = isCut ? 0.12 : isFaint ? 0.22 : style ? 0.9 : isSparse ? 0.75 : clamp(8 / Math.sqrt(count), 0.25, 0.6);
+    const style = scene.legend.edges[kind], isFaint = isCut || style === "faint" || Boolean(this.drawing.view.player.route);
+    const strength = isCut ? 0.12 : isFaint ? clamp(7 / Math.sqrt(count), 0.08, style && style !== "faint" ? 0.45 : 0.28) : style ? 0.9 : isSparse ? 0.75 : clamp(8 / Math.sqrt(count), 0.25, 0.6);
     const color = (isCut ? this.inks.danger : this.kindColor(kind)) + Math.round(255 * strength).toString(16).padStart(2, "0");
     return { color: { color, hover: color, highlight: color }, width: isFaint || !isSparse ? 1 : style ? 3 : 2, dashes: isCut };
+  }
+
+  faintEdge(scene, isCut) {
+    const strength = clamp(3 / Math.sqrt(2 ** Math.round(Math.log2(scene.pairs.size))), 0.05, 0.25);
+    const color = (isCut ? this.inks.danger : this.inks.edge) + Math.round(255 * strength).toString(16).padStart(2, "0");
+    return { color: { color, hover: color, highlight: color }, width: 1, dashes: false };
   }
 
   poisonedEdge() {
@@ -177,7 +191,7 @@ class Looks {
     for (const state of Object.keys(this.colors.states)) {
       if (!present.has(state) || (state === "dead" && !settings.show_dead)) continue;
       if (settings.color_by !== "state" && state === "alive") continue;
-      if (state === "alive" && this.drawing.colorsAll) continue;
+      if (state === "alive" && (this.drawing.colorsAll || this.drawing.view.player.route)) continue;
       if (state === "alive" && [...roles].some((role) => !ADDED_SHAPES.has(role))) continue;
       const mark = state === "dead" ? "ghost" : SHAPES[state];
       const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : this.inks.muted;
@@ -195,7 +209,8 @@ class Looks {
       rows.push(["sizes", "#999999", this.span("size", settings.size_by)]);
     }
     const kinds = scene.kinds().filter((kind) => settings.kinds?.includes(kind) ?? true);
-    for (const kind of kinds) rows.push(this.drawing.isLocal(kind) ? ["line", this.drawing.localColor(kind), `${kind} (of one node)`] : ["line", this.kindColor(kind), kind]);
+    const isRow = this.drawing.axis?.isRow || scene.nodes.size > MAX_LABELS;
+    for (const kind of kinds) rows.push(!this.drawing.isLocal(kind) ? ["line", this.kindColor(kind), kind] : isRow ? ["line", this.drawing.localColor(kind), `${kind} (of one node)`] : ["line", this.inks.edge, kind]);
     if (this.roles.includes(ATTACKER)) {
       const honest = [...scene.edges.values()].filter(([source]) => !scene.isAttacker(source));
       const poisoned = honest.filter((edge) => scene.isPoisoned(edge)).length;

@@ -103,17 +103,22 @@ class Labels extends Layer {
     const context = this.begin(), { node, link } = view.selection;
     const pointed = [...view.pointed].filter((name) => stage.shown.nodes.has(name));
     const { axis, viewer } = view.drawing, onRing = axis && !axis.isRow ? viewer?.name : null;
-    const usual = view.guide ? null : onRing;
+    const usual = view.guide || view.player.route ? null : onRing;
     this.paintNeighbors(context, stage.hovered ?? (pointed.length ? null : view.player.hops.length ? usual : node ?? usual));
     // The nodes that the reader looks for get their names first; captions name those of a path.
-    const first = [node, stage.hovered, ...pointed.slice(0, MAX_NEEDED)], { involved, current } = view.player;
-    const needed = [...new Set([...first, ...(current ? [current.source, current.target] : []), ...(involved.size <= MAX_NEEDED ? involved : [])])]
+    const first = [node, stage.hovered, ...pointed.slice(0, MAX_NEEDED)], { involved, current, route } = view.player;
+    const dead = view.guide ? [] : view.scene.names("dead"), joined = view.isLive && !view.guide ? [...view.joined.keys()].filter((name) => !dead.includes(name)) : [];
+    const news = [...dead, ...joined];
+    const needed = [...new Set([...first, ...(current ? [current.source, current.target] : []), ...(route?.named ?? (involved.size <= MAX_NEEDED ? involved : [])), ...(news.length <= MAX_NEEDED ? news : [])])]
       .filter((name) => stage.shown.nodes.has(name));
-    const names = needed.flatMap((name) => this.placeName(context, name, true, first.includes(name)));
+    const names = needed.flatMap((name) => this.placeName(context, name, true, first.includes(name) || Boolean(route?.ends.includes(name))));
     view.drawing.paint(context, this);
     if (link) this.paintLines(context, [link], `${inks.accent}88`, 7);
     for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
     if (node) this.paintLines(context, pointed.map((name) => [node, name]), inks.accent, 2.5);
+    for (const name of route?.ends ?? []) this.ring(context, name, route.fills[name], 3);
+    for (const name of joined) this.ring(context, name, this.looks.colors.roles.result, 3, [4, 3]);
+    for (const name of dead) if (stage.shown.nodes.has(name)) this.paintCrash(context, name);
     for (const name of pointed) this.ring(context, name, inks.accent, 4);
     for (const name of view.picker.names) this.ring(context, name, inks["side-a"], 4);
     if (node) this.ring(context, node, inks.ink, 2.5);
@@ -124,6 +129,14 @@ class Labels extends Layer {
       if (lines.length) paintInside(context, this, name, lines);
     }
     view.guide?.placeTargets();
+  }
+
+  // A cross on a dead node; a large one says it in words.
+  paintCrash(context, name) {
+    if (this.view.drawing.linesInside(this, name).length > 1) return;
+    const [x, y] = this.at(name), arm = Math.max(4, 0.7 * this.radius(name));
+    Object.assign(context, { strokeStyle: this.looks.inks.danger, lineWidth: 2.5 });
+    for (const way of [arm, -arm]) line(context, [x - arm, y - way, x + arm, y + way]);
   }
 
   paintNeighbors(context, name) {

@@ -1,18 +1,19 @@
 // Player: a path on the overlay, step by step or in its own time, with a caption for each step.
 
 import { costDetails, costText, dimOthers, styleOf } from "./modules/operation.js";
-import { paintMoving, trailCurve } from "./modules/decorations.js";
-import { arrowTip } from "./modules/shapes.js";
 import { closePacket, openPacket } from "./modules/packet.js";
 import { Pictures } from "./modules/pictures.js";
+import { Route } from "./modules/route.js";
 import { writeSentence } from "./modules/sentence.js";
 import { SpaceTime } from "./modules/space_time.js";
 
 const HOVER_PX = 7; // how near the pointer must be to a hop
 const SHORTEST_HOP_MS = 250;
+const ROUTE_MS = 3500, ROUTE_STEP_MS = 300; // the replay of a route takes at most this, in all and for each step
 const MAX_NUMBERED = 40; // hops up to which each has its number on it
 const NUMBER_SHARES = [0.72, 0.62, 0.52, 0.82, 0.42, 0.32]; // where along a hop its number may stand
 const BEND = 0.45; // how far a hop bends toward the middle of a circle
+const prefersStill = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
 const KEY_AWAY = 1.16; // how far from the middle the key is, if nodes stand on a circle
 
 class Player {
@@ -29,7 +30,7 @@ class Player {
     const small = (text, title, act) => button(text, title, act, { "aria-label": title, className: "p2p-small" });
     this.element = make("div", { className: "p2p-row p2p-path", role: "group", "aria-label": "Path", hidden: true },
       small("‹", "Previous step of the path", () => this.step(-1)), small("›", "Next step of the path", () => this.step(1)),
-      this.counter, this.caption, this.costLine, view.figure.overlayButton, view.figure.panelButton,
+      this.counter, this.caption, this.costLine, ...view.figure.sizeButtons.map(([, element]) => element), view.figure.panelButton,
       this.packetButton = small("Packet", "Show the packet of this step", () => this.openHop(this.count || 1)),
       this.opener = small("Diagram", "Show the space-time diagram", () => this.openDiagram(this.diagram.element.hidden)),
       small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()));
@@ -46,11 +47,11 @@ class Player {
 
   get hasPackets() { return this.isFollowing && this.view.about.can.includes("hop"); }
 
-  // Whether each hop has an arrow, since the protocol's drawing does not show the way.
-  get hasArrows() { return this.hops.length > 0 && !this.pictures.hasPath; }
-
   // Other traffic would hide the picture of an operation, and is of another time than its steps.
-  get hidesTraffic() { return !this.isAtRest || (this.pictures.isOfOperation && this.pictures.hasPath && this.view.isLive); }
+  get hidesTraffic() { return !this.isAtRest || (this.hops.length > 0 && (this.view.figure.isShown || this.pictures.isOfOperation) && this.view.isLive); }
+
+  // The sentence, with what has happened to the cluster since.
+  get summary() { return [this.sentence, this.cost && this.view.about.since].filter(Boolean).join(" "); }
 
   // The hop that the reader has stepped to or points at.
   get current() { return this.hops[(this.pointed ?? (this.isStepping ? this.count : 0)) - 1]; }
@@ -87,9 +88,16 @@ class Player {
 
   // A path without hops clears the last one. With a cost it is an operation's messages, which
   // grow until it is complete.
-  play({ hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, operation, is_action, notes = [], is_complete = true }) {
+  play({ hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, route, operation, is_action, notes = [], is_complete = true }) {
     const { view } = this, isNew = !operation || operation !== this.operation;
     const stepped = step ? 0 : !isNew && this.isStepping ? Math.min(this.count, hops.length) : null;
+    const beganAt = !isNew && this.isBusy ? this.beganAt : null;
+    view.changed.all ||= Boolean(route) !== Boolean(this.route); // the links give way to it
+    for (const name of Object.keys({ ...this.route?.fills, ...route?.fills })) view.changed.nodes.add(name);
+    this.route = route && new Route(route);
+    this.hasSpeed = has_speed;
+    this.isReplayed &&= !isNew;
+    if (isNew && operation) view.joined.clear();
     Object.assign(this, { hops, speed, title, key, keyAt: key_at ?? undefined, cost, sentence, operation, path: [], pointed: null, isGrowing: !is_complete });
     this.showsFlights = !is_complete; // or once the reader steps through virtual time
     this.pictures = new Pictures(pictures);
@@ -103,10 +111,11 @@ class Player {
     this.costLine.replaceChildren(amount, make("span", {}, ...bytes));
     this.costLine.title = cost && is_complete ? costDetails(cost, notes) : "";
     this.show(stepped ?? hops.length, false, stepped !== null);
-    if (figure && has_speed) figure.replay_ms = (1000 * (Math.max(...hops.map((hop) => hop.at_s + hop.took_s)) - hops[0].at_s)) / speed;
-    // In virtual time, the reader delivers and drops an operation's messages on the overlay.
-    view.figure.load(figure ?? null, isNew, Boolean((is_action || this.isPending) && !is_complete && view.timeline.hasClock));
-    if (!view.figure.isShown && is_complete && !this.isStepping) this.begin();
+    view.figure.load(figure ?? null);
+    // In virtual time, the reader delivers and drops an operation's messages as they come.
+    const isDelivered = !is_complete && (is_action || this.isPending) && view.timeline.hasClock;
+    if (beganAt) this.begin(beganAt);
+    else if (!this.isReplayed && !isDelivered && !this.isStepping && !(route && prefersStill())) this.begin();
     this.openDiagram(hops.length > 0 && !isNew && !this.diagram.element.hidden);
     view.drawing.isUnpainted = true; // painted in the next frame, after the fills
     this.view.wake();
@@ -134,25 +143,18 @@ class Player {
     openPacket(this.view, `${label}: ${source} → ${target}`, answer.ok ? answer.value : { note: answer.error });
   }
 
-  // The hops that have an arrow; the current one is first, since it is on top.
+  // The hops that have an arrow at this step: of a route only its own, and those on their way.
   get arrows() {
-    if (this.hasArrows) return this.path;
-    const links = new Set(this.view.drawing.living?.flatMap(([, look]) => look.trails ?? []).flatMap(([names]) => names.slice(1).map((to, i) => `${names[i]} ${to}`)));
-    const others = this.path.filter((hop) => styleOf(hop).isFailed || links.has(`${hop.source} ${hop.target}`));
-    return this.isStepping ? [...this.path.slice(-1), ...others] : others;
-  }
-
-  // The points of a hop's arrow, by their share of its length.
-  curveOf(layer, hop, ends) {
-    if (this.hasArrows) return (share) => this.along(layer, ends, share);
-    return trailCurve({ layer, px: 14, drawing: this.view.drawing }, hop.source, hop.target)?.at;
+    if (!this.route) return this.path;
+    const last = this.shownStep ?? Infinity, fixed = this.route.arrows.filter(({ number }) => number <= last);
+    return [...fixed, ...this.path.filter((hop) => hop.moving)];
   }
 
   hopAt(x, y) {
     const layer = this.view.pulses;
     let found = null, reach = HOVER_PX;
     for (const hop of layer.half && this.path.length && !this.view.stage.hovered ? this.arrows : []) {
-      const ends = layer.ends(hop.source, hop.target), at = ends && this.curveOf(layer, hop, ends);
+      const ends = layer.ends(hop.source, hop.target), at = ends && hop.number <= this.hops.length && ((share) => this.along(layer, ends, share));
       const samples = at ? 2 * Math.hypot(ends[2] - ends[0], ends[3] - ends[1]) / HOVER_PX : 0;
       for (let sample = 1; sample < samples; sample++) {
         const [along, over] = at(sample / samples), far = Math.hypot(along - x, over - y);
@@ -162,16 +164,19 @@ class Player {
     return found;
   }
 
-  begin() {
-    if (this.view.figure.isShown) {
-      this.show(this.hops.length, false, false);
-      return this.view.figure.replay();
-    }
-    const now = performance.now();
+  // A route goes step by step, since its few long waits would hide all else.
+  begin(now = performance.now()) {
     const first_s = this.hops.reduce((first, hop) => Math.min(first, hop.at_s), Infinity);
+    const step_ms = Math.min(ROUTE_STEP_MS, ROUTE_MS / this.hops.length);
+    const timing = (hop, place) => (this.route && !this.hasSpeed ? [place * step_ms, Math.max(step_ms, SHORTEST_HOP_MS)]
+      : [(1000 * (hop.at_s - first_s)) / this.speed, Math.max((1000 * hop.took_s) / this.speed, SHORTEST_HOP_MS)]);
     this.caption.removeAttribute("role"); // a screen reader could not keep up
-    this.path = this.hops.map((hop) => this.drawn(hop,
-      now + (1000 * (hop.at_s - first_s)) / this.speed, Math.max((1000 * hop.took_s) / this.speed, SHORTEST_HOP_MS)));
+    this.path = this.hops.map((hop, place) => {
+      const [after_ms, lasts_ms] = timing(hop, place);
+      return this.drawn(hop, now + after_ms, lasts_ms);
+    });
+    this.beganAt = now;
+    this.isReplayed = true;
     this.isStepping = false;
     this.say(0);
     this.view.wake();
@@ -191,7 +196,7 @@ class Player {
     const now = performance.now();
     this.caption.setAttribute("role", "status");
     this.path = this.hops.slice(0, count).map((hop, place) => this.drawn(hop, moves && place === count - 1 ? now : now - 1e6, 400));
-    for (const hop of this.path) hop.moving = hop.began === now && !this.view.figure.isShown;
+    for (const hop of this.path) hop.moving = hop.began === now;
     this.isStepping = isStepping;
     this.say(count);
     this.view.wake();
@@ -201,8 +206,8 @@ class Player {
     const step = this.pointed ?? count, hop = this.hops[step - 1];
     this.count = count;
     setText(this.counter, this.hops.length ? `${this.title}: step ${step} of ${this.hops.length}` : this.title ?? "");
-    const tellsResult = this.sentence && !this.pointed && this.isAtRest;
-    writeSentence(this.caption, tellsResult ? this.sentence : hop ? hop.caption || `${hop.source} to ${hop.target}` : "", this.view);
+    const tellsResult = this.sentence && !this.pointed && (this.isAtRest || (this.route && !this.isStepping));
+    writeSentence(this.caption, tellsResult ? this.summary : hop ? hop.caption || `${hop.source} to ${hop.target}` : "", this.view);
     this.view.figure.mark();
   }
 
@@ -211,51 +216,30 @@ class Player {
     if (!this.isStepping && this.path.length && begun.length !== this.count) this.say(begun.length);
     const current = this.pointed ? this.drawn(this.hops[this.pointed - 1], -Infinity, 1) : this.isStepping ? this.path.at(-1) : null;
     this.diagram.mark(begun.length, current?.number, current ? [current.source, current.target] : [this.view.stage.hovered]);
-    if (this.view.figure.isShown) return;
     const wasBusy = this.isBusy;
     for (const hop of begun) hop.moving = now - hop.began < hop.lasts_ms;
-    if (wasBusy) this.view.wake(); // for the picture of the step that has just arrived
-    if (this.pictures.hasPath) return this.paintMessages(context, layer, now, begun, current);
-    if (this.isFollowing && !this.view.scene.looks.size) dimOthers(context, layer, this.involved, looks.inks.paper);
+    if (wasBusy) {
+      this.view.figure.mark();
+      this.view.wake(); // for the picture of the step that has just arrived
+    }
+    if (this.isFollowing && !this.route && !this.view.scene.looks.size) dimOthers(context, layer, this.involved, looks.inks.paper);
     const [muted, others] = [true, false].map((is) => begun.filter((hop) => Boolean(styleOf(hop).isMuted) === is));
-    for (const hop of [...muted, ...others, ...(current ? [current] : [])]) {
-      const ends = layer.ends(hop.source, hop.target), share = Math.min(1, (now - hop.began) / hop.lasts_ms);
-      context.globalAlpha = current && hop !== current ? 0.3 : styleOf(hop).isMuted && !current ? 0.55 : 1;
+    const arrows = this.route ? this.arrows.filter((hop) => !(hop.began > now)) : [...muted, ...others];
+    for (const hop of [...arrows, ...(current ? [current] : [])]) {
+      const ends = layer.ends(hop.source, hop.target), share = hop.moving ? Math.min(1, (now - hop.began) / hop.lasts_ms) : 1;
+      context.globalAlpha = current && hop !== current ? 0.3 : styleOf(hop).isMuted && !current && !this.route ? 0.55 : 1;
       if (ends) this.paintHop(context, layer, hop, ends, share, hop === current);
-      if (hop.role === "edge" && share === 1) layer.ring(context, hop.target, looks.inks.muted, 1.5, [3, 2]);
     }
     context.globalAlpha = 1;
     for (const name of current?.returned ?? []) layer.ring(context, name, this.color(current), 2.5, [4, 3]);
-    for (const hop of begun.length <= MAX_NUMBERED ? begun : []) this.paintNumber(context, layer, hop);
-    const key = this.hops.length && this.key && layer.at(THE_KEY);
+    if (this.route) for (const hop of arrows) if (hop.began === undefined && hop.label) this.paintNumber(context, layer, hop, hop.label);
+    if (!this.route && begun.length <= MAX_NUMBERED) for (const hop of begun) this.paintNumber(context, layer, hop, String(hop.number));
+    const key = this.hops.length && this.key && !this.view.drawing.axis && layer.at(THE_KEY);
     if (!key) return;
     context.fillStyle = looks.colors.key;
     context.beginPath();
     outline(context, "cross", ...this.beyondNames(layer, key), 5);
     context.fill();
-  }
-
-  // Over the protocol's own picture: only the current message, those in flight, and the lost ones.
-  paintMessages(context, layer, now, begun, current) {
-    const shareOf = (hop) => Math.min(1, (now - hop.began) / hop.lasts_ms);
-    for (const hop of [...begun.filter((one) => styleOf(one).isFailed && one !== current), ...(current ? [current] : [])]) {
-      const px = hop === current ? 14 : 10, arrow = trailCurve({ layer, px, drawing: this.view.drawing }, hop.source, hop.target);
-      if (!arrow) continue;
-      // A wide band shows even where a trail takes the same way.
-      Object.assign(context, { strokeStyle: this.color(hop), fillStyle: this.color(hop), lineWidth: 11, globalAlpha: 0.18 });
-      if (hop === current) context.stroke(arrow.path);
-      Object.assign(context, { lineWidth: 2, globalAlpha: 1 });
-      context.setLineDash(styleOf(hop).dashes);
-      context.stroke(arrow.path);
-      context.setLineDash([]);
-      arrowTip(context, arrow.end, arrow.angle, 1.3 * px);
-    }
-    const moving = begun.filter((hop) => hop.moving && hop.ok), { drawing } = this.view;
-    if (drawing.isLarge) {
-      const tools = drawing.tools(context, layer);
-      for (const hop of moving) paintMoving(tools, [[[hop.source, hop.target], "", hop.role === "back" ? "purple" : "red"]], shareOf(hop));
-    } else layer.paintMessages(context, moving.map((hop) => [hop, shareOf(hop)]), false);
-    for (const name of current?.returned ?? []) layer.ring(context, name, this.color(current), 2.5, [4, 3]);
   }
 
   color(hop) {
@@ -270,11 +254,17 @@ class Player {
     const reach = share * Math.max(0.5, 1 - (layer.radius(hop.target) + 3) / Math.hypot(x2 - x1, y2 - y1));
     const [x, y] = this.along(layer, ends, reach), by = between([x1, y1, bent_x, bent_y], reach);
     context.strokeStyle = context.fillStyle = this.color(hop);
-    context.lineWidth = isCurrent ? 3.5 : width * (this.hops.length > 4 * MAX_NUMBERED ? 1.5 : 2.5);
-    context.setLineDash(dashes);
+    const count = (this.route?.arrows ?? this.hops).length;
     context.beginPath();
     context.moveTo(x1, y1);
     context.quadraticCurveTo(...by, x, y);
+    if (hop.leads) {
+      Object.assign(context, { strokeStyle: `${this.view.looks.colors.roles.result}70`, lineWidth: 11 });
+      context.stroke();
+      context.strokeStyle = context.fillStyle;
+    }
+    context.lineWidth = isCurrent ? 3.5 : Math.max(width, this.route ? 0.7 : 0) * (hop.leads || count <= MAX_NUMBERED ? 2.5 : 1.3);
+    context.setLineDash(dashes);
     context.stroke();
     context.setLineDash([]);
     arrowhead(context, x, y, Math.atan2(y - by[1], x - by[0]), 4 * context.lineWidth + 1);
@@ -304,7 +294,7 @@ class Player {
     return [clamp(middle_x + across * out, 8, 2 * layer.half.x - 8), clamp(middle_y + down * out, 8, 2 * layer.half.y - 8)];
   }
 
-  paintNumber(context, layer, hop) {
+  paintNumber(context, layer, hop, text) {
     const ends = layer.ends(hop.source, hop.target), { inks } = this.view.looks;
     if (!ends || hop.moving || hop.role === "back") return;
     const spot = layer.room.find(NUMBER_SHARES.map((share) => this.along(layer, ends, share)), [17, 17]);
@@ -316,18 +306,16 @@ class Player {
     context.fill();
     context.stroke();
     Object.assign(context, { fillStyle: inks.ink, font: `10px ${FONT}`, textAlign: "center", textBaseline: "middle" });
-    context.fillText(String(hop.number), x, y + 0.5);
+    context.fillText(text, x, y + 0.5);
   }
 
   legend() {
     const { looks } = this.view;
-    if (this.pictures.hasPath) {
-      return this.hops.filter((hop) => styleOf(hop).isFailed).slice(0, 1).map((hop) => ["dash", this.color(hop), styleOf(hop).legend[1]]);
-    }
+    const key = this.hops.length && this.key && !this.view.drawing.axis && this.view.stage.at(THE_KEY) ? [["cross", looks.colors.key, this.key]] : [];
+    if (this.route) return [...this.route.legend, ...key];
     const styled = new Map(this.path.map((hop) => [styleOf(hop).legend, hop]));
     styled.delete(undefined);
-    const others = [...styled].map(([[mark, text], hop]) => [mark, hop.role === "edge" ? "transparent" : this.color(hop), text]);
-    if (this.hops.length && this.key) others.push(["cross", looks.colors.key, this.key]);
+    const others = [...[...styled].map(([[mark, text], hop]) => [mark, this.color(hop), text]), ...key];
     return this.hops.length ? [["line", looks.colors.roles.useful, "route"], ...others] : others;
   }
 

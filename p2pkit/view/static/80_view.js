@@ -3,6 +3,7 @@
 
 import { CodeView } from "./modules/code.js";
 import { Guide } from "./modules/guide.js";
+import { shareKeys } from "./modules/keys.js";
 import { Pace } from "./modules/pace.js";
 import { Presentation } from "./modules/presentation.js";
 import { Theme } from "./modules/theme.js";
@@ -10,6 +11,8 @@ import { Theme } from "./modules/theme.js";
 const CHROME_MS = 200; // between two updates of what stands around the drawing
 const IDLE_CHROME_MS = 1000;
 const RESTYLE_MS = 500; // between two colorings by a quantity that always changes
+const JOINING_S = 10; // within which nodes count as joining together
+const MAX_FAINT_PAIRS = 3000; // edges of the dense kinds; each makes every redrawing slower
 const HELLO_MS = 1000; // between two requests for the whole film
 
 class View {
@@ -26,7 +29,8 @@ class View {
     this.selection = {}; // {node}, {link: [a, b]} or {message}
     this.pointed = [];
     this.root = make(port.isPage ? "main" : "section", { className: "p2pkit", "aria-label": "Live view" });
-    this.root.dataset.lmSuppressShortcuts = "true"; // or JupyterLab would take Enter and the arrows
+    this.stopSharingKeys = shareKeys(this.root, () => this.presentation.isOn);
+    this.joined = new Map(); // name -> when; the latest nodes to join
     this.root.view = this; // for tests, benchmarks and the curious
     this.notice = make("p", { className: "p2p-notice", role: "alert" });
     element.append(this.root);
@@ -56,6 +60,7 @@ class View {
     this.isFree = message.is_free;
     this.saved = { tables: message.tables, contents: message.contents };
     this.message = null;
+    this.joined.clear();
     this.film = new Film(message.film, message.limit);
     this.places = message.places;
     this.colors = message.colors;
@@ -78,16 +83,25 @@ class View {
     this.stats.heard(message, performance.timeOrigin + now);
     for (const frame of message.frames) {
       if (frame.number <= this.film.latest.number) continue;
+      this.noteJoins(frame);
       this.film.append(frame);
       this.pace.onFrame(frame);
-      if (this.stage) this.figure.onFrame(frame);
       if (this.isLive) {
         this.take(frame);
-        if (this.isVisible && this.stage && !this.figure.isShown) for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (message.now_s - mark.at_s));
+        if (this.isVisible && this.stage && !this.player.hidesTraffic) for (const mark of frame.marks) this.pulses.add(mark, now, 1000 * (message.now_s - mark.at_s));
       }
     }
-    if (!this.isVisible || this.figure?.isShown) this.stats.waiting = [];
+    if (!this.isVisible || this.player?.hidesTraffic) this.stats.waiting = [];
     this.wake();
+  }
+
+  // Nodes that join together are marked until others join, or until the next call.
+  noteJoins({ nodes, at_s }) {
+    const { latest } = this.film;
+    const names = nodes.filter(({ name, state }) => state === "alive" && (latest.nodes.get(name)?.state ?? "dead") === "dead").map(({ name }) => name);
+    if (!names.length || !latest.nodes.size) return;
+    for (const [name, joined_s] of this.joined) if (joined_s < at_s - JOINING_S) this.joined.delete(name);
+    for (const name of names) this.joined.set(name, at_s);
   }
 
   onSet({ changes }) {
@@ -128,7 +142,7 @@ class View {
     if (changes.error) this.say(changes.error, true);
     if (changes.speed) this.timeline.speed = changes.speed;
     if ("flights" in changes || "now_s" in changes) this.pulses.setFlights(this.about);
-    if ("is_running" in changes) this.chrome();
+    if ("is_running" in changes || "since" in changes) this.chrome();
     this.wake();
   }
 
@@ -220,10 +234,7 @@ class View {
   // Shows the answer. A change happens in the present, so the picture goes there.
   async command(name, args = {}) {
     if (!this.isLive && !["run", "rewind", "python", "tidy"].includes(name)) this.toPresent();
-    if (!["act", "run", "python"].includes(name)) {
-      this.player.rest(); // its effect is on the overlay as it is now
-      this.figure.suspend();
-    }
+    if (!["act", "run", "python"].includes(name)) this.player.rest(); // its effect is on the overlay as it is now
     const answer = await this.ask(name, args);
     const hasEnded = name === "act" && answer.ok && this.about.history.at(-1)?.keep === null;
     if (answer.error || (answer.said && !hasEnded)) this.say(answer.error ?? answer.said, !answer.ok);
@@ -262,7 +273,7 @@ class View {
     else if (!this.timeline.playing) this.frozen = this.film.sceneAt(this.settings.at_s);
     this.changed.all = true;
     this.selection = this.selected();
-    this.figure.followSettings();
+    this.figure.update();
     this.panel.open();
     this.chrome();
     this.wake();
@@ -314,7 +325,6 @@ class View {
     this.ticking = false;
     if (!this.stage) return;
     this.timeline.advance(now);
-    if (this.figure.isShown) return this.tickCovered(now);
     this.followStep();
     this.restyle(now);
     this.drawing.update();
@@ -330,14 +340,6 @@ class View {
     if (now - this.chromeAt > chrome_ms) this.chrome(now);
     else this.later ??= setTimeout(() => this.chrome(), chrome_ms);
     if (isTelling || this.pulses.isBusy || this.player.isBusy || this.stage.moving.size || this.timeline.playing) this.wake();
-  }
-
-  // The overlay is not drawn while the picture of an operation covers it.
-  tickCovered(now) {
-    if (!this.player.diagram.element.hidden) this.player.paint(null, null, now);
-    this.later ??= setTimeout(() => this.chrome(), this.pace.isIdle ? IDLE_CHROME_MS : CHROME_MS);
-    this.changed.all = false; // the figure sets it when it leaves
-    if (this.timeline.playing) this.wake();
   }
 
   // Quantities change all the time, and each change of color draws everything.
@@ -383,12 +385,21 @@ class View {
     const kind = this.kindOf(key);
     const [from, to] = key.split(APART);
     const { nodes } = this.scene, { sides } = this;
-    if (kind === undefined || !isSampled(key, this.share)) return null;
+    const isFaint = kind === undefined && this.hasFaintEdge(key);
+    if (!isFaint && (kind === undefined || !isSampled(key, this.share))) return null;
     if (!this.isShown(nodes.get(from)) || !this.isShown(nodes.get(to))) return null;
     const isCut = sides.has(from) && sides.has(to) && sides.get(from) !== sides.get(to);
-    const isPoisoned = !isCut && (this.scene.isAttacker(from) || this.scene.isAttacker(to)) &&
+    const isPoisoned = !isCut && !isFaint && (this.scene.isAttacker(from) || this.scene.isAttacker(to)) &&
       [...this.scene.pairs.get(key)].some((one) => this.scene.isPoisoned(this.scene.edges.get(one)));
-    return { id: key, from, to, smooth: this.drawing.edgeCurve(from, to), ...(isPoisoned ? this.looks.poisonedEdge() : this.looks.edge(this.scene, kind, isCut)) };
+    return { id: key, from, to, smooth: this.drawing.edgeCurve(from, to), ...(isPoisoned ? this.looks.poisonedEdge() : isFaint ? this.looks.faintEdge(this.scene, isCut) : this.looks.edge(this.scene, kind, isCut)) };
+  }
+
+  // Whether a pair of only dense kinds is in the background. In a row, those would be a gray band.
+  hasFaintEdge(key) {
+    const { scene } = this;
+    if (this.guide || this.drawing.axis?.isRow || scene.nodes.size > MAX_LABELS) return false;
+    const isShown = [...(scene.pairs.get(key) ?? [])].some((edge) => this.isKindShown(scene.edges.get(edge)[2]));
+    return isShown && isSampled(key, this.share * MAX_FAINT_PAIRS / MAX_PAIRS);
   }
 
   // The rarest of a pair's kinds that is shown, which says most.

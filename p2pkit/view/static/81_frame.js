@@ -92,7 +92,7 @@ Object.assign(View.prototype, {
 
   listen() {
     const { stage, stage: { network }, holder } = this;
-    const hover = (name) => { stage.hovered = name; this.labels.paint(); };
+    const hover = (name) => { stage.hovered = name; this.labels.paint(); this.figure.mark(); };
     network.on("click", (event) => this.onClick(event));
     network.on("hoverNode", ({ node }) => hover(node));
     network.on("blurNode", () => hover(null));
@@ -179,6 +179,7 @@ Object.assign(View.prototype, {
   describe() {
     const { scene, looks } = this;
     const rows = distinctRows([...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend(), ...this.player.legend()]);
+    if (this.joined.size && this.isLive) rows.push(["ring", looks.colors.roles.result, "has just joined"]);
     if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
     if (scene.legend.notes?.length) this.legend.parentElement.classList.add("p2p-with-notes"); // a third line, for good
     const sizes = [];
@@ -198,7 +199,7 @@ Object.assign(View.prototype, {
     const shown = this.stage.shown.edges.size, some = shown ? `${count(shown)} of them are drawn` : "point at a node to draw its own";
     const drawn = shown === pairs.size ? "" : `; ${shown || scene.kinds().some((kind) => this.isKindShown(kind) && this.drawing.isLocal(kind)) ? some : "none is drawn"}`;
     const lost = dead ? `, ${dead} dead${this.settings.show_dead ? "" : " (hidden)"}` : "";
-    return `${count(scene.names().length)} nodes${lost}, ${count(pairs.size)} link${pairs.size === 1 ? "" : "s"}${drawn}`;
+    return `${count(scene.names().length)} nodes${lost}, ${count(pairs.size)} link${pairs.size === 1 ? "" : "s"}${drawn}${this.player.route?.note ? `; ${this.player.route.note}` : ""}`;
   },
 
   say(text, isError = false) {
@@ -223,6 +224,7 @@ Object.assign(View.prototype, {
 
   close() {
     this.observer.disconnect();
+    this.stopSharingKeys();
     this.guide?.close();
     this.code?.close();
     this.theme.close();

@@ -12,12 +12,12 @@ from p2pkit.view.render.operation.sheet import (
     ON_LIGHT,
     Sheet,
     Spot,
-    box,
     heading,
+    note,
     symbol,
-    text,
     text_width,
 )
+from p2pkit.view.render.shapes import box, text
 
 MARGIN = 14
 TOP = 20
@@ -217,7 +217,7 @@ def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float
         else:
             labels.append(heading(x, y, title))
             x += text_width(title, 12) + 8
-        labels.append(text(x, y, counts, 11.5, anchor="start"))
+        labels.append(note(x, y, counts, 11.5, anchor="start"))
         right = max(right, x + text_width(counts, 10) + MARGIN)
     return labels, right
 
@@ -236,8 +236,8 @@ def _draw_bars(sheet: Sheet) -> None:
     rows = _rows(story.by_hop)
     step = (BOTTOM - TOP) / (story.by_hop[-1].hop + 0.5)
     labels, left = _row_labels(story, TOP, step)
-    note = "Too many messages to draw each: a bar shows those of a hop."
-    sheet.ground += [*labels, text(sheet.width - MARGIN, 12, note, anchor="end")]
+    remark = "Too many messages to draw each: a bar shows those of a hop."
+    sheet.ground += [*labels, note(sheet.width - MARGIN, 12, remark, anchor="end")]
     longest = max(sum(hop.messages for hop in row) for row in rows)
     height = min(26, 0.7 * step * len(rows[0]))
     forward = story.forward
@@ -288,5 +288,5 @@ def _draw_lanes(sheet: Sheet) -> bool:
         sheet.node(spot, room=room if lane >= 11 else 0)
     labels_y = top + lane / 2 - radius - 14
     for hop in range(depth, 0, -ceil(60 / step)):
-        sheet.ground.append(text(left + hop * step, labels_y, f"hop {hop}"))
+        sheet.ground.append(note(left + hop * step, labels_y, f"hop {hop}"))
     return True

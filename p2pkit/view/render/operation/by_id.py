@@ -21,12 +21,12 @@ from p2pkit.view.render.operation.sheet import (
     Curve,
     Sheet,
     Spot,
-    box,
     heading,
+    note,
     stroke,
     symbol,
-    text,
 )
+from p2pkit.view.render.shapes import box, text
 
 ID_BITS = 52
 """The leading bits of an id that a float holds."""
@@ -41,7 +41,7 @@ RING_CENTER = 640, HEIGHT / 2
 RING_RADII = 230, HEIGHT / 2 - 28
 
 LEAVES_Y = 178
-TREE_NOTE = "The tree of ids. Gray boxes count nodes not asked; arrows show their hop."
+TREE_NOTE = "The tree of ids. Gray boxes count nodes not asked."
 FATES = {"lost": ", lost", "wasted": ", unneeded"}
 
 
@@ -143,7 +143,7 @@ def _draw_ring_ground(sheet: Sheet, key_at: Position) -> None:
         f'<ellipse {shape} fill="none" stroke="{PALE}" stroke-width="2"/>',
         f'<path d="{diamond}" fill="{HUES["green"]}"/>',
         text(*_between(center, key_at, 1.15), "key", 13, INK),
-        text(14, HEIGHT - 9, "The ring of ids, clockwise.", 11, anchor="start"),
+        note(14, HEIGHT - 9, "The ring of ids, clockwise.", 11, anchor="start"),
     ]
 
 
@@ -155,11 +155,11 @@ def _list_requests(sheet: Sheet) -> None:
     y = HEIGHT / 2 - 11 * min(len(repeats) - 1, MAX_LISTED)
     for words, (first, *again) in list(repeats.items())[:MAX_LISTED]:
         times = f" ({len(again) + 1} times)" if again else ""
-        line = text(66, y, words + times, anchor="start")
+        line = note(66, y, words + times, anchor="start")
         sheet.mark(first, heading(14, y, f"hop {first.hop}") + line)
         y += 22
     if rest := sum(map(len, list(repeats.values())[MAX_LISTED:])):
-        sheet.ground.append(text(66, y, f"and {rest} more", anchor="start"))
+        sheet.ground.append(note(66, y, f"and {rest} more", anchor="start"))
 
 
 @dataclass
@@ -224,13 +224,13 @@ def draw_id_tree(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
         low += 8 if message.role == "lost" else 0
         curve = (source.x, y - 3), (source.x, low), (target.x, low), (target.x, y)
         _draw_request(sheet, message, (source, target), curve)
-    sheet.ground.append(text(14, HEIGHT - 9, TREE_NOTE, 11, anchor="start"))
+    sheet.ground.append(note(14, HEIGHT - 9, TREE_NOTE, 11, anchor="start"))
 
 
 def _folded(x: float, y: float, pitch: float, count: int) -> list[str]:
     width = min(pitch - 2, 76)
     words = f"+{count:,} more" if width > 70 else f"+{count}"
-    label = text(x, y, words, 11) if width > 6 * len(words) else ""
+    label = note(x, y, words, 11) if width > 6 * len(words) else ""
     return [box(x - width / 2, y - 11, width, 22, PALE, 6), label]
 
 

@@ -1,17 +1,15 @@
 """The whole picture of an operation: its sentence, its route, and a bar of its cost."""
 
-from collections.abc import Iterable, Mapping
-from textwrap import wrap
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from p2pkit.core import short
-from p2pkit.core.description import Description
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.wording import counted
-from p2pkit.scenes.story import Role, Story
+from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import id_bits, id_fraction
-from p2pkit.view.model.picture import PART_COLORS, ROLE_COLORS
+from p2pkit.view.model.picture import PART_COLORS
 from p2pkit.view.render.operation.by_hop import draw_by_hop
 from p2pkit.view.render.operation.by_id import draw_id_tree, draw_ring
 from p2pkit.view.render.operation.sheet import (
@@ -22,38 +20,25 @@ from p2pkit.view.render.operation.sheet import (
     WIDTH,
     Sheet,
     arrow_tips,
-    box,
     heading,
-    stroke,
-    symbol,
-    text,
+    note,
     text_width,
 )
-from p2pkit.view.render.svg import svg_image
+from p2pkit.view.render.shapes import box, text
 from p2pkit.view.text import escape
 
 NARROW_WIDTH = 440
-BAR_HEIGHT = 60
-SENTENCE_CHARS = 98
-SENTENCE_GROUND = "#e5eefb"
+BESIDE_WIDTH = 550
+BAR_HEIGHT = 42
 
 MAX_ASKED = 64
 """Maximum nodes of a lookup that is drawn in its id space, rather than by hop."""
 
-ROLE_MEANINGS: dict[Role, str] = {
-    "useful": "first to reach a node",
-    "wasted": "not needed",
-    "other": "to a node already reached",
-    "lost": "lost",
-    "result": "the result came from there",
-}
-ROUTE_MEANINGS: dict[str, dict[Role, str]] = {
-    "copies": {"useful": "new copy", "wasted": "copy seen before"},
-    "requests": {"useful": "request", "wasted": "unneeded request"},
-    "all": {},
-}
+RING_LAYOUTS = "id-ring", "id-circle"
 
-ID_SPACES = {
+DrawSpace = Callable[[Sheet, Mapping[str, float], float], None]
+
+ID_SPACES: dict[str, DrawSpace] = {
     "id-tree": draw_id_tree,
     "bucket": draw_id_tree,
     "id-ring": draw_ring,
@@ -63,39 +48,36 @@ ID_SPACES = {
 
 
 class Figure(NamedTuple):
-    """An operation's sentence, and the SVG elements of its route and its cost."""
+    """An operation's sentence, and the SVG elements of its route and its cost.
+
+    `route` fits beside the overlay, and `wide_route` the whole view. Both are empty if
+    no message went forward. The route `is_beside` the overlay unless that shows the
+    same ring, or has panels of its own.
+    """
 
     sentence: str
     route: str
+    wide_route: str
     bar: str
+    is_ring: bool
+    is_beside: bool
 
-    def parts(self) -> dict[str, str]:
-        """Return the route and the bar as two images, for the live view."""
-        return {
-            "route": _image(self.route, HEIGHT, self.sentence),
-            "bar": _image(self.bar, BAR_HEIGHT, "The cost of the operation"),
+    def parts(self) -> dict[str, Any]:
+        """Return its images, for the live view."""
+        routes = {
+            "route": (self.route, BESIDE_WIDTH),
+            "wide_route": (self.wide_route, WIDTH),
         }
-
-    def svg(self) -> str:
-        """Return all of it as one image."""
-        lines = wrap(self.sentence, SENTENCE_CHARS)
-        top = 24 + 22 * len(lines)
-        height = top + HEIGHT + BAR_HEIGHT + 6
-        parts = [
-            box(0, 0, WIDTH, height, PAPER),
-            box(0, 0, WIDTH, top - 6, SENTENCE_GROUND),
-        ]
-        for row, line in enumerate(lines):
-            parts.append(text(14, 20 + 22 * row, line, 17, INK, "start"))
-        parts.append(f'<g transform="translate(0 {top})">{self.route}</g>')
-        parts.append(f'<g transform="translate(0 {top + HEIGHT + 4})">{self.bar}</g>')
-        return _image("".join(parts), height, self.sentence)
-
-    def _repr_html_(self) -> str:
-        return svg_image(self.svg(), self.sentence)
+        images = {
+            name: route and image(route, HEIGHT, self.sentence, width)
+            for name, (route, width) in routes.items()
+        }
+        bar = self.bar and image(self.bar, BAR_HEIGHT, "The cost of the operation")
+        return {**images, "bar": bar, "is_beside": self.is_beside}
 
 
-def _image(content: str, height: int, label: str, width: int = WIDTH) -> str:
+def image(content: str, height: int, label: str, width: int = WIDTH) -> str:
+    """Return SVG elements as an image of their own."""
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" '
         f'width="{width}" height="{height}" font-family="sans-serif" role="img" '
@@ -103,18 +85,33 @@ def _image(content: str, height: int, label: str, width: int = WIDTH) -> str:
     )
 
 
-def draw_figure(story: Story, graph: Any, hints: Iterable[str | None]) -> Figure | None:
-    """Draw a story among a graph's nodes; None if its messages have no known causes.
+def draw_figure(
+    story: Story,
+    graph: Any,
+    hints: Iterable[str | None],
+    layout: str | None,
+    scene: Scene,
+) -> Figure:
+    """Draw a story among a graph's nodes, to stand beside a scene in a `layout`.
 
     `hints` are the protocol's layout and the kinds of its edges, see `ID_SPACES`.
     """
+    bar = _cost_bar(story)
     if not story.forward:
-        return None
-    sheet = Sheet(story)
+        return Figure(story.sentence, "", "", bar, is_ring=False, is_beside=False)
     bits = id_bits(graph)
     ids = {name: id_fraction(graph, name, bits) for name in graph}
-    _draw_route(sheet, ids, bits, _alive(graph), hints)
-    return Figure(story.sentence, arrow_tips() + sheet.svg(), _cost_bar(story))
+    space = _id_space(story, ids, hints)
+    routes = []
+    for width in BESIDE_WIDTH, WIDTH:
+        sheet = Sheet(story, width)
+        _draw_route(sheet, ids, bits, _alive(graph), space)
+        routes.append(arrow_tips() + sheet.svg())
+    is_ring = space is draw_ring and layout in RING_LAYOUTS
+    has_panels = bool(scene.holdings or scene.blocks)
+    route, wide_route = routes
+    is_beside = not (is_ring or has_panels)
+    return Figure(story.sentence, route, wide_route, bar, is_ring, is_beside)
 
 
 def narrow_route(
@@ -127,9 +124,26 @@ def narrow_route(
     """Return only the route, as an image that fits a phone or half of a cell."""
     sheet = Sheet(story, NARROW_WIDTH)
     fractions = {name: node_id / 2**bits for name, node_id in ids.items()}
-    _draw_route(sheet, fractions, bits, alive, hints)
+    _draw_route(sheet, fractions, bits, alive, _id_space(story, fractions, hints))
     content = box(0, 0, NARROW_WIDTH, HEIGHT, PAPER) + arrow_tips() + sheet.svg()
-    return _image(content, HEIGHT, story.sentence, NARROW_WIDTH)
+    return image(content, HEIGHT, story.sentence, NARROW_WIDTH)
+
+
+def _involved(story: Story) -> set[str]:
+    names = {name for sent in story.forward for name in (sent.source, sent.target)}
+    return names | {story.origin}
+
+
+def _id_space(
+    story: Story, ids: Mapping[str, float], hints: Iterable[str | None]
+) -> DrawSpace | None:
+    """Return how to draw a lookup among the ids; None to draw by hop."""
+    if story.shape != "lookup" or story.key is None:
+        return None
+    involved = _involved(story)
+    if len(involved) > MAX_ASKED or not involved <= ids.keys():
+        return None
+    return next((ID_SPACES[hint] for hint in hints if hint in ID_SPACES), None)
 
 
 def _draw_route(
@@ -137,23 +151,16 @@ def _draw_route(
     ids: Mapping[str, float],
     bits: int,
     alive: Iterable[str],
-    hints: Iterable[str | None],
+    space: DrawSpace | None,
 ) -> None:
-    story = sheet.story
-    involved = {name for sent in story.forward for name in (sent.source, sent.target)}
-    involved.add(story.origin)
-    spaces = (ID_SPACES[hint] for hint in hints if hint in ID_SPACES)
-    fits = story.shape == "lookup" and len(involved) <= MAX_ASKED
-    has_ids = story.key is not None and involved <= ids.keys()
-    if not (fits and has_ids and (draw := next(spaces, None))):
+    if space is None:
         draw_by_hop(sheet, [str(name) for name in alive])
         return
-    key = story.key or 0
-    shown = {name: ids[name] for name in sorted({*alive, *involved})}
-    draw(sheet, shown, key / 2**bits)
-    if not sheet.is_narrow:
-        label = f"key {short(key, bits)}"
-        sheet.ground.append(text(WIDTH - 14, HEIGHT - 9, label, 11, anchor="end"))
+    key = sheet.story.key or 0
+    shown = {name: ids[name] for name in sorted({*alive, *_involved(sheet.story)})}
+    space(sheet, shown, key / 2**bits)
+    label = f"key {short(key, bits)}"
+    sheet.ground.append(note(sheet.width - 14, HEIGHT - 9, label, 11, "end"))
 
 
 def count_members(graph: Any, hops: Iterable[Hop]) -> int:
@@ -173,40 +180,31 @@ def is_styled(settings: Mapping[str, Any]) -> bool:
     return settings["color_by"] != "state" or choices != (None, None)
 
 
-def has_own_picture(story: Story, description: Description, scene: Scene) -> bool:
-    """Return whether a protocol's drawing on the overlay says more than the figure."""
-    drawing = description.drawing
-    if scene.holdings or scene.blocks or scene.meters or drawing.is_state:
-        return True
-    return story.shape == "other" and bool(drawing.look or drawing.combine)
-
-
 def _cost_bar(story: Story) -> str:
-    """Return the route's legend, and below it the bytes by part or else the notes."""
-    legend = _legend(story)
+    """Return the bytes by part; only the notes if they are not known."""
     cost = story.cost
     if not cost.parts:
-        return legend + text(14, 32, " ".join(story.notes), anchor="start")
+        return "".join(note(14, 12, words, anchor="start") for words in story.notes[:1])
     total = _qualified(story, counted(cost.wire_bytes, "byte"))
     packets = f"{counted(cost.packets, 'packet')} on the wire"
     if cost.is_estimate:
         packets = "an estimate, without TCP's ACKs"
-    elements = [heading(14, 31, total, 15), text(14, 51, packets, anchor="start")]
+    elements = [heading(14, 13, total, 15), note(14, 33, packets, anchor="start")]
     x = key_x = left = 24 + max(text_width(total, 15), text_width(packets, 10.5))
     for part, size_bytes in cost.parts.items():
         if not size_bytes:
             continue
         share = size_bytes / cost.wire_bytes
         width = share * (WIDTH - 14 - left)
-        elements.append(box(x, 21, max(width - 1, 1), 20, PART_COLORS[part]))
+        elements.append(box(x, 3, max(width - 1, 1), 20, PART_COLORS[part]))
         if width > 32:
-            elements.append(text(x + width / 2, 31, f"{share:.0%}", 13, ON_LIGHT))
+            elements.append(text(x + width / 2, 13, f"{share:.0%}", 13, ON_LIGHT))
         x += width
         label = f"{part} {size_bytes:,}"
-        elements.append(box(key_x, 46, 10, 10, PART_COLORS[part]))
-        elements.append(text(key_x + 14, 51, label, 12, INK, "start"))
+        elements.append(box(key_x, 28, 10, 10, PART_COLORS[part]))
+        elements.append(text(key_x + 14, 33, label, 12, INK, "start"))
         key_x += 24 + text_width(label, 10.5)
-    return legend + "".join(elements)
+    return "".join(elements)
 
 
 def _qualified(story: Story, amount: str) -> str:
@@ -215,31 +213,3 @@ def _qualified(story: Story, amount: str) -> str:
     if story.is_lower_bound:
         return f"at least {amount}"
     return f"about {amount}" if story.cost.is_estimate else amount
-
-
-def _legend(story: Story) -> str:
-    """Return a symbol and a label for each role that the route has."""
-    roles = {message.role for message in story.forward}
-    if story.finders:
-        roles.add("result")
-    elements = []
-    x = 14.0
-    if not story.finders and any(message.leads for message in story.forward):
-        label = "led to the reply that ended the call"
-        elements.append(
-            stroke(f"M{x},9 h22", ROLE_COLORS["result"], 9, 'opacity=".35"')
-        )
-        elements.append(text(x + 30, 9, label, 12, INK, "start"))
-        x += 44 + text_width(label, 10.5)
-    meanings = ROLE_MEANINGS | ROUTE_MEANINGS[story.route]
-    if not story.cost.parts:  # a trace does not know which message was lost
-        meanings["lost"] = "no answer"
-    for role, label in meanings.items():
-        if role in roles:
-            elements += [
-                stroke(f"M{x:.1f},9 h14", ROLE_COLORS[role], 3),
-                symbol(x + 19, 9, 5, role),
-                text(x + 30, 9, label, 12, INK, "start"),
-            ]
-            x += 44 + text_width(label, 10.5)
-    return "".join(elements)

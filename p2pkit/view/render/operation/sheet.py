@@ -11,6 +11,7 @@ from p2pkit.observe.frames import HUES
 from p2pkit.scenes.story import Role, Story, StoryMessage
 from p2pkit.view.model.layout import Position
 from p2pkit.view.model.picture import ROLE_COLORS
+from p2pkit.view.render.shapes import box, text
 from p2pkit.view.text import escape
 
 # What JupyterLab leaves for the picture on a small laptop.
@@ -195,27 +196,11 @@ def stroke(way: str, color: str, width: float, style: str = "") -> str:
     return f'<path d="{way}" fill="none" {line} {style}/>'
 
 
-def box(
-    x: float, y: float, width: float, height: float, fill: str, corner: float = 0.0
+def note(
+    x: float, y: float, words: str, size: float = 12, anchor: str = "middle"
 ) -> str:
-    """Return a rectangle, by its upper left corner."""
-    size = f'width="{width:.1f}" height="{height:.1f}" rx="{corner:.1f}"'
-    return f'<rect x="{x:.1f}" y="{y:.1f}" {size} fill="{fill}"/>'
-
-
-def text(
-    x: float,
-    y: float,
-    words: str,
-    size: float = 12,
-    fill: str = MUTED,
-    anchor: str = "middle",
-) -> str:
-    """Return a line of text whose middle is at the height `y`."""
-    return (
-        f'<text x="{x:.1f}" y="{y + 0.35 * size:.1f}" font-size="{size:.3g}" '
-        f'fill="{fill}" text-anchor="{anchor}">{escape(words)}</text>'
-    )
+    """Return text in the muted color."""
+    return text(x, y, words, size, MUTED, anchor)
 
 
 def heading(x: float, y: float, words: str, size: float = 12) -> str:

@@ -46,8 +46,8 @@ export function paintIdSpace(tools, axis) {
       keys.get(String(key)).holders.push(look.at);
     }
   }
-  const { keyAt, hasArrows } = view.player;
-  if (!keys.size && keyAt !== undefined && !hasArrows) keys.set("", { key: [keyAt, "key", "green"], holders: [] });
+  const { keyAt } = view.player;
+  if (!keys.size && keyAt !== undefined) keys.set("", { key: [keyAt, "key", "green"], holders: [] });
   if (axis.isRow) paintTree(tools, axis);
   else if (isLarge && (keys.size || viewer?.ranges || view.guide?.hasKeys)) paintThinRing(tools);
   else if (keys.size || living.some(([, look]) => look.ranges)) paintRing(tools, axis);

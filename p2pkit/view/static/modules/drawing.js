@@ -50,7 +50,15 @@ export class Drawing {
     if (inputs.every((one, i) => one === this.inputs?.[i])) return;
     const isNewFilm = this.film !== view.film, isPlaced = stage.placings !== this.inputs?.at(-1);
     const framing = () =>
-      JSON.stringify([this.radius, this.largeRadius, this.maxRadius, this.complete, this.chart, this.corners()]);
+      JSON.stringify([
+        this.radius,
+        this.largeRadius,
+        this.maxRadius,
+        this.complete,
+        this.axis?.isRow,
+        this.chart,
+        this.corners(),
+      ]);
     const before = framing();
     this.film = view.film;
     this.findComplete();
@@ -148,6 +156,11 @@ export class Drawing {
     return this.largeRadius / SCALE;
   }
 
+  // The trails of an operation give way to its route; those of the nodes' state stay.
+  get hasTrails() {
+    return !(this.view.player.hops.length && this.view.scene.legend.is_of_operation);
+  }
+
   get trails() {
     return this.living.flatMap(([, look]) => look.trails ?? []);
   }
@@ -180,6 +193,9 @@ export class Drawing {
   findViewer() {
     const { selection, player } = this.view, able = this.living.filter(([, look]) => look.sees || look.ranges);
     const chosen = selection.node ?? player.hops[0]?.source;
+    if (player.route && !selection.node && !this.axis && !able.some(([, look]) => look.sees)) {
+      return void (this.viewer = null);
+    }
     const found = chosen ? able.find(([name]) => name === chosen) : able.find(([, look]) => look.is_viewer) ?? able[0];
     this.viewer = found ? { name: found[0], ...found[1] } : null;
   }
@@ -268,7 +284,7 @@ export class Drawing {
 
   // In pixels, with its margin.
   chartSize(wide, high) {
-    if (!this.chart) return [0, 0];
+    if (!this.chart || this.view.figure.isShown) return [0, 0];
     const across = Math.min(Math.max(0.29 * wide, 210), 460);
     return [across, Math.min(0.66 * across, (this.axis?.isRow ? 0.25 : 0.45) * high)];
   }
@@ -310,7 +326,7 @@ export class Drawing {
   }
 
   paint(context, layer) {
-    const { scene, looks: { inks }, player } = this.view, [wide, high] = [2 * layer.half.x, 2 * layer.half.y];
+    const { scene, looks: { inks } } = this.view, [wide, high] = [2 * layer.half.x, 2 * layer.half.y];
     if (!scene.looks.size || !this.living) return;
     const tools = this.tools(context, layer), px = Math.min(tools.px, Math.max(11, Math.round(wide / 75)));
     const [across, down] = this.chartSize(wide, high);
@@ -319,7 +335,7 @@ export class Drawing {
     paintGroups(tools, scene.looks);
     if (this.axis) paintIdSpace(tools, this.axis);
     uncoverNodes(tools);
-    if (!player.hasArrows) paintTrails(tools, this.view.guide?.slide.messages);
+    if (this.hasTrails) paintTrails(tools, this.view.guide?.slide.messages);
     if (this.isLarge) uncoverNodes(tools);
     paintNodeParts(tools);
     if (across) {
@@ -350,7 +366,10 @@ export class Drawing {
     const mark = (
       name,
     ) => (has("trails", name) ? "line" : isRing(name) ? "ring" : has("keys", name) ? "diamond" : "dot");
-    const rows = Object.entries(colors).slice(0, MAX_LEGEND_ROWS)
+    const rows = Object.entries(colors).filter(([name]) => this.hasTrails || mark(name) !== "line").slice(
+      0,
+      MAX_LEGEND_ROWS,
+    )
       .map(([name, color]) => [mark(name), mark(name) === "dot" ? this.fillOf(name) ?? color : color, name]);
     if (this.axis?.isRow && this.viewer?.ranges) {
       rows.push(["dot", this.color(this.viewer.ranges[0]?.[3] ?? "blue"), `known to ${this.viewer.name}`]);

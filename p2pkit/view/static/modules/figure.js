@@ -1,23 +1,17 @@
-// The picture of an operation, which covers the overlay. Python draws it (render/operation);
-// this replays it hop by hop, and lets the reader click, drag and zoom.
+// The figure of an operation, beside the overlay. Python draws it (render/operation); this shows
+// it up to the player's step, and lets the reader click, drag and zoom.
 
 import { button, hasChanged, make } from "./dom.js";
 
-const { CSS, DOMPoint, matchMedia } = globalThis;
+const { DOMPoint } = globalThis;
 
-const REPLAY_MS = 4000; // at most, unless the user set a speed
-const HOP_MS = 700; // at most
-const RETURN_MS = 400; // for the nodes' way back to the overlay
 const DRAG_PX = 4; // a shorter move is a click
 const MAX_ZOOM = 12;
-
-const prefersStill = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
 
 export class Figure {
   constructor(view) {
     this.view = view;
     this.isShown = false;
-    this.animations = [];
     this.element = make("div", {
       className: "p2p-figure",
       hidden: true,
@@ -25,69 +19,36 @@ export class Figure {
       onpointermove: (event) => this.move(event),
       onpointerup: (event) => this.release(event),
       onpointercancel: () => this.held = null,
-      onpointerleave: () => view.player.point(null),
+      onpointerleave: () => this.pointAt(null),
       onwheel: (event) => this.zoom(event),
     });
     this.bar = make("div", { className: "p2p-cost-bar" });
     const small = { className: "p2p-small", hidden: true };
-    this.overlayButton = button("Overlay", "Show the route on the overlay", () => this.toggle(), small);
-    this.overlayButton.classList.add("p2p-to-overlay");
+    this.sizeButtons = Object.entries({ overlay: "Overlay", figure: "Figure" }).map(([size, text]) => {
+      const element = button(text, `Enlarge the ${size}`, () => this.enlarge(size), small);
+      element.classList.add("p2p-enlarge");
+      return [size, element];
+    });
     this.panelButton = button("Panel", "Show the side panel", () => this.keepPanel(this.isFolded), small);
     this.panelButton.classList.add("p2p-at-desk"); // a presentation has its own
   }
 
-  get isReplaying() {
-    return this.animations.some(({ playState }) => playState === "running");
+  // Which picture is enlarged: "overlay", "figure", or "both" for neither.
+  get size() {
+    if (!this.parts?.route) return "overlay";
+    return this.chosenSize ?? (this.parts.is_beside ? "both" : "overlay");
   }
 
-  // `parts` is null for a path without a figure. While the figure `waits`, the overlay stays.
-  load(parts, isNew, waits) {
-    const isChanged = parts?.route !== this.parts?.route;
-    const wasReplaying = this.isReplaying;
-    const wasShown = this.isShown;
-    if (isNew || waits !== this.waits) this.isSuspended = waits;
-    Object.assign(this, { parts, waits });
+  // `parts` is null for a path without a figure.
+  load(parts) {
+    this.parts = parts;
     this.bar.innerHTML = parts?.bar ?? "";
-    if (isChanged) {
-      // Each view needs arrowheads of its own: those of a hidden view are not drawn.
-      this.element.innerHTML = parts?.route.replaceAll("p2p-tip-", `p2p-tip-${this.view.me}-`) ?? "";
-      this.svg = this.element.firstElementChild;
-      this.shown = this.held = null;
-    }
-    this.update();
-    if (!this.isShown || !wasShown || this.view.player.isStepping) return;
-    // A replay goes on with the new picture, or a loop of calls would show only beginnings.
-    if (wasReplaying) this.replay(this.beganAt);
-    else if (isNew) this.replay();
-  }
-
-  toggle() {
-    this.isWanted = !this.isShown;
-    this.suspend(false);
-  }
-
-  // Gives way to the overlay, until the next operation.
-  suspend(isSuspended = true) {
-    this.isSuspended = isSuspended;
     this.update();
   }
 
-  // Another moment, another style, a link and a message can be seen only on the overlay.
-  followSettings() {
-    const { settings, selection } = this.view;
-    const before = this.settings;
-    this.settings = { ...settings };
-    const differs = (name) => before && String(before[name]) !== String(settings[name]);
-    if (differs("at_s")) this.isSuspended = settings.at_s !== null || this.waits;
-    if (["color_by", "size_by", "kinds"].some(differs) || selection.link || selection.message) this.isSuspended = true;
+  enlarge(size) {
+    this.chosenSize = this.size === size ? "both" : size;
     this.update();
-  }
-
-  // The picture is of the past, so it names a fault that it cannot show.
-  onFrame({ notes }) {
-    const { view } = this;
-    const later = this.isShown && notes.findLast(({ at_s }) => at_s > view.player.hops.at(-1).at_s);
-    if (later) view.say(`Latest change after this call: ${later.text}. Overlay shows the cluster as it is now.`);
   }
 
   keepPanel(isKept) {
@@ -97,94 +58,42 @@ export class Figure {
   }
 
   update() {
-    const { view, parts } = this;
-    const isShown = Boolean(parts && (this.isWanted ?? parts.is_preferred) && !this.isSuspended);
-    this.isFolded = isShown && !this.isPanelKept && !Object.keys(view.selection).length;
-    view.root.classList.toggle("p2p-with-figure", isShown);
+    const { view, parts, size } = this;
+    this.isShown = size !== "overlay";
+    this.isFolded = this.isShown && !this.isPanelKept && !Object.keys(view.selection).length;
+    this.element.hidden = !this.isShown;
+    view.root.classList.toggle("p2p-with-bar", Boolean(parts?.bar));
+    view.root.classList.toggle("p2p-with-figure", this.isShown);
+    view.root.classList.toggle("p2p-wide-figure", size === "figure");
     view.root.classList.toggle("p2p-folded-side", this.isFolded);
-    if (hasChanged(this.panelButton, [!parts, isShown, this.isFolded])) {
-      Object.assign(this.overlayButton, { hidden: !parts, ariaPressed: !isShown });
-      Object.assign(this.panelButton, { hidden: !isShown, ariaPressed: !this.isFolded });
+    if (hasChanged(this.panelButton, [!parts?.route, size, this.isFolded])) {
+      for (const [own, element] of this.sizeButtons) {
+        Object.assign(element, { hidden: !parts?.route, ariaPressed: own === size });
+      }
+      Object.assign(this.panelButton, { hidden: !this.isShown, ariaPressed: !this.isFolded });
     }
-    if (isShown !== this.isShown) {
-      this.isShown = isShown;
-      if (isShown) this.enter();
-      else this.leave();
-    }
+    this.draw(this.isShown ? parts[size === "figure" ? "wide_route" : "route"] : "");
     this.mark();
   }
 
-  enter() {
-    const { player, pulses } = this.view;
-    this.element.hidden = false;
-    pulses.live = [];
-    this.stop();
-    if (player.isStepping) player.show(player.count);
-    else player.begin();
+  draw(source) {
+    if (source === this.source) return;
+    this.source = source;
+    // Each view needs arrowheads of its own: those of a hidden view are not drawn.
+    this.element.innerHTML = source.replaceAll("p2p-tip-", `p2p-tip-${this.view.me}-`);
+    this.svg = this.element.firstElementChild;
+    this.shown = this.held = null;
   }
 
-  leave() {
-    this.stop();
-    this.view.changed.all = true;
-    this.view.wake();
-    const hide = () => this.element.hidden = !this.isShown;
-    if (!this.svg || prefersStill()) return hide();
-    const timing = { duration: RETURN_MS, easing: "ease-in-out" };
-    this.animations = [...this.waysHome()].map(([node, transform]) => node.animate({ transform }, timing));
-    const fading = this.element.animate({ opacity: [1, 0.9, 0] }, timing);
-    fading.onfinish = fading.oncancel = hide;
-    this.animations.push(fading);
-  }
-
-  // For each node, the transform that takes it to its place on the overlay.
-  waysHome() {
-    const { stage, holder } = this.view;
-    const { left, top } = holder.getBoundingClientRect();
-    const toSheet = this.svg.getScreenCTM()?.inverse();
-    return new Map(
-      this.all("[data-node]").map((node) => {
-        const place = stage.at(node.dataset.node);
-        if (!place || !stage.hasSize) return [node, "none"];
-        const onCanvas = stage.network.canvasToDOM(place);
-        const home = new DOMPoint(left + onCanvas.x, top + onCanvas.y).matrixTransform(toSheet);
-        const [x, y] = node.dataset.at.split(" ");
-        return [node, `translate(${home.x - x || 0}px, ${home.y - y || 0}px)`];
-      }),
-    );
-  }
-
-  // Nodes glide in from the overlay hop by hop, and an arrow appears as its node lands.
-  replay(beganAt = performance.now()) {
-    this.stop();
-    if (prefersStill()) return;
-    this.beganAt = beganAt;
-    const elements = this.all("[data-hop]");
-    const beats = 1.5 + Math.max(...elements.map(({ dataset }) => dataset.hop));
-    const duration = (this.parts.replay_ms ?? Math.min(HOP_MS * beats, REPLAY_MS)) / beats;
-    const ways = this.waysHome();
-    const passed = performance.now() - beganAt;
-    this.animations = elements.map((element) => {
-      const transform = ways.get(element);
-      const from = transform ? { transform, opacity: 0.15 } : { opacity: 0 };
-      const delay = (Number(element.dataset.hop) + (transform ? 0 : 0.5)) * duration - passed;
-      return element.animate([{ ...from, offset: 0 }], { duration, delay, easing: "ease-in-out", fill: "backwards" });
-    });
-  }
-
-  stop() {
-    for (const animation of this.animations.splice(0)) animation.cancel();
-  }
-
-  // Shows the reader's step and selection, and which nodes are dead by now.
+  // Shows the player's step, the reader's selection, and which nodes are dead by now.
   mark() {
-    if (!this.isShown || !this.svg) return;
-    const { player, selection, pointed, film } = this.view;
+    if (!this.svg) return;
+    const { player, selection, pointed, film, stage } = this.view;
     const { current } = player;
-    const last = player.isStepping ? player.count : Infinity;
-    const chosen = [selection.node, ...pointed, current?.source, current?.target];
+    const last = player.shownStep ?? Infinity;
+    const chosen = [selection.node, stage?.hovered, ...pointed, current?.source, current?.target];
     const dead = film.latest.names("dead");
     if (!hasChanged(this, [last, current?.number, chosen, dead])) return;
-    if (player.isStepping) this.stop();
     for (const { classList, dataset } of this.all("[data-hop]")) {
       const step = Number(dataset.step);
       classList.toggle("p2p-later", step > last);
@@ -193,11 +102,14 @@ export class Figure {
     }
   }
 
-  // The color of a node where it first appears.
-  fillOf(name) {
-    const spots = this.all(`[data-node="${CSS.escape(name)}"]`);
-    const [first] = spots.sort((a, b) => (a.dataset.step ?? 0) - (b.dataset.step ?? 0));
-    return first && [...first.querySelectorAll("circle, rect")].at(-1).getAttribute("fill");
+  // Marks the node or the message under the pointer, on the overlay too.
+  pointAt(target) {
+    const { view } = this;
+    const name = target?.closest("[data-node]")?.dataset.node;
+    view.player.point(this.stepOf(target?.closest("[data-step]:not([data-node])")));
+    if (name === this.pointedName) return;
+    this.pointedName = name;
+    view.point(name ? [name] : []);
   }
 
   all(selector) {
@@ -211,8 +123,8 @@ export class Figure {
   }
 
   move({ target, clientX, clientY }) {
-    const { held, svg, view } = this;
-    if (!held) return view.player.point(this.stepOf(target.closest("[data-step]:not([data-node])")));
+    const { held, svg } = this;
+    if (!held) return this.pointAt(target);
     if (!held.isDragged && Math.hypot(clientX - held.x, clientY - held.y) < DRAG_PX) return;
     const scale = svg.getScreenCTM().a;
     const shift = [(clientX - held.x) / scale, (clientY - held.y) / scale];

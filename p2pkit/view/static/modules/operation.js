@@ -9,7 +9,6 @@ const ROLES = {
   again: { width: 0.4, legend: ["line", "to a node already reached"] },
   back: { dashes: [6, 3], width: 0.7, legend: ["dash", "going back"] },
   duplicate: { width: 0.4, isMuted: true, legend: ["line", "duplicate"] },
-  edge: { legend: ["ghost", "not forwarded at once"] },
   unneeded: { dashes: [2, 4], width: 0.7, isMuted: true, legend: ["dash", "no longer needed"] },
   lost: { dashes: [5, 4], isFailed: true, legend: ["dash", "lost"] },
   failed: { dashes: [5, 4], isFailed: true, legend: ["dash", "timed out"] },
@@ -24,7 +23,9 @@ export function duration(span_s) {
 const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 
 export function costText({ messages, is_lower_bound, is_estimate, wire_bytes, header_bytes }, isComplete) {
-  const amounts = `${counted(messages, "message")}; ${is_estimate ? "about " : ""}${wireText(wire_bytes, header_bytes)}`;
+  const amounts = `${counted(messages, "message")}; ${is_estimate ? "about " : ""}${
+    wireText(wire_bytes, header_bytes)
+  }`;
   const text = messages ? `${is_lower_bound && isComplete ? "at least " : ""}${amounts}` : "no messages of its own";
   return `${isComplete ? "Cost" : "So far"}: ${text}`;
 }

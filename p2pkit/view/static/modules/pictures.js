@@ -8,8 +8,6 @@ export class Pictures {
     this.frames = frames;
     this.outcome = this.at(Infinity);
     this.isOfOperation = Boolean(this.outcome?.legend.is_of_operation);
-    // Whether they show the way that the operation takes, so that its hops need no arrows.
-    this.hasPath = frames.slice(1).some(({ looks }) => Object.values(looks).some((look) => look.trails));
   }
 
   // Returns the looks, legend and chart after a step; null if there are no pictures.

@@ -22,11 +22,11 @@ export async function savePicture(view) {
   context.scale(DENSITY, DENSITY);
   context.fillStyle = ink;
   context.font = `650 ${18 * scale}px system-ui, sans-serif`;
-  const heading = view.figure.isShown ? view.player.sentence : view.about.title;
+  const heading = view.player.route ? view.player.summary : view.about.title;
   context.fillText(heading, 14 * scale, 26 * scale, wide - 28 * scale);
   // Canvases first and without waiting, so that they all show one moment.
   const tops = [TITLE_PX * scale, TITLE_PX * scale + boxes[0].height];
-  for (const layer of view.figure.isShown ? [] : parts[0].querySelectorAll("canvas")) {
+  for (const layer of parts[0].querySelectorAll("canvas")) {
     const { left, top, width, height } = layer.getBoundingClientRect();
     if (!width || !layer.width || !layer.height) continue;
     context.drawImage(layer, left - boxes[0].left, tops[0] + top - boxes[0].top, width, height);

@@ -1,0 +1,224 @@
+"""A story's route on the overlay, in the colors of its figure.
+
+The live view, a still and a pyvis page all draw these same arrows and marks.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from p2pkit.observe.frames import HUES, Note
+from p2pkit.protocols.wording import counted, listed
+from p2pkit.scenes.story import Role, Story, StoryMessage
+from p2pkit.view.model.layout import Positions, evened_out, places
+from p2pkit.view.model.picture import (
+    MAX_LINES,
+    ROLE_COLORS,
+    STATE_COLORS,
+    Line,
+    NodeMarker,
+    Picture,
+    Swatch,
+    width_factor,
+)
+
+MAX_REPEATS = 60
+"""Maximum arrows of a route that also shows messages to nodes already reached."""
+
+MAX_NUMBERED = 24
+"""Maximum arrows that all show their hop; else only those that led to the result."""
+
+MAX_NAMED = 40
+"""Maximum nodes of a route that all get their names."""
+
+MAX_FORCE_NODES = 250
+"""Beyond this size, a force-directed layout would delay the picture of a call."""
+
+MAX_LISTED = 3
+
+CALLER_COLOR = HUES["orange"]
+IDLE_COLOR = "#c5ccd6"
+RIM_COLOR = "#1b2230"
+NODE_COLORS = ROLE_COLORS | {"useful": HUES["blue"], "lost": IDLE_COLOR}
+"""The color of a node, by the role of the message that reached it."""
+
+MEANINGS: dict[str, dict[Role, str]] = {
+    "copies": {"useful": "route: new copy", "wasted": "copy seen before"},
+    "requests": {"useful": "request", "wasted": "unneeded request"},
+    "all": {"useful": "route"},
+}
+"""What the color of an arrow means, by `Story.route`."""
+
+
+class Arrow(NamedTuple):
+    """One message of the route; `label` is its hop, or empty."""
+
+    source: str
+    target: str
+    role: Role
+    number: int
+    label: str
+    leads: bool
+
+
+class Route(NamedTuple):
+    """What is drawn of a story on the overlay.
+
+    `fills` has the color of each node that took part. Those in `ends`, the caller and
+    the finders, stand out. `note` says what is left out.
+    """
+
+    arrows: list[Arrow]
+    fills: dict[str, str]
+    ends: list[str]
+    named: list[str]
+    legend: list[Swatch]
+    note: str
+
+
+def layout_beside_figure(layout: str | None, graph: Any) -> str | Positions | None:
+    """Return the default layout for an overlay that has a figure beside it.
+
+    A row of leaves hides its links, and the figure already shows their tree.
+    """
+    if layout != "id-tree":
+        return layout
+    if len(graph) > MAX_FORCE_NODES:
+        return "circle"
+    return evened_out(places(graph, "force"))
+
+
+def route_of(story: Story) -> Route:
+    """Return the route of a story, with one arrow for equal messages on a link."""
+    links: dict[tuple[str, str, bool], StoryMessage] = {}
+    for message in sorted(
+        story.forward, key=lambda sent: (not sent.leads, not sent.is_first)
+    ):
+        links.setdefault(
+            (message.source, message.target, message.role == "lost"), message
+        )
+    chosen = list(links.values())
+    if len(chosen) > MAX_REPEATS:
+        chosen = [
+            sent for sent in chosen if sent.leads or sent.role in ("useful", "lost")
+        ]
+    chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
+    is_numbered = len(chosen) <= MAX_NUMBERED
+    arrows = [_arrow(message, is_numbered) for message in chosen]
+    fills = {
+        sent.target: NODE_COLORS[sent.role] for sent in story.forward if sent.is_first
+    }
+    ends = dict.fromkeys(story.finders, ROLE_COLORS["result"])
+    ends[story.origin] = CALLER_COLOR
+    involved = {name for arrow in arrows for name in arrow[:2]}
+    if len(involved) > MAX_NAMED:
+        involved = {arrow.target for arrow in arrows if arrow.leads}
+    named = [story.origin, *story.finders[:MAX_NAMED], *sorted(involved)]
+    note = ""
+    if len(arrows) < len(links):
+        note = f"{len(arrows):,} of the route's {len(links):,} arrows are drawn"
+    legend = list(_legend(story))
+    return Route(
+        arrows, fills | ends, list(ends), list(dict.fromkeys(named)), legend, note
+    )
+
+
+def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
+    has_label = (is_numbered or message.leads) and message.role != "lost"
+    label = str(message.hop) if has_label else ""
+    ends = message.source, message.target
+    return Arrow(*ends, message.role, message.number, label, message.leads)
+
+
+def _legend(story: Story) -> Iterator[Swatch]:
+    yield Swatch("dot", CALLER_COLOR, "caller")
+    meanings = MEANINGS[story.route] | {"other": "to a node already reached"}
+    # A trace does not know whether a request or its reply was lost.
+    meanings["lost"] = "lost" if story.cost.parts else "no answer"
+    roles = {message.role for message in story.forward}
+    for role, meaning in meanings.items():
+        if role in roles:
+            yield Swatch(
+                "dash" if role == "lost" else "line", ROLE_COLORS[role], meaning
+            )
+    if story.finders:
+        yield Swatch("dot", ROLE_COLORS["result"], "the result came from there")
+    elif any(message.leads for message in story.forward):
+        yield Swatch("line", ROLE_COLORS["result"], "its reply ended the call")
+
+
+def with_route(picture: Picture, route: Route) -> Picture:
+    """Return a picture of the overlay with a route in place of its path."""
+    names = {dot.name for dot in picture.dots}
+    arrows = [arrow for arrow in route.arrows if {*arrow[:2]} <= names]
+    titles = {line.number: line.title for line in picture.path}
+    width = 2.2 * width_factor(len(arrows))
+    lines = [
+        Line(
+            arrow.source,
+            arrow.target,
+            ROLE_COLORS[arrow.role],
+            width if arrow.role == "useful" else 0.7 * width,
+            arrow.role == "lost",
+            arrow.number,
+            titles.get(arrow.number, f"{arrow.source} to {arrow.target}"),
+            arrow.label,
+            arrow.leads,
+        )
+        for arrow in sorted(arrows, key=lambda arrow: (arrow.leads, arrow.number))
+    ]
+    has_state = picture.scene is not None and not picture.scene.legend.is_of_operation
+    dots = tuple(_marked(dot, route, keeps_color=has_state) for dot in picture.dots)
+    used = {dot.fill for dot in dots}
+    return picture._replace(
+        dots=dots,
+        path=tuple(lines),
+        legend=tuple(
+            row for row in picture.legend if row.text != "alive" or row.color in used
+        ),
+        hop_legend=tuple(route.legend),
+        caption="; ".join(filter(None, [picture.caption, route.note])),
+    )
+
+
+def _marked(dot: NodeMarker, route: Route, *, keeps_color: bool) -> NodeMarker:
+    """Return a node in its color for the route, unless its own color says more."""
+    is_dead = dot.shape == "ghost"
+    if dot.name in route.named or is_dead:
+        dot = dot._replace(label=dot.name)
+    dot = dot._replace(ring="#333333" if is_dead else "#ffffff", ring_width=1.0)
+    is_plain = dot.fill == STATE_COLORS["alive"]
+    if dot.name in route.ends:
+        color = route.fills[dot.name]
+        dot = dot._replace(size=1.3 * dot.size, ring=color, ring_width=3.5)
+        if not is_dead and (is_plain or not keeps_color):
+            dot = dot._replace(fill=color, ring=RIM_COLOR, ring_width=2.0)
+    elif is_plain:
+        dot = dot._replace(fill=route.fills.get(dot.name, IDLE_COLOR))
+    return dot
+
+
+def changes_since(
+    began_s: float,
+    were_alive: Collection[str],
+    states: Mapping[str, str],
+    notes: Iterable[Note],
+) -> str:
+    """Return a sentence on how a cluster has changed since a call began; or none."""
+    alive = [name for name, state in states.items() if state not in ("dead", "foreign")]
+    down = [name for name in were_alive if states.get(name) == "dead"]
+    joined = [name for name in alive if name not in were_alive]
+    changes = [
+        f"{_some(sorted(names))} {verb}"
+        for names, verb in ((down, "went down"), (joined, "joined"))
+        if names
+    ]
+    faults = [note for note in notes if note.groups]
+    if any(note.at_s > began_s and note.until_s is None for note in faults):
+        changes.append("links were cut or slowed")
+    if any(note.at_s <= began_s < (note.until_s or 0.0) for note in faults):
+        changes.append("links were restored")
+    return f"Since this call, {', and '.join(changes)}." if changes else ""
+
+
+def _some(names: list[str]) -> str:
+    return listed(names) if len(names) <= MAX_LISTED else counted(len(names), "node")
