@@ -23,6 +23,7 @@ from p2pkit.observe.frames import Link, Scene
 from p2pkit.observe.graph import overlay_graph
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
+from p2pkit.view.model.torus import find_torus, shift_ends
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -94,11 +95,31 @@ def choose_layout(graph: Overlay) -> str:
     links = undirected_links(graph)
     if nx.is_tree(links):
         return in_layers
-    if find_grid(links) is not None:
+    if _lattice_cells(links) is not None:
         return "grid"
     names = _natural_sort(links)
     linked = sum(links.has_edge(a, b) for a, b in pairwise([*names, names[0]]))
     return "loop" if linked >= MIN_LOOP_SHARE * len(names) else "force"
+
+
+def default_layout(cluster: Any, described: str | None) -> str | Positions | None:
+    """Return the layout for a cluster whose description names the layout `described`.
+
+    A topology that is a grid or a torus goes first, and keeps its shape when nodes die.
+    A DHT makes its own links, so it keeps its layout by id.
+    """
+    import networkx as nx
+
+    overlay = getattr(getattr(cluster, "_options", None), "overlay", None)
+    if overlay is None or described in ID_LAYOUTS or overlay.degree > 4:
+        return described
+    names = overlay.names
+    links: Links = nx.Graph()
+    for name, linked in zip(names, overlay.linked, strict=True):
+        links.add_node(name)
+        links.add_edges_from((name, names[index]) for index in linked)
+    cells = _lattice_cells(links)
+    return described if cells is None else _place_cells(cells)
 
 
 def _has_eager_edges(shown: Any) -> bool:
@@ -283,11 +304,22 @@ def prefix_tree(graph: Overlay) -> Positions:
 
 
 def grid(graph: Overlay) -> Positions:
-    """Place the nodes of a grid in rows and columns; others in rows by name."""
-    if (cells := find_grid(undirected_links(graph))) is None:
+    """Place the nodes of a grid or a torus in rows and columns; others by name."""
+    if (cells := _lattice_cells(undirected_links(graph))) is None:
         width = isqrt(max(len(graph) - 1, 0)) + 1
         names = sorted(graph, key=natural_key)
         cells = {name: divmod(i, width) for i, name in enumerate(names)}
+    return _place_cells(cells)
+
+
+def _lattice_cells(links: Links) -> Mapping[str, tuple[float, float]] | None:
+    """Return row and column of each node of a grid or a torus; else None."""
+    if torus := find_torus(links, natural_key):
+        return shift_ends(torus)
+    return find_grid(links)
+
+
+def _place_cells(cells: Mapping[str, tuple[float, float]]) -> Positions:
     down = max((row for row, _ in cells.values()), default=0)
     across = max((column for _, column in cells.values()), default=0)
     half = max(down, across, 1) / 2

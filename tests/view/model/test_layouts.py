@@ -348,3 +348,40 @@ def test_prefix_tree_places_key_below_and_between_its_neighbors(key):
     assert all(found[name][0] < x for name in ids if ids[name] < key)
     assert all(found[name][0] > x for name in ids if ids[name] > key)
     assert all(found[name][0] == x for name in ids if ids[name] == key)
+
+
+def torus(rows, columns):
+    grid = nx.grid_2d_graph(rows, columns, periodic=True)
+    return list(nx.convert_node_labels_to_integers(grid).edges)
+
+
+def clearance(where, links):
+    """Return the least distance of a link from another node, by the shortest link."""
+    gaps = []
+    for a, b in links:
+        start, way = np.array(where[a]), np.subtract(where[b], where[a])
+        others = np.array([where[name] for name in where if name not in (a, b)])
+        along = ((others - start) @ way / (way @ way)).clip(0, 1)
+        gaps.append(np.hypot(*(others - start - np.outer(along, way)).T).min())
+    return min(gaps) / min(dist(where[a], where[b]) for a, b in links)
+
+
+@pytest.mark.parametrize("rows", [3, 4, 5, 8])
+@pytest.mark.parametrize("columns", [3, 4, 7, 10])
+def test_no_link_of_a_torus_crosses_a_node_whatever_the_names(rows, columns):
+    graph = overlay_of_pairs(rows * columns, torus(rows, columns))
+
+    for named in graph, nx.relabel_nodes(graph, {n: f"x{hash_of(n)}" for n in graph}):
+        assert choose_layout(named) == "grid"
+        assert clearance(places(named, None), named.edges) > 0.3
+
+
+@pytest.mark.parametrize("graph", [
+    nx.circulant_graph(25, [1, 5]),  # each row ends in the next
+    nx.disjoint_union(nx.Graph(torus(3, 3)), nx.Graph(torus(3, 3))),
+    nx.complete_graph(5),
+    nx.complete_bipartite_graph(4, 4),
+    *(nx.random_regular_graph(4, 16, seed) for seed in range(5)),
+])  # fmt: skip
+def test_other_graphs_with_four_links_per_node_are_no_torus(graph):
+    assert choose_layout(overlay_of_pairs(len(graph), list(graph.edges))) != "grid"
