@@ -72,6 +72,7 @@ from p2pkit.cluster.options import require_seconds as duration
 from p2pkit.cluster.packets import attackers
 from p2pkit.cluster.packets.attackers import REPLY_TIMEOUT_S, Level
 from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES, Capture
+from p2pkit.cluster.packets.injected import follow_packets
 from p2pkit.cluster.processes.addresses import require_size
 from p2pkit.cluster.processes.launcher import Launcher, Network
 from p2pkit.cluster.processes.programs import SpawnedProgram
@@ -1381,7 +1382,8 @@ class Cluster:
             If a destination is not a node of this cluster, or a source is not: the
             response would go there.
         """
-        return attackers.forge(self.run, self._options, forged)
+        follow = partial(follow_packets, self.run, "forge")
+        return attackers.forge(self.run, self._options, forged, follow)
 
     @property
     def network(self) -> Network:

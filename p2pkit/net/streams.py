@@ -161,15 +161,25 @@ class StreamNode(NetNode):
                 self._accept(sock)
 
     def _receive(self, peer: Address, payload: bytes) -> None:
-        message = self._codec.decode(payload)
-        tally = self.received[message.__class__]
-        tally.messages += 1
-        tally.payload_bytes += len(payload)
-        self.totals.received_messages += 1
-        tap = self.network.tap
-        if tap is not None and tap.hears:
-            tap.heard(self, peer, message, payload)
-        self._deliver(peer, message)
+        try:
+            message = self._codec.decode(payload)
+            tally = self.received[message.__class__]
+            tally.messages += 1
+            tally.payload_bytes += len(payload)
+            self.totals.received_messages += 1
+            tap = self.network.tap
+            if tap is not None and tap.hears:
+                tap.heard(self, peer, message, payload)
+            self._deliver(peer, message)
+        except RemoteProtocolError as error:
+            self.log_refusal(peer, payload, error.reason)
+            raise
+
+    def log_refusal(self, peer: Address, data: bytes, reason: str) -> None:
+        """Tell a cause log that this node rejects what a stream has brought."""
+        tap: Any = self.network.tap
+        if hasattr(tap, "on_refusal"):
+            tap.on_refusal(self, peer, data, reason)
 
     def _deliver(self, peer: Address, message: Any) -> None:
         self.protocol.receive(peer, message)
@@ -563,6 +573,7 @@ class NetStream(asyncio.Protocol):
 
     def _reject(self, reason: str) -> None:
         self.node.counters.reject(reason)
+        self.node.log_refusal(self.peer, bytes(self._inbox), reason)
         self.abort()
 
 

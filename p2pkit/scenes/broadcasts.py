@@ -74,7 +74,8 @@ class Broadcasts:
         for item, (origin, _) in self._items.items():
             first_at = {origin.node: origin}
             for entry, heard in self._log.reports[item]:
-                if heard.sender is not None and entry.node not in first_at:
+                is_first = entry is origin or entry.node not in first_at
+                if heard.sender is not None and is_first:
                     first_at[entry.node] = entry
                     if message := self._log.message_behind(cause_of(entry)):
                         self.firsts.add(message)

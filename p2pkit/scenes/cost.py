@@ -19,6 +19,7 @@ from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, validate
 from p2pkit.observe.capture.packets import Packets, reserved
 from p2pkit.protocols.wording import counted
+from p2pkit.scenes.attack import Attack, attack_of
 from p2pkit.scenes.cost_packets import Selection
 from p2pkit.scenes.joined_log import JoinedLog
 from p2pkit.scenes.membership import Membership, dead_nodes
@@ -53,6 +54,9 @@ class Cost:
         Whether the calls may have caused more.
     notes : list of str
         In which ways the count may be inexact.
+    attack : Attack or None
+        If the block injected packets: their ``sent_bytes``, the ``reflected_bytes``
+        that reached the claimed addresses, and their ratio, the ``amplification``.
     """
 
     def __init__(self, packets: Packets) -> None:
@@ -60,6 +64,7 @@ class Cost:
         self.parts: dict[str, int] = {}
         self.is_lower_bound = False
         self.notes: list[str] = []
+        self.attack: Attack | None = None
 
     @property
     def wire_bytes(self) -> int:
@@ -81,7 +86,8 @@ class Cost:
         line = (
             f"The calls cost {total}: {parts}." if parts else f"The calls cost {total}."
         )
-        return "\n".join([line, *self.notes])
+        attack = [self.attack.sentence] if self.attack else []
+        return "\n".join([*attack, line, *self.notes])
 
 
 @contextmanager
@@ -97,6 +103,7 @@ def measure_cost(
 
     The block ends when their activity has ended, which may be long after they have
     returned. It yields a `Cost`, of which ``packet_plots.overhead`` draws several.
+    `Cluster.forge` and `Cluster.send_packet` count as calls.
 
     Parameters
     ----------
@@ -139,6 +146,7 @@ def measure_cost(
         selection = Selection(run, everything, stories)
     selection.save(cost.packets)
     cost.parts = selection.account().parts
+    cost.attack = attack_of(built.story for built in stories)
     if shown in calls and not any(selection.gaps()):  # its picture gets these numbers
         own = stories[calls.index(shown)]
         is_alone = not any(built.told for built in stories if built is not own)

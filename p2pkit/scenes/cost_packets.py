@@ -4,25 +4,35 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from heapq import merge
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import replace
 
 from p2pkit.cluster.telemetry.causes import identify
 from p2pkit.core import CaptureError
 from p2pkit.core.errors import os_errors_as
-from p2pkit.observe.capture import pcapng
+from p2pkit.observe.capture import pcapng, synthesis
 from p2pkit.observe.capture.balance import Balance
 from p2pkit.observe.capture.headers import SYN
 from p2pkit.observe.capture.ledger import _TAP_REMARK
 from p2pkit.observe.capture.packets import Packets, _checksum, write
 from p2pkit.observe.capture.streams import TcpPacket, _whole_segments
 from p2pkit.protocols.wording import counted
+from p2pkit.scenes.joined_log import LoggedMessage
 from p2pkit.scenes.story import HEADERS, OVERHEAD, PARTS, WASTE, Account
 from p2pkit.scenes.story_builder import StoryBuilder, copies_on_wire
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
+
+
+class _Copy(NamedTuple):
+    """One copy of a message on the wire."""
+
+    at_s: float
+    part: str
+    message: LoggedMessage
 
 
 class Selection:
@@ -38,6 +48,7 @@ class Selection:
         self._parts: dict[int, str] = {}  # by index among the captured messages
         self._missing = 0
         self._dropped = 0
+        self._rebuilt: list[_Copy] = []
         self._match(stories)
         chosen = set(self._messages.packet[list(self._parts)].tolist())
         for datagram in self._reading.headers.wholes:
@@ -62,32 +73,44 @@ class Selection:
                 equal[key].append((at_s, index))
         for key, copies in wanted.items():
             candidates = sorted(equal[key])
+            copies.sort(key=lambda copy: (copy.at_s, copy.part))
+            self._rebuild_injected(copies, len(copies) - len(candidates))
             spare = len(candidates) - len(copies)
             self._missing += max(0, -spare)
             place = 0
-            for at_s, part in sorted(copies)[: len(candidates)]:
+            for at_s, part, _ in copies[: len(candidates)]:
                 while spare > 0 and _is_next_nearer(candidates, place, at_s):
                     place += 1
                     spare -= 1
                 self._parts[candidates[place][1]] = part
                 place += 1
 
-    def _wanted(
-        self, stories: Iterable[StoryBuilder]
-    ) -> dict[Any, list[tuple[float, str]]]:
-        """Return the time and part of each copy on the wire, by link and payload."""
+    def _rebuild_injected(self, copies: list[_Copy], missing: int) -> None:
+        """Take out the injected datagrams among equal copies that the capture lacks.
+
+        The kernel never sees one that is handed to its node, nor a tap a spoofed one.
+        """
+        sent = (copy for copy in copies if not copy.message.sent.is_stream)
+        injected = [copy for copy in sent if copy.message.claimed]
+        for copy in injected[: max(0, missing)]:
+            copies.remove(copy)
+            self._rebuilt.append(copy)
+
+    def _wanted(self, stories: Iterable[StoryBuilder]) -> dict[Any, list[_Copy]]:
+        """Return the copies on the wire, by link and payload."""
         # A round of gossip may serve several calls.
         distinct = {
             sent: told for built in stories for sent, told in built.told.items()
         }
-        wanted = defaultdict[Any, list[tuple[float, str]]](list)
+        wanted = defaultdict[Any, list[_Copy]](list)
         for message, told in distinct.items():
             copies = copies_on_wire(self._run, message)
             self._dropped += not copies
-            key = message.source, message.target, message.sent.what
+            carried = message.carried()
+            key = carried.source, carried.target, message.sent.what
             seen_s = message.arrived_s if message.receipts else message.due_s
             for copy in range(copies):
-                wanted[key].append((seen_s, WASTE if copy else told.part))
+                wanted[key].append(_Copy(seen_s, WASTE if copy else told.part, message))
         return wanted
 
     def _data_segments(self, segments: list[TcpPacket]) -> Iterator[int]:
@@ -117,7 +140,12 @@ class Selection:
         wire = int(self._reading.records.wire[self._chosen].sum())
         parts[OVERHEAD] += payload - sum(parts.values())  # framing and retransmissions
         parts[HEADERS] = wire - payload
-        return Account(len(self._chosen), parts, self._lacks_acknowledgments())
+        for copy in self._rebuilt:
+            size_bytes = copy.message.sent.what[1]
+            parts[copy.part] += size_bytes
+            parts[HEADERS] += len(_frame(copy.message)) - size_bytes
+        packets = len(self._chosen) + len(self._rebuilt)
+        return Account(packets, parts, self._lacks_acknowledgments())
 
     def _lacks_acknowledgments(self) -> bool:
         has_streams = self._messages.is_stream[list(self._parts)].any()
@@ -148,7 +176,7 @@ class Selection:
         """Write the file of `packets`, and its note without the nodes' counters."""
         note = self._capture.note
         assert note is not None
-        kept = len(self._chosen)
+        kept = len(self._chosen) + len(self._rebuilt)
         balance = Balance(seen=kept, kept=kept)
         packets.protocol = self._capture.protocol
         with os_errors_as(CaptureError, f"{packets.path} cannot be written"):
@@ -164,12 +192,30 @@ class Selection:
         yield pcapng.section()
         yield pcapng.interface(interface)
         yield pcapng.names(self._reading.records.names.items())
+        packets = merge(self._captured_packets(), self._rebuilt_packets())
+        for at_ns, wire_bytes, data, link in packets:
+            yield pcapng.packet(at_ns, wire_bytes, data, pcapng.comment(link))
+
+    def _captured_packets(self) -> Iterator[tuple[int, int, bytes, str]]:
         names = self._reading.hosts
         ends = self._reading.endpoints
         for index in self._chosen:
             at_ns, wire_bytes, data, _ = self._capture.record(index)
             link = f"{names[ends.source[index]]} > {names[ends.destination[index]]}"
-            yield pcapng.packet(at_ns, wire_bytes, data, pcapng.comment(link))
+            yield at_ns, wire_bytes, bytes(data), link
+
+    def _rebuilt_packets(self) -> Iterator[tuple[int, int, bytes, str]]:
+        messages = (copy.message for copy in self._rebuilt)
+        for message in sorted(messages, key=lambda message: message.order):
+            at_ns = self._reading.began_ns + round(message.sent.at_s * 1e9)
+            frame = _frame(message)
+            yield at_ns, len(frame), frame, f"{message.claimed} > {message.target}"
+
+
+def _frame(injected: LoggedMessage) -> bytes:
+    sent = injected.sent
+    assert sent.claimed is not None
+    return synthesis.datagram(sent.claimed, sent.peer, sent.payload, 0)
 
 
 def _is_next_nearer(

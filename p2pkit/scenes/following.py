@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import Record
 from p2pkit.observe.paths import Hop
+from p2pkit.scenes.attack import attack_of
 from p2pkit.scenes.joined_log import JoinedLog, cause_of
 from p2pkit.scenes.membership import Membership, dead_nodes
 from p2pkit.scenes.narration import MAX_STEPS, Narrator
@@ -19,7 +20,13 @@ from p2pkit.scenes.packets import Carried
 from p2pkit.scenes.steps import Change, mentions
 from p2pkit.scenes.story import Story
 from p2pkit.scenes.story_builder import StoryBuilder
-from p2pkit.scenes.story_text import error_text, gap_notes, result_text, sentence_of
+from p2pkit.scenes.story_text import (
+    error_text,
+    gap_notes,
+    result_text,
+    sentence_of,
+    with_caveat,
+)
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
@@ -107,10 +114,14 @@ class Follower:
             story.took_s = state.ended_s - state.began_s
             if state.is_action:
                 outcome = state.result
-            elif not story.error:
+            elif not (story.error or story.is_attack):
                 id_bits = getattr(self._run.task.config, "id_bits", 160)
                 story.result = result_text(state.result, name_of, id_bits)
-        story.sentence = sentence_of(story, outcome, members.gaps)
+        if attack := attack_of([story]):
+            failure = f" Sending failed: {story.error}." if story.error else ""
+            story.sentence = with_caveat(attack.sentence + failure, story, members.gaps)
+        else:
+            story.sentence = sentence_of(story, outcome, members.gaps)
         if state.is_repeated:
             story.sentence += " Later calls of this loop are not drawn."
 

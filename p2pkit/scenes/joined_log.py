@@ -16,7 +16,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster.telemetry.causes import LogEntry
-from p2pkit.core import Heard
+from p2pkit.core import Address, Heard
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
@@ -59,6 +59,9 @@ class LoggedMessage:
     receipts: list[LogEntry] = field(default_factory=list)
     losses: tuple[LogEntry, ...] = ()
     refusal: str = ""  # why its receiver rejected it
+    # The names that a capture has for its ends, unless those are the same
+    claimed: str = ""  # only if no node has sent it
+    addressed: str = ""  # only if it goes to such a sender
 
     @property
     def source(self) -> str:
@@ -81,9 +84,11 @@ class LoggedMessage:
         return len(self.receipts) + len(self.losses) >= len(self.sent.delays_s)
 
     def carried(self) -> Carried:
-        """Return its ends and its payload."""
+        """Return its ends as its headers have them, and its payload."""
         data, size_bytes = self.sent.what
-        return Carried(self.source, self.target, data, size_bytes, self.sent.is_stream)
+        source = self.claimed or self.source
+        target = self.addressed or self.target
+        return Carried(source, target, data, size_bytes, self.sent.is_stream)
 
 
 _Flights = list[tuple[float, int, LoggedMessage]]
@@ -111,11 +116,18 @@ class JoinedLog:
         The first sign that a host has stopped logging, or that `max_messages` came.
     unread : set
         The causes of the entries beyond those.
+    injections, unfollowed : set
+        The causes of packets that no node sent; of those among them without a message.
+    own_addresses : dict
+        The sender of such packets, by each source address that is no node's.
     """
 
     def __init__(self, run: ClusterRun, max_messages: float = inf) -> None:
         self._room = max_messages
         self.unread = set[Cause]()
+        self.injections = set[Cause]()
+        self.unfollowed = set[Cause]()
+        self.own_addresses: dict[Address, str] = {}
         self.sends = defaultdict[Cause, list[LoggedMessage]](list)
         self.events = defaultdict[Cause, list[LogEntry]](list)
         self.wakes = defaultdict[Cause, list[LogEntry]](list)
@@ -138,6 +150,7 @@ class JoinedLog:
         # as that of a stream, a NAT or a relay, may belong to any node.
         self._flights: dict[tuple[Any, str], dict[str, _Flights]] = {}
         self._unmatched: list[LogEntry] = []
+        self._leaving: list[LoggedMessage] = []  # for `own_addresses`
 
     def extend(self, entries: list[LogEntry], until_s: float) -> None:
         """Add entries; all hosts have reported up to `until_s`."""
@@ -165,6 +178,20 @@ class JoinedLog:
             for end in ends
             if not self._match(end) and end.at_s + self.skew_s > until_s
         ]
+        self._receive_outside(until_s)
+
+    def _receive_outside(self, until_s: float) -> None:
+        """Take what left for an attacker's socket as received: no host can log that."""
+        leaving = self._leaving
+        self._leaving = []
+        for message in leaving:
+            if message.due_s + self.skew_s > until_s:
+                self._leaving.append(message)
+                continue
+            what = message.sent.what
+            receipt = LogEntry(message.due_s, message.target, "heard", 0, "", what)
+            copies = len(message.sent.delays_s) - len(message.losses)
+            message.receipts += [receipt] * copies
 
     def _within_limit(self, entries: list[LogEntry]) -> list[LogEntry]:
         """Return the earliest entries for which there is room; note the others."""
@@ -196,17 +223,32 @@ class JoinedLog:
         self._last_sent[sent.node] = message
         cause = cause_of(sent)
         self.sends[cause].append(message)
-        if sent.cause & VIA_TIMER or cause not in self.news:
+        if sent.claimed:
+            self._on_injected(message, sent.claimed)
+        elif sent.peer in self.own_addresses:
+            message.target = self.own_addresses[sent.peer]
+            message.addressed = self._name_of(sent.peer)
+            self._leaving.append(message)
+        if not sent.claimed and (sent.cause & VIA_TIMER or cause not in self.news):
             self.unexplained[sent.kind].append(message)
         target = message.target if message.target in self._run.by_name else ""
         by_source = self._flights.setdefault((sent.what, target), {})
-        flights = by_source.setdefault(sent.node, [])
+        flights = by_source.setdefault(message.claimed or sent.node, [])
         for delay_s in sent.delays_s:
             self._count += 1
             heappush(flights, (sent.at_s + delay_s, self._count, message))
 
+    def _on_injected(self, message: LoggedMessage, source: Address) -> None:
+        self.injections.add(cause_of(message.sent))
+        message.claimed = self._name_of(source)
+        if self._run.frame_builder.names.find(source) is None:
+            self.own_addresses[source] = message.source
+
     def _on_other(self, entry: LogEntry) -> None:
         match entry.way:
+            case "unfollowed":
+                self.injections.add(cause_of(entry))
+                self.unfollowed.add(cause_of(entry))
             case "ended":
                 if self.end is None or entry.at_s < self.end.at_s:
                     self.end = entry

@@ -58,6 +58,8 @@ class Membership:
         Its messages that did not arrive.
     dead : set
         The nodes that were dead when the log was last read.
+    is_attack : bool
+        Whether it began with packets that no node sent.
     is_carried : bool
         Whether work with other causes has sent copies of its broadcasts.
     next_s : float
@@ -94,7 +96,9 @@ class Membership:
             self.broadcasts = Broadcasts(log, origins)
             self._select()
         self.lost = set(filter(self._is_lost, self.parents))
-        self.gaps = set[str]()
+        cause = cause_at("", operation.cause)
+        self.is_attack = cause in log.injections
+        self.gaps = {"raw"} if cause in log.unfollowed else set()
         self._find_end()
 
     # Which messages belong to it.
@@ -149,7 +153,10 @@ class Membership:
 
     def _origins(self) -> Iterator[tuple[LogEntry, Heard]]:
         for entry in self.events:
-            if (heard := receipt_of(entry.what)) is not None and heard.sender is None:
+            if (heard := receipt_of(entry.what)) is None:
+                continue
+            message = self.causes[cause_of(entry)]
+            if heard.sender is None or (message and message.claimed):
                 yield entry, heard
 
     def _adopt_copies(self) -> list[LoggedMessage]:

@@ -55,11 +55,11 @@ class Narrator:
         if step and not (step.ok and message.arrived_s <= step.at_s + step.took_s):
             step = None
         fate = FATES.get(role, "").format(target=told.target)
-        if role == "lost":
+        if message.refusal:
+            fate = f"{told.target} drops it ({message.refusal})"
+        elif role == "lost":
             reason = message.losses[0].kind if message.losses else "not seen to arrive"
             fate = f"it is lost ({reason})"
-        elif message.refusal:
-            fate = f"{told.target} drops it ({message.refusal})"
         if sentence := self._own_sentence(message):
             has_fate = fate and role != "edge"
             ending = (
@@ -72,6 +72,8 @@ class Narrator:
             way = "back to" if role == "back" else "to"
             sends = f"{told.source} sends {told.kind} {way} {told.target}"
             caption = f"{sends}; {fate}" if fate else sends
+        if told.claimed not in ("", told.source):
+            caption = f"With the address of {told.claimed}: {caption}"
         return Hop(
             told.at_s,
             told.took_s,
@@ -91,6 +93,8 @@ class Narrator:
         story = self._built.story
         if told.role == "lost":
             return "lost"
+        if told.is_answer:
+            return "back"
         if not told.is_forward:
             return "back" if self._built.is_return(message) else ""
         if told.role == "wasted":

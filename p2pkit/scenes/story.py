@@ -43,6 +43,12 @@ class StoryMessage(Struct, kw_only=True, gc=False):
     is_forward: bool = False
     is_first: bool = False  # the first forward message to arrive at its target
     leads: bool = False  # it is on the way from the call to the first finder
+    # Only in an attack
+    claimed: str = ""  # the owner of its source address, if the attacker has sent it
+    is_answer: bool = False  # it goes to the address that its chain of causes claimed
+    refusal: str = ""  # why its receiver dropped it; its role is then ``lost``
+    wire_bytes: int = 0
+    arrived_bytes: int = 0  # of all its copies
 
 
 class Account(Struct):
@@ -66,6 +72,8 @@ class HopSummary(Struct):
     new: int  # nodes that they reached first
     wasted: int
     lost: int
+    dropped: int = 0
+    answers: int = 0
 
 
 class Story(Struct, kw_only=True):
@@ -87,6 +95,7 @@ class Story(Struct, kw_only=True):
     by_hop: list[HopSummary] = []
     cost: Account = field(default_factory=Account)
     notes: list[str] = []  # in which ways the counts may be inexact
+    is_attack: bool = False  # its origin is no node, but has injected packets
     is_storm: bool = False  # nodes go on and on forwarding what they have seen
     is_complete: bool = True
     is_lower_bound: bool = False
@@ -115,10 +124,15 @@ def summarize_hops(forward: Iterable[StoryMessage]) -> list[HopSummary]:
         by_hop[message.hop].append(message)
     summaries = []
     for hop, messages in sorted(by_hop.items()):
+        dropped = sum(bool(message.refusal) for message in messages)
+        answers = sum(sent.is_answer and sent.role != "lost" for sent in messages)
+        plain = [sent for sent in messages if not (sent.refusal or sent.is_answer)]
+        new = sum(message.is_first for message in plain)
         roles = Counter(message.role for message in messages)
-        new = sum(message.is_first for message in messages)
-        summary = HopSummary(hop, len(messages), new, roles["wasted"], roles["lost"])
-        summaries.append(summary)
+        lost = roles["lost"] - dropped
+        summaries.append(
+            HopSummary(hop, len(messages), new, roles["wasted"], lost, dropped, answers)
+        )
     return summaries
 
 

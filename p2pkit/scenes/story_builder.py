@@ -17,6 +17,7 @@ from p2pkit.core import Finished, Record
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.capture.encapsulation import FRAMING, PAYLOAD
 from p2pkit.protocols.registry import find_description
+from p2pkit.scenes.attack_messages import mark_attack
 from p2pkit.scenes.joined_log import LoggedMessage, cause_of
 from p2pkit.scenes.lookup_steps import match_steps
 from p2pkit.scenes.membership import Membership
@@ -70,7 +71,7 @@ class StoryBuilder:
         narration = find_description(run.task.protocol_class)[1]._narration
         declared = set(narration.requests if narration else ())
         self._requests = declared & {message.sent.kind for message in members.parents}
-        if self._broadcasts.kinds:
+        if self._broadcasts.kinds or members.is_attack:
             self._requests.clear()
         ends = [entry for entry in members.events if isinstance(entry.what, Finished)]
         lookups = [
@@ -93,7 +94,8 @@ class StoryBuilder:
             origin=origin,
             shape="other",
             messages=list(self.told.values()),
-            others=len(operation.alive) - 1,
+            others=len(operation.alive) - (not members.is_attack),
+            is_attack=members.is_attack,
             key=keys[-1] if keys else None,
         )
         self._returns = set[LoggedMessage]()
@@ -111,6 +113,8 @@ class StoryBuilder:
     def _build(self) -> None:
         story = self.story
         self._mark_forward()
+        if story.is_attack:
+            mark_attack(self._run, self.told, self._members.parents)
         self._grow_tree()
         reached = {message.target for message in story.messages if message.is_first}
         self._reached = reached | {story.origin}
@@ -127,7 +131,9 @@ class StoryBuilder:
         story.is_storm = self._is_storm()
         story.by_hop = summarize_hops(story.forward)
         story.cost = self._account()
-        if story.key is not None and not self._broadcasts.kinds:
+        if story.is_attack:
+            story.shape = "spreads"
+        elif story.key is not None and not self._broadcasts.kinds:
             story.shape = "lookup"
         elif self._broadcasts.kinds or len({sent.kind for sent in story.forward}) == 1:
             story.shape = "passed" if is_passed_along(story.messages) else "spreads"
@@ -209,8 +215,10 @@ class StoryBuilder:
     # Roles.
 
     def _role_of(self, message: LoggedMessage, told: StoryMessage) -> Role:
-        if message in self._members.lost:
+        if message in self._members.lost or told.refusal:
             return "lost"
+        if told.is_answer:
+            return "result"
         if self._is_wasted(message, told):
             return "wasted"
         if not told.is_forward:

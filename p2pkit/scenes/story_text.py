@@ -20,6 +20,7 @@ GAPS = {
     "closed": "Incomplete: it was still active when the cluster closed.",
     "background": "Incomplete: periodic rounds or background methods may carry it "
     "further, and their messages are not counted.",
+    "raw": "Incomplete: crafted packets that are no whole datagrams are not counted.",
 }
 """The reasons for which a count of messages is a lower bound."""
 
@@ -49,7 +50,7 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
         case list() if not value:
             return "no results"
         case list() if all(isinstance(item, Contact) for item in value):
-            return _some([name_of(contact.address) for contact in value])
+            return some_names([name_of(contact.address) for contact in value])
         case list() if _is_long(value):
             return counted(len(value), "result")
         case Struct() if _is_long(value) and len(value.__struct_fields__) > 1:
@@ -96,7 +97,12 @@ def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> 
         *_fates(story),
         _ending(story),
     ]
-    sentences = ["; ".join(filter(None, clauses)) + "."]
+    return with_caveat("; ".join(filter(None, clauses)) + ".", story, gaps)
+
+
+def with_caveat(sentence: str, story: Story, gaps: Collection[str]) -> str:
+    """Return a story's sentence, and after it the main reason to doubt its counts."""
+    sentences = [sentence]
     if story.is_storm:
         sentences.append(STORM)
     elif notes := gap_notes({*gaps} - {"closed"}):
@@ -127,7 +133,7 @@ def _finders(story: Story) -> str:
         return ""
     hop = max((message.hop for message in story.messages if message.leads), default=0)
     first, *rest = story.finders
-    return f" from {_some([f'{first} (hop {hop})', *rest])}"
+    return f" from {some_names([f'{first} (hop {hop})', *rest])}"
 
 
 def _reach(story: Story, until: str) -> str:
@@ -163,9 +169,8 @@ def _fates(story: Story) -> Iterator[str]:
         whole = counted(len(story.messages), "message")
         down = ""
         if story.down:
-            down = (
-                f" ({_some(story.down)} {'is' if len(story.down) == 1 else 'are'} down)"
-            )
+            verb = "is" if len(story.down) == 1 else "are"
+            down = f" ({some_names(story.down)} {verb} down)"
         yield f"{lost:,} of {whole} {_were(lost)} lost{down}"
 
 
@@ -173,7 +178,8 @@ def _were(count: int) -> str:
     return "was" if count == 1 else "were"
 
 
-def _some(names: list[str]) -> str:
+def some_names(names: list[str]) -> str:
+    """Return the first names as a list in words, and how many more there are."""
     if len(names) > MAX_NAMED:
         names = [*names[:MAX_NAMED], f"{len(names) - MAX_NAMED} more"]
     return listed(names)

@@ -372,9 +372,12 @@ class FollowedOperations:
         return -inf if operation.is_silent else operation.deadline_s
 
     def _on_entries(self, reply: Future[LogPart]) -> None:
-        if reply.exception():  # its host is lost, and the nodes are dead
-            return
-        log, host, entries, due = reply.result()
+        if not reply.exception():  # else its host is lost, and the nodes are dead
+            self.store(reply.result())
+
+    def store(self, part: LogPart) -> None:
+        """Give a log's new entries to the operations that they may concern."""
+        log, host, entries, due = part
         senders, broadcasters = _active_causes(entries)
         is_cut = any(entry.way == "ended" for entry in entries)
         with self._lock:
@@ -428,7 +431,7 @@ def _active_causes(entries: list[LogEntry]) -> tuple[set[int], set[int]]:
         cause = entry.cause
         if cause >= 0:
             continue
-        if entry.way == "sent":
+        if entry.way in ("sent", "unfollowed"):
             senders.add(cause & ~VIA_TIMER)
         elif entry.way == "event" and begins_broadcast(entry.what):
             broadcasters.add(cause & ~VIA_TIMER)

@@ -8,9 +8,9 @@ the cluster's own nodes, see `core.addresses`.
 from __future__ import annotations
 
 import socket
-import struct
 from collections.abc import Iterable
 from contextlib import closing
+from functools import partial
 from ipaddress import IPv4Address, ip_address
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -21,6 +21,7 @@ from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.options import Options, require_int
 from p2pkit.cluster.packets.capture import cluster_filter
+from p2pkit.cluster.packets.injected import follow_packets
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -32,6 +33,7 @@ from p2pkit.core import (
 )
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.packets import import_layers
+from p2pkit.observe.capture.ring import UDP_HEADER, Follow, Outgoing
 
 if TYPE_CHECKING:
     from p2pkit.observe.capture.layers.workbench import OpenSocket, Workbench
@@ -151,17 +153,16 @@ def start_attackers(
 
 Level = Literal["packets", "messages"]
 
-Datagram = tuple[Address, Address, bytes]
-"""Source, target, and the datagram's payload."""
-
-UDP_HEADER = struct.Struct("!HHHH")
-
 VERSION_IHL = 0x45
 TTL = 64
-UDP = 17
 
 
-def forge(run: ClusterRun, options: Options, forged: Iterable[Any]) -> Level:
+def forge(
+    run: ClusterRun,
+    options: Options,
+    forged: Iterable[Any],
+    follow: Follow = ring.send_unfollowed,
+) -> Level:
     """Send spoofed datagrams; return "packets", or "messages" if injected directly.
 
     Raises `ForbiddenTarget` if a source or a destination is not a node of the cluster.
@@ -175,7 +176,11 @@ def forge(run: ClusterRun, options: Options, forged: Iterable[Any]) -> Level:
         datagrams = [_extract_datagram(data, targets) for data in crafted]
     elif all(hasattr(one, "message") for one in given):
         datagrams = [
-            (targets.require(one.source), targets.require(one.to), encode(one.message))
+            Outgoing(
+                targets.require(one.source),
+                targets.require(one.to),
+                encode(one.message),
+            )
             for one in given
         ]
     else:
@@ -195,14 +200,14 @@ def forge(run: ClusterRun, options: Options, forged: Iterable[Any]) -> Level:
         run.external_peers = options.outside
     run.update_targets()  # also withdraws the dialed sockets that have been closed
     if options.network != "private":
-        _inject(run, datagrams)
+        follow(datagrams, partial(_inject, run, datagrams))
         return "messages"
     if crafted:
         import_layers("workbench")._warn_of_wrong_checksums(crafted)
     raw = run.carrier.open_socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
     with closing(ring.CheckedSender(raw, targets)) as outlet:
-        for data in crafted or [packet(*datagram) for datagram in datagrams]:
-            outlet.send(data)
+        whole = crafted or [packet(*datagram[:3]) for datagram in datagrams]
+        follow(datagrams, partial(outlet.send_all, whole))
     return "packets"
 
 
@@ -218,35 +223,32 @@ def _may_redirect(run: ClusterRun, forged: list[Any]) -> bool:
     return not (are_queries and run.task.protocol_class is Kademlia)
 
 
-def _extract_datagram(data: bytes, targets: Targets) -> Datagram:
+def _extract_datagram(data: bytes, targets: Targets) -> Outgoing:
     """Return the datagram in a crafted packet; raise if the packet may not leave."""
-    source, to = ring.validate_crafted(data, targets)
-    *_, carried, _, _, _ = ring.HEADER.unpack_from(data)
-    rest = data[ring.HEADER.size :]
-    is_udp = carried == UDP and len(rest) >= UDP_HEADER.size
-    if not is_udp or UDP_HEADER.unpack_from(rest)[2] != len(rest):
+    datagram = ring.read_crafted(data, targets)
+    if datagram.carrier == "raw":
         reason = (
             "forge takes whole UDP datagrams with the right length, unlike this one: "
             "after editing a captured packet, del its len and chksum in IP and UDP"
         )
         raise ring.ForbiddenPacket(reason)
-    return source, to, rest[UDP_HEADER.size :]
+    return datagram
 
 
 def packet(source: Address, to: Address, payload: bytes) -> bytes:
     """Return an IPv4 packet with one UDP datagram; the kernel adds the checksum."""
     length = ring.HEADER.size + UDP_HEADER.size + len(payload)
     hosts = (IPv4Address(source[0]).packed, IPv4Address(to[0]).packed)
-    head = ring.HEADER.pack(VERSION_IHL, 0, length, 0, 0, TTL, UDP, 0, *hosts)
+    head = ring.HEADER.pack(VERSION_IHL, 0, length, 0, 0, TTL, ring.UDP, 0, *hosts)
     ports = UDP_HEADER.pack(source[1], to[1], UDP_HEADER.size + len(payload), 0)
     return head + ports + payload
 
 
-def _inject(run: ClusterRun, datagrams: list[Datagram]) -> None:
+def _inject(run: ClusterRun, datagrams: list[Outgoing]) -> None:
     hosts = {one.address: one.host for one in run.records if one.state == "alive"}
-    orders: dict[int, list[Datagram]] = {}
-    for datagram in datagrams:
-        orders.setdefault(hosts[datagram[1]], []).append(datagram)
+    orders: dict[int, list[tuple[Address, Address, bytes]]] = {}
+    for source, to, payload, _ in datagrams:
+        orders.setdefault(hosts[to], []).append((source, to, payload))
     run.hosts.request_each("forge", orders)
 
 
@@ -275,7 +277,12 @@ def workbench(run: ClusterRun, network: str, open_socket: OpenSocket) -> Workben
         raise ClusterError(reason)
     program = None if network == "private" else cluster_filter(run, run.targets)[1]
     bench: Workbench = import_layers("workbench").Workbench(
-        open_socket, run.targets, run.task.protocol_class, program, run.allow_socket
+        open_socket,
+        run.targets,
+        run.task.protocol_class,
+        program,
+        run.allow_socket,
+        partial(follow_packets, run, "send_packet"),
     )
     return bench
 

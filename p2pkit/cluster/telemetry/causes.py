@@ -53,6 +53,7 @@ Way = Literal[
     "unsent",  # the message that the node has just sent is lost
     "lost",  # an earlier one is
     "refused",  # the node rejects the message that it has just heard
+    "unfollowed",  # a crafted packet that is no message, such as a TCP segment
     "woken",  # a task goes on
     "event",
     "look",
@@ -80,6 +81,9 @@ class LogEntry(Struct, gc=False):
     is_stream: bool = False
     is_reply: bool = False
     is_useful: bool | None = None  # None if its class does not say
+    # Only if its sender is not a node: its source address, and its whole payload
+    claimed: Address | None = None
+    payload: bytes = b""
 
 
 class Due(NamedTuple):
@@ -207,20 +211,28 @@ class CauseLog:
             self._behind.heard(node, sender, message, data)
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
+        if reason in node._counters.rejected:
+            self.on_refusal(node, peer, data, reason)
+        else:
+            self._log_loss(node, peer, data, reason)
+        self.dropped_due_s = -inf
+        if self._behind is not None:
+            self._behind.lost(node, peer, data, reason)
+
+    def _log_loss(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         way: Way = "lost"
         sending = self._sending
-        if reason in node._counters.rejected:
-            way = "refused"
-            if data is not self._hearing:  # it could not be decoded
-                self._log_receipt(node.name, peer, data)
-        elif sending and sending[1] is data and sending[0].node == node.name:
+        if sending and sending[1] is data and sending[0].node == node.name:
             way = "lost" if reason in LOSSES_IN_FLIGHT else "unsent"
         entry = self._log(node.name, way, reason, identify(data), peer)
         if entry and reason in LOSSES_IN_FLIGHT:
             entry.delays_s = (max(0.0, self.dropped_due_s - entry.at_s),)
-        self.dropped_due_s = -inf
-        if self._behind is not None:
-            self._behind.lost(node, peer, data, reason)
+
+    def on_refusal(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
+        """Log that a node rejects a message; for a stream, no other tap is told."""
+        if data is not self._hearing:  # it could not be decoded
+            self._log_receipt(node.name, peer, data)
+        self._log(node.name, "refused", reason, identify(data), peer)
 
     def on_wake(self, node: Node, own: int, kind: str) -> int:
         """Return a new cause for a task, which stands for its `own` and the node's."""

@@ -564,11 +564,12 @@ def read(path: Path) -> Note | None:
 def save_and_report(packets: Packets, note: Note, is_quiet: bool = False) -> None:
     """End a capture: keep its packets, save its metadata, and print its counts.
 
-    If it `is_quiet`, it prints them only if something went wrong.
+    If it `is_quiet`, it prints them only if something went wrong. Forged datagrams may
+    then be missing, since `measure_cost` adds them.
     """
     why = "" if note.balance._went_well else f" ({note.why})"
     summary = counts = f"{note.source}{why}: {note.balance}"
-    misses_forged = note.network == "host" and note.source != "tap"
+    misses_forged = note.network == "host" and note.source != "tap" and not is_quiet
     if misses_forged and note.balance.unheard < -note.balance.lost:
         summary += '; here only source="tap" records what cluster.forge delivers'
     packets._is_running = False

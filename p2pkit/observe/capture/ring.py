@@ -19,7 +19,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator
 from ipaddress import IPv4Address
 from itertools import pairwise
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from p2pkit.core import Address, TransportError
 from p2pkit.core.addresses import ForbiddenTarget, Targets
@@ -346,6 +346,7 @@ def interface_at(sock: socket.socket, name: str) -> Interface:
 
 HEADER = struct.Struct("!BBHHHBBH4s4s")
 
+UDP_HEADER = struct.Struct("!HHHH")
 PORTS = struct.Struct("!HH")
 
 PLAIN_IPV4 = 0x45
@@ -370,6 +371,38 @@ class ForbiddenPacket(ForbiddenTarget):
             "without options that carry UDP or TCP; build IP(...) / UDP(...) / ..., "
             "or take packet[IP] of a captured one"
         )
+
+
+class Outgoing(NamedTuple):
+    """A payload that is about to be sent to a node, by a program that is not a node."""
+
+    source: Address
+    to: Address
+    payload: bytes
+    # For ``raw``, the payload is a whole packet that has no complete UDP datagram.
+    carrier: Literal["datagram", "stream", "raw"] = "datagram"
+
+
+Follow = Callable[[list[Outgoing], Callable[[], None]], None]
+"""Is told what is about to be sent, and must call the function that sends it."""
+
+
+def send_unfollowed(_: list[Outgoing], send: Callable[[], None]) -> None:
+    """Send packets without following them; the default `Follow`."""
+    send()
+
+
+def read_crafted(
+    data: bytes, targets: Targets, own: Collection[Address] = ()
+) -> Outgoing:
+    """Return what a crafted packet carries; raise as `validate_crafted` does."""
+    source, to = validate_crafted(data, targets, own)
+    *_, carried, _, _, _ = HEADER.unpack_from(data)
+    rest = data[HEADER.size :]
+    is_udp = carried == UDP and len(rest) >= UDP_HEADER.size
+    if not is_udp or UDP_HEADER.unpack_from(rest)[2] != len(rest):
+        return Outgoing(source, to, data, "raw")
+    return Outgoing(source, to, rest[UDP_HEADER.size :])
 
 
 def validate_crafted(
@@ -423,10 +456,9 @@ class CheckedSender:
         self._targets = targets
         self._own = own
 
-    def require_all(self, packets: Iterable[bytes]) -> None:
-        """Raise `ForbiddenTarget` if any of the packets is not allowed."""
-        for data in packets:
-            validate_crafted(data, self._targets, self._own)
+    def require_all(self, packets: Iterable[bytes]) -> list[Outgoing]:
+        """Return what packets carry; raise `ForbiddenTarget` if any is not allowed."""
+        return [read_crafted(data, self._targets, self._own) for data in packets]
 
     def send(self, data: bytes) -> int:
         """Validate and send one packet; return its length in bytes.
@@ -441,6 +473,11 @@ class CheckedSender:
         except OSError as error:
             reason = f"a packet of {len(data):,} bytes was not sent: {error.strerror}"
             raise TransportError(reason) from error
+
+    def send_all(self, packets: Iterable[bytes]) -> None:
+        """Validate and send each packet, as `send` does."""
+        for data in packets:
+            self.send(data)
 
     def close(self) -> None:
         self._sock.close()

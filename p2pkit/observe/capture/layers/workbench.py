@@ -10,8 +10,9 @@ import socket
 import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from itertools import islice
-from typing import Any
+from typing import Any, Literal
 
 from scapy.layers.inet import IP, TCP, UDP
 from scapy.packet import Packet
@@ -33,7 +34,7 @@ from p2pkit.observe.capture.layers._checksums import finish_checksum, has_wrong_
 from p2pkit.observe.capture.layers._sniff_options import compile_bpf, require_supported
 from p2pkit.observe.capture.layers.binding import bind_for_owner, layers_of
 from p2pkit.observe.capture.layers.ring_socket import RingSocket, Sniffer
-from p2pkit.observe.capture.ring import CheckedSender
+from p2pkit.observe.capture.ring import CheckedSender, Follow, Outgoing
 
 __all__ = ["Packet", "PacketList", "SimpleSocket", "Sniffer", "Workbench"]
 
@@ -63,7 +64,7 @@ class Workbench:
     `open_socket`: opens a socket in the nodes' network. `targets`: the nodes.
     `protocol_class`: their protocol. `taken`: a BPF filter that matches only the
     cluster's packets; not needed in a private network. `admit`: called with each bound
-    socket that expects responses.
+    socket that expects responses. `follow`: wraps `tell` and `send_crafted`.
     """
 
     def __init__(
@@ -73,8 +74,10 @@ class Workbench:
         protocol_class: Any,
         taken: ring.Program | None = None,
         admit: Callable[[socket.socket], None] = lambda _: None,
+        follow: Follow = ring.send_unfollowed,
     ) -> None:
         self._admit = admit
+        self._follow = follow
         self._open_socket = open_socket
         self._targets = targets
         self._filter = taken
@@ -122,7 +125,14 @@ class Workbench:
     ) -> int:
         """Send messages without IP headers over one socket; return how many."""
         with self.dial(address, stream) as peer:
-            return sum(1 for one in _expand(messages) if peer.send(one))
+            payloads = [bytes(message) for message in _expand(messages)]
+            here = peer.ins.getsockname()
+            carrier: Literal["stream", "datagram"] = (
+                "stream" if isinstance(peer, StreamSocket) else "datagram"
+            )
+            outgoing = [Outgoing(here, address, data, carrier) for data in payloads]
+            self._follow(outgoing, partial(_write_all, peer.outs, payloads))
+            return sum(map(bool, payloads))
 
     def ask_crafted(
         self, packet: Packet, address: Address | None, timeout_s: float
@@ -149,10 +159,9 @@ class Workbench:
             finished = [
                 _build(_with_addresses(packet, here, address)) for packet in expanded
             ]
-            outlet.require_all(finished)
+            outgoing = outlet.require_all(finished)
             _warn_of_wrong_checksums(finished)
-            for data in finished:
-                outlet.send(data)
+            self._follow(outgoing, partial(outlet.send_all, finished))
             return len(finished)
 
     def sniffer(self, **options: Any) -> Sniffer:
@@ -255,6 +264,11 @@ def has_headers(packets: Packet | Iterable[Packet]) -> bool:
 def build_all(packets: Iterable[Packet]) -> list[bytes]:
     """Expand packet templates, and build each resulting packet once."""
     return [_build(packet) for packet in _expand(packets)]
+
+
+def _write_all(sock: socket.socket, payloads: list[bytes]) -> None:
+    for data in payloads:
+        sock.sendall(data)
 
 
 def _build(packet: Packet) -> bytes:

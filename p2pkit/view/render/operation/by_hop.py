@@ -10,6 +10,7 @@ from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
     ON_LIGHT,
+    Curve,
     Sheet,
     Spot,
     heading,
@@ -23,6 +24,8 @@ MARGIN = 14
 TOP = 20
 BOTTOM = HEIGHT - 30  # the nodes that were not reached stand below
 MAX_RADIUS = 18.0
+LINK_PX = 1.5
+MAX_LINK_PX = 12.0
 
 # Beyond these limits, an operation is summarized by hop.
 MAX_MESSAGES = 1_500
@@ -56,7 +59,9 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
     story = sheet.story
     forward = story.forward
     layouts = [_draw_lanes, _draw_tree] if story.shape == "passed" else [_draw_tree]
-    if len(forward) > MAX_MESSAGES or not any(draw(sheet) for draw in layouts):
+    if sum(not sent.is_answer for sent in forward) > MAX_MESSAGES or not any(
+        draw(sheet) for draw in layouts
+    ):
         _draw_bars(sheet)
     reached = _reached(forward)
     idle = sorted(name for name in names if name not in reached)
@@ -89,6 +94,9 @@ def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
 def _draw_tree(sheet: Sheet) -> bool:
     """Draw each node below the one that reached it first; return whether that fits."""
     top, depth = _grow_tree(sheet)
+    answers = [message for message in sheet.story.forward if message.is_answer]
+    if answers:  # their receivers get the last row
+        depth = max(depth + 1, *(answer.hop for answer in answers))
     if depth > MAX_TREE_HOPS:
         return False
     branches = _pack(top)[1:]
@@ -97,7 +105,8 @@ def _draw_tree(sheet: Sheet) -> bool:
     first = min(branch.x - branch.half_width for branch in branches)
     last = max(branch.x + branch.half_width for branch in branches)
     pitch = (sheet.width - MARGIN - left) / (last - first)
-    if pitch < MIN_PITCH_PX:
+    receivers = len({answer.target for answer in answers})
+    if pitch < MIN_PITCH_PX or receivers * MIN_PITCH_PX > sheet.width - MARGIN - left:
         return False
     sheet.ground += labels
     for branch in branches:
@@ -114,7 +123,51 @@ def _draw_tree(sheet: Sheet) -> bool:
             sheet.node(branch, room=room if step >= 11 else 0)
         for child in branch.children:
             _draw_fork(sheet, branch, child)
+    _draw_answers(sheet, answers, branches, left, TOP + depth * step)
     return True
+
+
+def _draw_answers(
+    sheet: Sheet,
+    answers: Sequence[StoryMessage],
+    branches: Sequence[_Branch],
+    left: float,
+    y: float,
+) -> None:
+    """Draw the owners of the claimed addresses in a row, linked to each sender."""
+    senders = {branch.name: branch for branch in branches}
+    by_link: dict[tuple[str, str], StoryMessage] = {}
+    by_target: dict[str, StoryMessage] = {}
+    for answer in sorted(answers, key=lambda answer: answer.role == "lost"):
+        by_link.setdefault((answer.source, answer.target), answer)
+        by_target.setdefault(answer.target, answer)
+    spots = {}
+    for index, (name, answer) in enumerate(by_target.items()):
+        pitch = (sheet.width - MARGIN - left) / len(by_target)
+        x = left + (index + 0.5) * pitch
+        spots[name] = Spot(name, answer, x, y, min(MAX_RADIUS, 0.4 * pitch))
+        sheet.node(spots[name], room=pitch / 2 - spots[name].radius)
+    widths = _answer_widths(sheet.story)
+    for (source, target), answer in by_link.items():
+        if sender := senders.get(source):
+            ends = sender, spots[target]
+            width = widths[source, target]
+            sheet.link(answer, ends, _fork_curve(*ends), width, has_tip=False)
+
+
+def _answer_widths(story: Story) -> dict[tuple[str, str], float]:
+    """Return each link's width by its bytes, beside the attacker's average link."""
+    sent = Counter[str]()
+    arrived = Counter[tuple[str, str]]()
+    for message in story.messages:
+        if message.claimed:
+            sent[message.target] += message.wire_bytes
+        elif message.is_answer:
+            arrived[message.source, message.target] += message.arrived_bytes
+    return {
+        link: min(max(LINK_PX * size * len(sent) / sent.total(), 1), MAX_LINK_PX)
+        for link, size in arrived.items()
+    }
 
 
 def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
@@ -123,7 +176,7 @@ def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
     nodes: dict[str, _Branch] = {}
     piles: dict[tuple[str, int], _Branch] = {}
     depth = 1
-    for message in sheet.story.forward:
+    for message in _in_tree(sheet.story.forward):
         if message.source not in nodes:
             nodes[message.source] = _Branch(message.source)
             top.children.append(nodes[message.source])
@@ -141,6 +194,16 @@ def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
     for branch in filter(sheet.is_prominent, nodes.values()):
         branch.half_width = max(0.6, len(nodes) / 50)
     return top, depth
+
+
+def _in_tree(forward: Sequence[StoryMessage]) -> list[StoryMessage]:
+    """Leave out the answers to an attack, unless the route goes on from them."""
+    senders = {message.source for message in forward}
+    return [
+        message
+        for message in forward
+        if not message.is_answer or (message.is_first and message.target in senders)
+    ]
 
 
 def _pack(branch: _Branch) -> list[_Branch]:
@@ -161,13 +224,20 @@ def _pack(branch: _Branch) -> list[_Branch]:
     return [branch, *placed]
 
 
-def _draw_fork(sheet: Sheet, parent: _Branch, child: _Branch) -> None:
-    assert child.message is not None
+def _fork_curve(parent: Spot, child: Spot) -> Curve:
     drop = child.y - parent.y
     bends = (parent.x, parent.y + 0.7 * drop), (child.x, parent.y + 0.3 * drop)
-    curve = (parent.x, parent.y), *bends, (child.x, child.y)
-    width = 0.8 if child.copies else 1.5
+    return (parent.x, parent.y), *bends, (child.x, child.y)
+
+
+def _draw_fork(sheet: Sheet, parent: _Branch, child: _Branch) -> None:
+    assert child.message is not None
+    width = 0.8 if child.copies else LINK_PX
+    curve = _fork_curve(parent, child)
     sheet.link(child.message, (parent, child), curve, width, has_tip=False)
+    if child.message.refusal and not child.copies:
+        above = child.y - child.radius - 8
+        sheet.mark(child.message, symbol(child.x, above, 6, "lost"))
 
 
 def _draw_pile(sheet: Sheet, pile: _Branch, width: float, height: float) -> None:
@@ -225,8 +295,11 @@ def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float
 def _counts(row: Sequence[HopSummary], in_flight: Counter[int]) -> str:
     counts = Counter[str]()
     for hop in row:
-        repeated = hop.messages - hop.new - hop.wasted - hop.lost - in_flight[hop.hop]
+        known = hop.new + hop.wasted + hop.lost + hop.dropped + hop.answers
+        repeated = hop.messages - known - in_flight[hop.hop]
         counts.update(new=hop.new, wasted=hop.wasted, again=repeated, lost=hop.lost)
+        counts["dropped"] += hop.dropped
+        counts["answer" if hop.answers == len(row) == 1 else "answers"] += hop.answers
         counts["in flight"] += in_flight[hop.hop]
     return ", ".join(f"{count:,} {fate}" for fate, count in (+counts).items())
 
