@@ -132,7 +132,7 @@ def measure_processes(browser: Any, nodes: int) -> dict[str, Any]:
     ) as cluster:
         _, (tab, view) = on_page(browser, cluster, wall=False)
         # The picture of a call would hide the marks.
-        tab.eval_on_selector(".p2pkit", "root => root.view.figure.isWanted = false")
+        tab.eval_on_selector(".p2pkit", "root => { root.view.player.play = () => {}; }")
         spans = []
         for _ in range(SPANS):
             tab.evaluate("() => document.querySelector('.p2pkit').view.stats.reset()")

@@ -30,7 +30,7 @@ THUMBNAILS = DOCS / "thumbnails"
 CALL_IS_DRAWN = """() => {
   const root = document.querySelector(".p2pkit");
   return root?.innerText.includes("get returned") && root.view.player.cost &&
-    !root.view.player.isGrowing && !root.view.figure.isReplaying;
+    !root.view.player.isGrowing && !root.view.player.isBusy;
 }"""
 ONLY_CELL_AND_VIEW = """
 .jp-cell-toolbar, .jp-Collapser, .jp-OutputArea-child:not(:has(.p2pkit)), .p2p-time {

@@ -57,19 +57,17 @@ def _(reader):
     reader.press("Replay")
 
 
-@follows("01", "*Replay*", "*Overlay*")
+@follows("01", "*Replay*")
 def _(reader):
-    reader.visitor.until("(view) => view.player.count && !view.figure.isReplaying")
+    reader.visitor.until("(view) => view.player.count && !view.player.isBusy")
     reader.press("Replay")
-    reader.visitor.until("(view) => view.figure.isReplaying")
-    reader.press("Overlay")
+    reader.visitor.until("(view) => view.player.isBusy")
     reader.sees(".p2p-caption", "40 nodes")
 
 
-@follows("02", "*Overlay*", "a node")
+@follows("02", "a node")
 def _(reader):
     reader.sees(".p2p-told", "search")
-    reader.press("Overlay")
     reader.sees(".p2p-caption", "24 nodes")
     reader.click_node("n03")
     reader.sees(".p2p-body", next(iter(reader.cluster.graph()["n03"])))

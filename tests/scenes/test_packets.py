@@ -113,7 +113,6 @@ def test_an_arrow_opens_its_packet_in_which_a_field_marks_its_bytes(visitor):
         visitor.wait_for(
             ".p2p-cost", f"{report.story.cost.wire_bytes:,} bytes on the wire"
         )
-        visitor.click("Overlay")
         visitor.evaluate("(view) => view.player.show(1)")
         visitor.until("(view) => !view.stage.moving.size && !view.ticking")
         visitor.tab.mouse.click(*visitor.evaluate(MIDDLE_OF_ARROW))

@@ -66,7 +66,6 @@ def test_stepping_through_a_rumor_moves_its_states_and_chart(visitor):
         cluster.advance(5)  # the workload's rumors follow
         visitor.open(view.url)
         visitor.wait_for(".p2p-cost", "Cost: ")
-        visitor.click("Overlay")
         for step in 0, 1:
             show_step(visitor, step)
             assert sorted(visitor.evaluate(counts).values()) == [1 + step, 7 - step]
@@ -92,7 +91,6 @@ def test_the_nodes_of_an_action_are_named_and_no_label_is_covered(
         cluster.advance(3)
         visitor.open(view.url)
         visitor.wait_for(".p2p-cost", "Cost: ")
-        visitor.click("Overlay")
         involved = visitor.evaluate("(view) => [...view.player.involved]")
         for _ in range(2):  # the diagram takes room from the drawing
             show_step(visitor, visitor.evaluate("(view) => view.player.hops.length"))
@@ -109,14 +107,41 @@ def test_a_path_has_no_other_traffic_and_no_covered_label(visitor, layout):
         path = cluster.trace.of(Finished)[-1]
         with watch(cluster, path, layout, where="browser", show=False) as view:
             visitor.open(view.url)
-            if layout is None:
-                visitor.click("Overlay")
             visitor.until("(view) => view.player.isAtRest")
             cluster.restart(5)  # other traffic, which is no call
             cluster.advance(0.1)
-            visitor.until("(view) => view.pulses.live.length > 0")
+            now_s = cluster.now()
+            visitor.until(f"(view) => view.film.latest.at_s > {now_s - 0.1}")
             assert overlaps(*visitor.evaluate(PAINTED)) == []
             assert visitor.evaluate("(view) => view.pulses.dots.length") == 0
+
+
+@pytest.mark.parametrize(("width", "is_stacked"), [(940, False), (420, True)])
+def test_the_overlay_stays_live_beside_the_figure(visitor, width, is_stacked):
+    tab = visitor.tab
+    tab.set_viewport_size({"width": width, "height": 900})
+    cluster = Cluster(Flooding, 16, carrier="virtual", seed=7).wait_ready()
+    with cluster, watch(cluster, where="browser", show=False) as view:
+        visitor.open(view.url)
+        cluster[3].search("song")
+        visitor.wait_for(".p2p-told", "n03's search")
+        visitor.until("(view) => view.player.route.arrows.length >= 15")
+        overlay = tab.locator(".p2p-canvas").bounding_box()
+        figure = tab.locator(".p2p-figure").bounding_box()
+        start, size = ("y", "height") if is_stacked else ("x", "width")
+        assert overlay[size] > 200
+        assert overlay[start] + overlay[size] <= figure[start] + 1
+
+        cluster.kill(5)
+        cluster.add()
+        visitor.wait_for(".p2p-told", "n05 went down, and n16 joined")
+        visitor.until("(view) => view.stage.shown.nodes.has('n16')")
+        tab.locator('[data-node="n03"]').hover()
+        visitor.until("(view) => view.pointed.includes('n03')")
+
+        visitor.click("Enlarge the figure")
+        tab.wait_for_selector(".p2p-canvas", state="hidden")
+        assert visitor.errors == []
 
 
 def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
@@ -130,7 +155,7 @@ def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
         cluster.close()
         visitor.wait_for(".p2p-status", "closed")
         visitor.wait_for(".p2p-told", "from n09")
-        visitor.until("(view) => view.figure.isShown && !view.figure.isReplaying")
+        visitor.until("(view) => view.figure.isShown && !view.player.isBusy")
         bar = tab.locator(".p2p-cost-bar").bounding_box()
         assert bar["y"] + bar["height"] < 510
         assert tab.locator(".p2p-side").is_hidden()
@@ -146,7 +171,7 @@ def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
         finder.click()
         visitor.wait_for(".p2p-panel h2", "n09")
 
-        visitor.click("Overlay")
+        visitor.click("Enlarge the overlay")
         tab.wait_for_selector(".p2p-figure", state="hidden")
         visitor.wait_for(".p2p-caption", "16 nodes")
         assert visitor.errors == []

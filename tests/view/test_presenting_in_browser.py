@@ -57,7 +57,6 @@ def test_a_call_is_drawn_in_place_of_an_earlier_action(visitor):
         cluster.advance(5)
         visitor.wait_for(".p2p-cost", "Cost: ")
         visitor.wait_for(".p2p-told", "n03's publish")
-        visitor.click("Overlay")
         visitor.until(is_publisher)
         assert view.still().picture.scene.looks["n03"].color == "publisher"
 

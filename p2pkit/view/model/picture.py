@@ -436,6 +436,7 @@ def _look_legend(scene: Scene, hidden: Sequence[str]) -> list[Swatch]:
     """Return an entry for each category that is drawn, without the `hidden` parts."""
     looks = [replace(x, **dict.fromkeys(hidden, ())) for x in scene.looks.values()]
     marks = {color: "dot" for look in looks for color in look.colors()}
+    marks |= {color: "ring" for look in looks for color in look.rings}
     marks |= {color: "square" for look in looks for color in look.cells}
     marks |= {key[2]: "diamond" for look in looks for key in look.keys}
     marks |= {trail[2]: "line" for look in looks for trail in look.trails}

@@ -140,10 +140,11 @@ def _legend(story: Story) -> Iterator[Swatch]:
             yield Swatch(
                 "dash" if role == "lost" else "line", ROLE_COLORS[role], meaning
             )
+    if any(message.leads for message in story.forward):
+        meaning = "led to the result" if story.finders else "its reply ended the call"
+        yield Swatch("line", ROLE_COLORS["result"], meaning)
     if story.finders:
-        yield Swatch("dot", ROLE_COLORS["result"], "the result came from there")
-    elif any(message.leads for message in story.forward):
-        yield Swatch("line", ROLE_COLORS["result"], "its reply ended the call")
+        yield Swatch("dot", ROLE_COLORS["result"], "gave the result")
 
 
 def with_route(picture: Picture, route: Route) -> Picture:

@@ -71,10 +71,13 @@ def vis_model(picture: Picture, sentence: str = "") -> dict[str, Any]:
 
 def _legend(picture: Picture) -> list[Swatch]:
     """Return the entries for what a page has: nodes, plain links, and the route."""
+    absent = "edge", "line", "ring", "diamond"
+    taken = {(entry.mark, entry.color) for entry in picture.hop_legend}
     own = [
         entry
         for entry in picture.legend
-        if entry.mark not in ("edge", "line") or entry.text == POISONED_LABEL
+        if entry.mark not in absent or entry.text == POISONED_LABEL
+        if (entry.mark, entry.color) not in taken
     ]
     return [*own, *picture.hop_legend]
 

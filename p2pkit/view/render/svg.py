@@ -688,6 +688,8 @@ def _legend_symbol(spot: LegendSlot) -> str:
         return _legend_line(at, color, 1.5, dashes)
     if mark == "cross":
         return _cross_svg(at, 5, color, 3)
+    if mark == "ring":
+        return shape("dot", at, 5, f'fill="none" stroke="{color}" stroke-width="2.5"')
     if mark in ("ramp", "wave"):
         return "".join(
             f'<rect x="{spot.x - 6 + 14 * i:.0f}" y="{spot.y - 6:.0f}" width="14" '

@@ -42,7 +42,7 @@ class Timeline {
     if (isAtEnd && view.about.live) return this.arrive();
     if (view.selection.message) view.selectMessage(null);
     view.set({ at_s: isAtEnd ? view.film.first_s : view.moment, paused: true });
-    view.figure.suspend();
+    view.figure.showOverlay();
     this.playing = { at: performance.now() };
     return view.chrome();
   }

@@ -11,6 +11,7 @@ const HOVER_PX = 7; // how near the pointer must be to a hop
 const SHORTEST_HOP_MS = 250;
 const ROUTE_MS = 3500, ROUTE_STEP_MS = 300; // the replay of a route takes at most this, in all and for each step
 const MAX_NUMBERED = 40; // hops up to which each has its number on it
+const MAX_THICK = 24; // arrows of a route up to which all are thick
 const NUMBER_SHARES = [0.72, 0.62, 0.52, 0.82, 0.42, 0.32]; // where along a hop its number may stand
 const BEND = 0.45; // how far a hop bends toward the middle of a circle
 const prefersStill = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
@@ -251,19 +252,22 @@ class Player {
   paintHop(context, layer, hop, ends, share, isCurrent) {
     const { dashes, width } = styleOf(hop);
     const [x1, y1, x2, y2] = ends, [bent_x, bent_y] = this.bend(layer, ends);
-    const reach = share * Math.max(0.5, 1 - (layer.radius(hop.target) + 3) / Math.hypot(x2 - x1, y2 - y1));
-    const [x, y] = this.along(layer, ends, reach), by = between([x1, y1, bent_x, bent_y], reach);
+    // From rim to rim, so that many arrows do not hide the color of their node.
+    const length = Math.hypot(x2 - x1, y2 - y1), start = Math.min(0.3, layer.radius(hop.source) / length);
+    const reach = Math.max(start, share * Math.max(0.5, 1 - (layer.radius(hop.target) + 3) / length));
+    const [x, y] = this.along(layer, ends, reach);
+    const by = between([...between([x1, y1, bent_x, bent_y], reach), x, y], start / reach);
     context.strokeStyle = context.fillStyle = this.color(hop);
     const count = (this.route?.arrows ?? this.hops).length;
     context.beginPath();
-    context.moveTo(x1, y1);
+    context.moveTo(...this.along(layer, ends, start));
     context.quadraticCurveTo(...by, x, y);
     if (hop.leads) {
       Object.assign(context, { strokeStyle: `${this.view.looks.colors.roles.result}70`, lineWidth: 11 });
       context.stroke();
       context.strokeStyle = context.fillStyle;
     }
-    context.lineWidth = isCurrent ? 3.5 : Math.max(width, this.route ? 0.7 : 0) * (hop.leads || count <= MAX_NUMBERED ? 2.5 : 1.3);
+    context.lineWidth = isCurrent ? 3.5 : Math.max(width, this.route ? 0.7 : 0) * (hop.leads || count <= (this.route ? MAX_THICK : MAX_NUMBERED) ? 2.5 : 1.5);
     context.setLineDash(dashes);
     context.stroke();
     context.setLineDash([]);

@@ -17,7 +17,7 @@ class Picker {
   toggle() {
     const { node } = this.view.selection;
     this.isOn = !this.isOn;
-    this.view.figure.suspend();
+    this.view.figure.showOverlay();
     this.names = new Set(this.isOn && node ? [node] : []);
     this.sheet.hidden = this.element.hidden = !this.isOn;
     this.view.holder.focus();

@@ -178,7 +178,10 @@ Object.assign(View.prototype, {
 
   describe() {
     const { scene, looks } = this;
-    const rows = distinctRows([...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend(), ...this.player.legend()]);
+    const own = [...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend()];
+    // A protocol that has its own word for the caller needs no second one.
+    const isExplained = ([mark, color, text]) => text === "caller" && scene.legend.is_of_operation && own.some((row) => row[0] === mark && row[1] === color);
+    const rows = distinctRows([...own, ...this.player.legend().filter((row) => !isExplained(row))]);
     if (this.joined.size && this.isLive) rows.push(["ring", looks.colors.roles.result, "has just joined"]);
     if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
     if (scene.legend.notes?.length) this.legend.parentElement.classList.add("p2p-with-notes"); // a third line, for good

@@ -149,6 +149,21 @@ def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
 
 
 @pytest.mark.slow
+def test_shift_enter_in_a_view_moves_on_and_does_not_run_its_cell(notebook, visitor):
+    cells = "jupyterapp.shell.currentWidget.content"
+    runs = f"{cells}.widgets[1].model.executionCount"
+    canvas = visitor.tab.locator(".p2pkit .p2p-canvas").first
+    canvas.click(position={"x": 20, "y": 60})
+    visitor.tab.wait_for_function(f"{cells}.activeCellIndex === 1")
+    count = visitor.tab.evaluate(runs)
+
+    visitor.tab.keyboard.press("Shift+Enter")
+
+    visitor.tab.wait_for_function(f"{cells}.activeCellIndex === 2")
+    assert visitor.tab.evaluate(runs) == count
+
+
+@pytest.mark.slow
 def test_python_replays_a_lookup_and_changes_display_settings(notebook, visitor):
     notebook.run(6)
     visitor.tab.locator(".p2pkit").first.scroll_into_view_if_needed()

@@ -75,8 +75,8 @@ def test_recorded_messages_are_colored_by_time_and_lost_ones_are_dashed():
 
     assert [line.color for line in shown.path] == [SPREAD_RAMP[0], FAILED_COLOR]
     assert [line.dashed for line in shown.path] == [False, True]
-    assert shown.legend[-1].text == "lost"
-    assert "from 1.000 s to 2.000 s" in [entry.text for entry in shown.legend]
+    meanings = [entry.text for entry in shown.hop_legend]
+    assert meanings == ["from 1.000 s to 2.000 s", "lost"]
 
 
 def test_a_type_of_message_has_the_same_color_in_every_picture():

@@ -113,11 +113,10 @@ def test_path_is_drawn_by_the_protocol_even_if_it_is_not_the_latest(where):
         with watch(cluster, lookup, where=where, show=False) as view:
             shown = view.still()
 
-    assert shown.picture.viewer == "n05"
     assert [name for name, x in shown.picture.scene.looks.items() if x.trails] == [
         "n05"
     ]
-    assert shown.picture.arrows == ()
+    assert {line.source for line in shown.picture.path} == {"n05"}
     assert "n05's lookup reached" in repr(shown)
 
 
@@ -134,7 +133,7 @@ def test_finished_search_is_drawn_as_its_flood_even_if_it_is_not_the_latest():
     colors = {name: look.color for name, look in shown.scene.looks.items()}
     assert (colors["n02"], colors["n07"]) == (SEARCHER, OWNER)
     assert colors["n04"] != OWNER
-    assert shown.arrows == ()
+    assert shown.path[0].source == "n02"
 
 
 def test_operation_without_a_reply_is_not_drawn_as_the_latest_one():

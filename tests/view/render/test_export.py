@@ -4,7 +4,8 @@ import networkx as nx
 import pytest
 from pyvis.network import Network
 
-from p2pkit import Cluster, watch
+from p2pkit import Cluster, still, watch
+from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import Chord
 from p2pkit.textbook import Flooding, Kademlia
 
@@ -17,6 +18,48 @@ def test_a_pyvis_network_has_the_overlay_and_the_route(overlay, lookup):
     assert set(network.get_nodes()) == {*overlay, "the key"}
     assert [edge["to"] for edge in route] == ["n04", "n03", "n08"]
     assert len(network.edges) - len(route) == overlay.number_of_edges()
+
+
+@pytest.mark.parametrize("protocol", [Chord, Flooding, Kademlia])
+@pytest.mark.parametrize("where", ["still", "browser"])
+def test_pyvis_has_each_nodes_neighbors_also_beside_a_route(protocol, where):
+    cluster = Cluster(protocol, 24, carrier="virtual", seed=1).wait_ready()
+    with cluster, watch(cluster, where=where, show=False) as view:
+        cluster[3].search("song") if protocol is Flooding else cluster[3].put(b"song")
+        cluster.advance(2)
+        network = view.to_pyvis()
+        graph = cluster.graph()
+
+    assert any("arrows" in edge for edge in network.edges)
+    assert {name: network.neighbors(name) for name in graph} == {
+        name: set(graph[name]) for name in graph
+    }
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_pyvis_has_the_links_of_any_graph(seed):
+    graph = nx.gnp_random_graph(5 + 3 * seed, (seed % 5 + 1) / 5, seed, directed=True)
+    graph = nx.relabel_nodes(graph, "n{:02}".format)
+
+    neighbors = still(graph).to_pyvis().get_adj_list()
+
+    assert neighbors == {name: set(graph[name]) for name in graph}
+
+
+def test_a_page_says_that_it_lacks_edges():
+    graph = nx.relabel_nodes(nx.complete_graph(200, nx.DiGraph), str)
+
+    page = still(graph, layout="circle").to_pyvis().generate_html()
+
+    assert "only 19,900 of 39,800 edges are included" in page
+
+
+def test_resources_from_another_host_are_refused(overlay):
+    network = still(overlay).to_pyvis()
+    network.cdn_resources = "remote"
+
+    with pytest.raises(LocalProtocolError, match="cdn_resources='remote'"):
+        network.generate_html()
 
 
 @pytest.mark.parametrize(("ttl", "is_numbered"), [(1, True), (7, False)])

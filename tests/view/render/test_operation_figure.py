@@ -9,6 +9,7 @@ import pytest
 from p2pkit import Cluster, watch
 from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk
 from p2pkit.view.render.operation.by_id import RING_CENTER
+from p2pkit.view.render.operation.figure import image
 from p2pkit.view.render.operation.sheet import HEIGHT, WIDTH
 
 
@@ -17,11 +18,12 @@ def start(protocol, nodes, **settings):
 
 
 def draw(cluster, call):
-    """Return the SVG of a call, and its messages as a window records them."""
+    """Return a call's enlarged figure, and its messages as a window records them."""
     with watch(cluster, where="still") as view, cluster.messages() as window:
         call()
         cluster.advance(5)
-        svg = view.still().svg()
+        figure = view.still()._figure
+    svg = image(figure.wide_route + figure.bar, HEIGHT, figure.sentence)
     return ElementTree.fromstring(svg), window.flights
 
 

@@ -51,6 +51,10 @@ export class Figure {
     this.update();
   }
 
+  showOverlay() {
+    if (this.size === "figure") this.enlarge("figure");
+  }
+
   keepPanel(isKept) {
     this.isPanelKept = isKept;
     if (!isKept) this.view.select(null);
