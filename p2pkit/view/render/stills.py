@@ -26,7 +26,7 @@ from p2pkit.scenes import steps
 from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
 from p2pkit.view.browser import write_page
-from p2pkit.view.model.layout import Position, overlay_of
+from p2pkit.view.model.layout import Layouter, Position, default_layout, overlay_of
 from p2pkit.view.model.picture import (
     ColorBy,
     OperationScene,
@@ -141,7 +141,10 @@ def _draw(
         scene = _scene_of_path(overlay, graph, path, events, source)
     if layout is None and not any(look.position for look in scene.looks.values()):
         layout = (call.description if call else _description_of(overlay)).layout
-        if call and call.story.forward:
+        layout = default_layout(overlay, layout)
+        if isinstance(layout, Mapping):  # outside peers need a place too
+            layout = Layouter(layout).update(graph)
+        elif call and call.story.forward:
             layout = layout_beside_figure(layout, graph)
     if scene.looks or scene.holdings or scene.blocks:
         graph = graph.copy()

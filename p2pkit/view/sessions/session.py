@@ -20,7 +20,7 @@ from p2pkit.scenes import steps
 from p2pkit.scenes.following import Follower, Report
 from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
-from p2pkit.view.model.layout import Position, overlay_of
+from p2pkit.view.model.layout import Position, default_layout, overlay_of
 from p2pkit.view.model.picture import key_of
 from p2pkit.view.model.route import changes_since, route_of
 from p2pkit.view.render.operation.figure import (
@@ -130,7 +130,7 @@ class Session:
             first = feed.take(TIMEOUT_S)
             described = desk.director.about() if desk.director else {}
             bits = getattr(getattr(cluster, "config", None), "id_bits", None)
-            usual = places or described.get("layout")
+            usual = places or default_layout(cluster, described.get("layout"))
             layout = usual if self._layout is None else self._layout
             colors = described.get("colors", ())
             reel = FrameStore(layout, bits, colors, is_default=self._layout is None)

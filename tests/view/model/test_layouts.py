@@ -1,11 +1,16 @@
+from contextlib import closing
 from math import dist
 
 import networkx as nx
 import numpy as np
 import pytest
 
+from p2pkit import Cluster
 from p2pkit.core import topologies
 from p2pkit.observe.frames import Frame, NodeFrame, Scene
+from p2pkit.protocols import Rumor
+from p2pkit.textbook import Flooding
+from p2pkit.view import still
 from p2pkit.view.model.forces import force_layout, hop_counts
 from p2pkit.view.model.layout import (
     ID_LAYOUTS,
@@ -22,6 +27,8 @@ from p2pkit.view.model.layout import (
     prefix_depths,
     undirected_links,
 )
+from p2pkit.view.sessions.messages import Settings
+from p2pkit.view.sessions.session import Session
 from tests.view.graphs import overlay_of_pairs
 
 SHAPES = {
@@ -385,3 +392,17 @@ def test_no_link_of_a_torus_crosses_a_node_whatever_the_names(rows, columns):
 ])  # fmt: skip
 def test_other_graphs_with_four_links_per_node_are_no_torus(graph):
     assert choose_layout(overlay_of_pairs(len(graph), list(graph.edges))) != "grid"
+
+
+@pytest.mark.parametrize("pairs", [topologies.grid(3, 5), torus(3, 5)])
+@pytest.mark.parametrize("kind", [Flooding, Rumor])  # Rumor's description has a layout
+def test_a_cluster_keeps_the_shape_of_its_grid_or_torus_after_a_kill(kind, pairs):
+    with Cluster(kind, topology=pairs, carrier="virtual", progress="none") as cluster:
+        links = list(cluster.wait_ready().graph().edges)
+        cluster.kill(7)
+        dots = still(cluster).picture.dots
+        with closing(Session(cluster, None, Settings())) as session:
+            live = session.frame_store.places
+
+    for where in {dot.name: dot.place for dot in dots}, live:
+        assert clearance(where, links) > 0.3
