@@ -19,6 +19,7 @@ from p2pkit.core import (
 from p2pkit.core.driver import framing_of
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Rumor
+from p2pkit.view.model.route import route_of
 from p2pkit.view.render.operation.figure import draw_figure
 from tests.scenes.stories import final_report, watched
 from tests.support.private_network import needs_private_network
@@ -162,8 +163,7 @@ def test_cost_of_an_attack_has_its_packets_and_no_others(options, source, capsys
     assert sorted(map(len, cost.packets.packets())) == sorted(sent + reflected)
     assert cost.wire_bytes == sum(sent + reflected)
     assert cost.attack.amplification == sum(reflected) / sum(sent) > 0
-    assert cost.attack.sentence in repr(cost)
-    assert "cluster.forge" not in capsys.readouterr().out
+    assert capsys.readouterr().out.startswith(cost.attack.sentence)
 
 
 def test_sentences_of_a_reflection_and_of_its_defense():
@@ -184,6 +184,12 @@ def test_sentences_of_a_reflection_and_of_its_defense():
         f"The attacker sent 1 Ask message ({query} bytes) to n01, claiming the address "
         "of n00; n01 dropped 1 message (bad token); no answer arrived."
     )
+    assert [row.text for row in route_of(reflection.story).legend] == [
+        "attacker",
+        "route",
+        "answer to the claimed address",
+    ]
+    assert route_of(defense.story).legend[-1].text == "dropped"
     assert [hop.caption for hop in defense.hops] == [
         "With the address of n00: attacker sends Ask to n01; n01 drops it (bad token)"
     ]

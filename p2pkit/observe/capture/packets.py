@@ -567,11 +567,16 @@ def save_and_report(packets: Packets, note: Note, is_quiet: bool = False) -> Non
     If it `is_quiet`, it prints them only if something went wrong. Forged datagrams may
     then be missing, since `measure_cost` adds them.
     """
-    why = "" if note.balance._went_well else f" ({note.why})"
-    summary = counts = f"{note.source}{why}: {note.balance}"
-    misses_forged = note.network == "host" and note.source != "tap" and not is_quiet
-    if misses_forged and note.balance.unheard < -note.balance.lost:
-        summary += '; here only source="tap" records what cluster.forge delivers'
+    balance = note.balance
+    why = "" if balance._went_well else f" ({note.why})"
+    summary = counts = f"{note.source}{why}: {balance}"
+    misses_forged = (note.network == "host") != (note.source == "tap")
+    if misses_forged and balance.unheard < -balance.lost:
+        if is_quiet:
+            captured = balance.received + balance.unheard
+            balance = msgspec.structs.replace(balance, received=captured)
+        elif note.network == "host":
+            summary += '; here only source="tap" records what cluster.forge delivers'
     packets._is_running = False
     packets._records = None
     try:
@@ -583,7 +588,7 @@ def save_and_report(packets: Packets, note: Note, is_quiet: bool = False) -> Non
         write(packets.path, note)
     except OSError as error:
         summary += f"; the note beside it could not be written: {error.strerror}"
-    if not (is_quiet and note.balance._went_well and summary == counts):
+    if not (is_quiet and balance._went_well and summary == counts):
         print(summary)  # noqa: T201 (stdout may be None)
 
 

@@ -99,7 +99,9 @@ def route_of(story: Story) -> Route:
     chosen = list(links.values())
     if len(chosen) > MAX_REPEATS:
         chosen = [
-            sent for sent in chosen if sent.leads or sent.role in ("useful", "lost")
+            sent
+            for sent in chosen
+            if sent.leads or sent.role not in ("wasted", "other")
         ]
     chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
     is_numbered = len(chosen) <= MAX_NUMBERED
@@ -130,10 +132,15 @@ def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
 
 
 def _legend(story: Story) -> Iterator[Swatch]:
-    yield Swatch("dot", CALLER_COLOR, "caller")
+    yield Swatch("dot", CALLER_COLOR, "attacker" if story.is_attack else "caller")
     meanings = MEANINGS[story.route] | {"other": "to a node already reached"}
     # A trace does not know whether a request or its reply was lost.
     meanings["lost"] = "lost" if story.cost.parts else "no answer"
+    if story.is_attack:
+        meanings["result"] = "answer to the claimed address"
+        failed = (sent for sent in story.forward if sent.role == "lost")
+        fates = {"dropped" if sent.refusal else "lost" for sent in failed}
+        meanings["lost"] = " or ".join(sorted(fates))
     roles = {message.role for message in story.forward}
     for role, meaning in meanings.items():
         if role in roles:
