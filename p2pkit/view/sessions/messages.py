@@ -91,6 +91,7 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
         "notes": notes,
         "is_complete": story.is_complete,
         "is_action": follower.is_action,
+        "is_attack": story.is_attack,
     }
 
 

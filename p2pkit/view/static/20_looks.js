@@ -181,7 +181,8 @@ class Looks {
 
   // Rows of [mark, color, text].
   legend(scene, settings) {
-    const rows = this.drawing.legend();
+    // A protocol's words for the parts in its own operation do not fit an attack.
+    const rows = this.drawing.view.player.isAttack && scene.legend.is_of_operation ? [] : this.drawing.legend();
     const present = new Set();
     const roles = new Set();
     for (const node of scene.nodes.values()) {

@@ -89,13 +89,14 @@ class Player {
 
   // A path without hops clears the last one. With a cost it is an operation's messages, which
   // grow until it is complete.
-  play({ hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, route, operation, is_action, notes = [], is_complete = true }) {
+  play({ hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, route, operation, is_action, is_attack, notes = [], is_complete = true }) {
     const { view } = this, isNew = !operation || operation !== this.operation;
     const stepped = step ? 0 : !isNew && this.isStepping ? Math.min(this.count, hops.length) : null;
     const beganAt = !isNew && this.isBusy ? this.beganAt : null;
     view.changed.all ||= Boolean(route) !== Boolean(this.route); // the links give way to it
     for (const name of Object.keys({ ...this.route?.fills, ...route?.fills })) view.changed.nodes.add(name);
     this.route = route && new Route(route);
+    this.isAttack = Boolean(is_attack);
     this.hasSpeed = has_speed;
     this.isReplayed &&= !isNew;
     if (isNew && operation) view.joined.clear();
@@ -110,7 +111,7 @@ class Player {
     if (isNew) closePacket(this.view);
     const [amount, ...bytes] = cost ? costText(cost, is_complete).split(/(?=;)/) : [""];
     this.costLine.replaceChildren(amount, make("span", {}, ...bytes));
-    this.costLine.title = cost && is_complete ? costDetails(cost, notes) : "";
+    this.costLine.title = cost && is_complete ? costDetails(is_attack ? { ...cost, result_s: null } : cost, notes) : "";
     this.show(stepped ?? hops.length, false, stepped !== null);
     view.figure.load(figure ?? null);
     // In virtual time, the reader delivers and drops an operation's messages as they come.
@@ -246,6 +247,7 @@ class Player {
   color(hop) {
     const { looks } = this.view, { isFailed, isMuted } = styleOf(hop);
     if (isFailed || isMuted) return isFailed ? looks.colors.failed : looks.colors.roles.wasted;
+    if (hop.role === "answer") return looks.colors.roles.result;
     return looks.colors.roles[["back", "again"].includes(hop.role) ? "other" : "useful"];
   }
 

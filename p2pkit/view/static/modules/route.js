@@ -1,7 +1,7 @@
 // The route of a story on the overlay, as model/route.py has chosen and colored it.
 
 // The `Hop.role` in whose style an arrow is drawn.
-const HOP_ROLES = { useful: "", wasted: "duplicate", other: "again", lost: "lost" };
+const HOP_ROLES = { useful: "", wasted: "duplicate", other: "again", lost: "lost", result: "answer" };
 
 const IDLE_COLOR = { light: "#c5ccd6", dark: "#4a5566" };
 

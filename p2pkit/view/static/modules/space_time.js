@@ -7,6 +7,7 @@ const { document, ResizeObserver } = globalThis;
 
 const MARGIN = { left: 44, right: 14, top: 24, bottom: 24 };
 const MAX_LANE_PX = 44, MIN_NAMED_LANE_PX = 9;
+const LETTER_PX = 7.5, MAX_LEFT_PX = 110; // a long name widens the left margin
 const LOST_GAP_PX = 6; // a lost message ends in a cross this far before its receiver's lane
 
 function shape(tag, attributes, ...children) {
@@ -41,17 +42,19 @@ export class SpaceTime {
     const lane_px = Math.min(MAX_LANE_PX, (high - MARGIN.top - MARGIN.bottom) / names.length);
     const rows = new Map(names.map((name, row) => [name, MARGIN.top + (row + 0.5) * lane_px]));
     const right = wide - MARGIN.right, bottom = MARGIN.top + names.length * lane_px;
-    const x = (at_s) => MARGIN.left + ((at_s - first_s) / span_s) * (right - MARGIN.left);
+    const letters = names.reduce((most, name) => Math.max(most, name.length), 0);
+    const left = Math.min(MAX_LEFT_PX, Math.max(MARGIN.left, LETTER_PX * letters + 8));
+    const x = (at_s) => left + ((at_s - first_s) / span_s) * (right - left);
 
     this.lanes = new Map(names.map((name) => {
       const y = rows.get(name), size = Math.min(12, Math.max(lane_px, MIN_NAMED_LANE_PX));
       const label = shape(
         "text",
-        { x: MARGIN.left - 5, y: y + size / 3, "text-anchor": "end", "font-size": size },
+        { x: left - 5, y: y + size / 3, "text-anchor": "end", "font-size": size },
         name,
       );
       const className = lane_px < MIN_NAMED_LANE_PX ? "p2p-lane p2p-unnamed" : "p2p-lane";
-      return [name, shape("g", { class: className }, shape("path", { d: `M${MARGIN.left} ${y}H${right}` }), label)];
+      return [name, shape("g", { class: className }, shape("path", { d: `M${left} ${y}H${right}` }), label)];
     }));
     const ticks = [], step_s = niceStep(span_s / Math.max(1, wide / 90));
     for (let count = 0; count * step_s <= span_s * 1.001; count++) {
