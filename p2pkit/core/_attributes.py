@@ -21,7 +21,7 @@ from collections.abc import (
 from datetime import date, time, timedelta
 from enum import Enum
 from functools import cached_property, lru_cache, partial
-from itertools import count
+from itertools import compress, count
 from math import prod
 from numbers import Number
 from types import (
@@ -185,6 +185,15 @@ def collection_attributes(value: Any) -> dict[str, Any]:
     storage = [_STORAGE.get(base) for base in type(value).__mro__]
     attributes = _instance_attributes(value).items()
     return {name: field for name, field in attributes if name not in storage}
+
+
+def any_has_attributes(kind: type, values: list[Any]) -> bool:
+    """Return whether any of these instances of a class has `collection_attributes`."""
+    if not has_attributes_besides_items(kind):
+        return False
+    slots, _ = _slots_and_caches(kind)
+    candidates = values if slots else compress(values, map(vars, values))
+    return any(map(collection_attributes, candidates))
 
 
 @_by_class

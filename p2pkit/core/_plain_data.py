@@ -6,12 +6,13 @@ not data, such as a pending call, is replaced by the name of its class.
 
 import marshal
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from copy import copy
 from enum import Enum
 from functools import partial
 from itertools import chain, compress, count, repeat
-from operator import attrgetter, is_not, ne, or_
+from operator import attrgetter, is_not, itemgetter, ne, or_
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -21,6 +22,7 @@ from p2pkit.core._attributed import Attributed, with_attributes
 from p2pkit.core._attributes import (
     SCALARS,
     Form,
+    any_has_attributes,
     collection_attributes,
     data_attributes,
     form_of,
@@ -60,8 +62,34 @@ def plain_attributes(node: Any) -> dict[str, Any]:
 def _attribute_copy(node: Any, name: str, value: Any) -> Any:
     if type(value) in (list, dict, set):
         plain = _quick_copy(node, name, value)
-        return plain_data(value, node) if plain is None else plain
-    return _as_attribute(value, plain_data(value, node))
+    elif isinstance(value, OrderedDict) or has_attributes_besides_items(type(value)):
+        plain = _quick_subclass_copy(node, name, value)
+    else:
+        return _as_attribute(value, plain_data(value, node))
+    return plain_data(value, node) if plain is None else plain
+
+
+def _quick_subclass_copy(node: Any, name: str, value: Any) -> Any:
+    """Return the `_quick_copy` of the items, with the order and attributes added."""
+    if isinstance(value, OrderedDict):
+        plain = _quick_ordered_copy(node, name, value)
+    elif isinstance(value, dict):  # not `dict(value)`: a `__getitem__` may count reads
+        plain = _quick_copy(node, name, dict(dict.items(value)))
+    elif isinstance(value, list):
+        plain = _quick_copy(node, name, list.copy(value))
+    else:
+        return None
+    if plain is None:
+        return None
+    return _Copier().add_attributes(plain, value, (id(node), id(value)))
+
+
+def _quick_ordered_copy(node: Any, name: str, value: OrderedDict[Any, Any]) -> Any:
+    keys = list(OrderedDict.keys(value))
+    if not SCALARS.issuperset(map(type, keys)):
+        return None
+    items = _quick_copy(node, name, list(OrderedDict.values(value)))
+    return None if items is None else OrderedDict(zip(keys, items, strict=True))
 
 
 def _quick_copy(node: Any, name: str, value: Any) -> Any:
@@ -207,12 +235,31 @@ class _Copier:
             return content if isinstance(value, type) else _to_builtins(value)
         if form == "machinery":
             return type(value).__name__
+        is_new = id(value) not in self._visited
         if form == "opaque" or self._is_too_large(value, parents):
             return f"{NOT_COPIED}{type(value).__name__}>"
-        inner = partial(self.copy, parents=(*parents, id(value)))
-        plain = _copy_content(value, form, content, inner)
+        parents = (*parents, id(value))
+        # `copy` has already tried a built-in collection as a whole.
+        is_collection = form in ("mapping", "set", "sequence")
+        may_be_simple = is_new and is_collection and type(value) not in _BUILT_IN
+        copy_all = self._copy_at_once if may_be_simple else self._copy_each
+        plain = _copy_content(value, form, content, partial(copy_all, parents=parents))
+        return self.add_attributes(plain, value, parents)
+
+    def add_attributes(self, plain: Any, value: Any, parents: tuple[int, ...]) -> Any:
+        """Return the copy of a collection's items with copies of its attributes."""
         attributes = collection_attributes(value).items()
-        return with_attributes(plain, {name: inner(part) for name, part in attributes})
+        copies = {name: self.copy(part, parents) for name, part in attributes}
+        return with_attributes(plain, copies)
+
+    def _copy_at_once(self, items: Sequence[Any], parents: tuple[int, ...]) -> Any:
+        if _is_simple(items):
+            with suppress(TypeError):  # as in `copy`
+                return _to_builtins(items, order="deterministic")
+        return self._copy_each(items, parents)
+
+    def _copy_each(self, items: Sequence[Any], parents: tuple[int, ...]) -> Any:
+        return list(map(self.copy, items, repeat(parents)))
 
     def _is_too_large(self, value: Any, parents: tuple[int, ...]) -> bool:
         is_repeat = id(value) in self._visited
@@ -222,18 +269,30 @@ class _Copier:
 
 
 def _copy_content(
-    value: Any, form: Form, content: Any, inner: Callable[[Any], Any]
+    value: Any, form: Form, content: Any, copy_all: Callable[[Sequence[Any]], Any]
 ) -> Any:
     if form == "mapping":
-        pairs = [(_key(key, inner(key)), inner(item)) for key, item in content]
-        if isinstance(value, OrderedDict):
-            return OrderedDict(_distinct_keys(pairs))
-        return _dictionary(pairs)
+        return _copy_mapping(value, content, copy_all)
     if form == "set":
-        return _sorted(map(inner, content))
+        return _sorted(copy_all(content))
     if form == "sequence":
-        return type(content)(map(inner, content))
-    return _record(value, {name: inner(field) for name, field in content.items()})
+        return type(content)(copy_all(content))
+    fields = copy_all(list(content.values()))
+    return _record(value, dict(zip(content, fields, strict=True)))
+
+
+def _copy_mapping(
+    value: Any, content: list[tuple[Any, Any]], copy_all: Callable[[Sequence[Any]], Any]
+) -> dict[Any, Any]:
+    keys = list(map(itemgetter(0), content))
+    if not SCALARS.issuperset(map(type, keys)):
+        keys = list(map(_key, keys, copy_all(keys)))
+    items = copy_all(list(map(itemgetter(1), content)))
+    pairs = list(zip(keys, items, strict=True))
+    if not isinstance(value, OrderedDict):
+        return _dictionary(pairs)
+    plain = OrderedDict(pairs)
+    return plain if len(plain) == len(pairs) else OrderedDict(_distinct_keys(pairs))
 
 
 def _is_simple(value: Any) -> bool:
@@ -257,7 +316,7 @@ def _is_simple(value: Any) -> bool:
 
 def _simple_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | None:
     """Return the parts of values of one class; None if msgspec would read others."""
-    if issubclass(kind, OrderedDict) or has_attributes_besides_items(kind):
+    if issubclass(kind, OrderedDict) or any_has_attributes(kind, values):
         return None
     if issubclass(kind, (list, tuple)):
         return values

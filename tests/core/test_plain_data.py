@@ -2,6 +2,7 @@
 
 import pickle
 import random
+import sys
 import threading
 from collections import OrderedDict, UserDict, UserList, defaultdict, deque
 from dataclasses import dataclass
@@ -246,3 +247,40 @@ def test_a_trial_finds_leaked_requests(leaks, outcome):
     trial = Trial(Writer, {"write": None}, [nothing_is_pending], nodes=2)
 
     assert trial.play(0).outcome == outcome
+
+
+def count_python_calls(function):
+    events = []
+    previous = sys.getprofile()
+    sys.setprofile(lambda _frame, event, _arg: events.append(event))
+    try:
+        function()
+    finally:
+        sys.setprofile(previous)
+    return events.count("call")
+
+
+@pytest.mark.parametrize("kind", [Log, Row, Table, Cache, OrderedDict])
+@pytest.mark.parametrize("item", [(1, "a"), Post(1), Row([1])])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_the_items_of_a_subclass_are_not_copied_one_by_one(kind, item, is_nested):
+    items = [item] * 1000
+    collection = kind(enumerate(items) if kind in MAPPINGS else items)
+    if kind in SUBCLASSES:
+        collection.term = 3
+    node = Protocol(None)
+    node.value = {"inner": collection} if is_nested else collection
+    node.inspect()
+
+    assert count_python_calls(node.inspect) < 200
+
+
+def test_inspecting_a_cache_is_not_a_read():
+    class Recent(OrderedDict):
+        def __getitem__(self, key):
+            raise AssertionError(key)
+
+    cache = Recent(a=1, b=2)
+    cache.move_to_end("a")
+
+    assert list(inspected(cache).items()) == [("b", 2), ("a", 1)]
