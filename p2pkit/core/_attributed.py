@@ -12,7 +12,8 @@ class Attributed:
     """A collection whose ``vars`` take part in its equality and its text."""
 
     def __eq__(self, other: object) -> bool:
-        if isinstance(other, Attributed) and vars(self) != vars(other):
+        is_attributed = isinstance(other, Attributed)
+        if is_attributed and compared_attributes(self) != compared_attributes(other):
             return False
         return super().__eq__(other)
 
@@ -46,6 +47,15 @@ _CLASSES: dict[type, type[Any]] = {
     dict: AttributedDict,
     OrderedDict: AttributedOrderedDict,
 }
+
+
+def compared_attributes(collection: object) -> dict[str, Any]:
+    """Return the attributes that take part in equality.
+
+    None counts as absent: a timer is not copied, and is often None while it is not set.
+    """
+    attributes = vars(collection) if isinstance(collection, Attributed) else {}
+    return {name: value for name, value in attributes.items() if value is not None}
 
 
 def without_attributes(collection: Attributed) -> Any:

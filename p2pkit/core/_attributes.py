@@ -179,12 +179,17 @@ def unpack(value: Any) -> tuple[Form, Any]:
 
 
 def collection_attributes(value: Any) -> dict[str, Any]:
-    """Return what a collection holds besides its items, as a subclass of `list` may."""
+    """Return the public data that a collection holds besides its items."""
     if not has_attributes_besides_items(type(value)):
         return {}
     storage = [_STORAGE.get(base) for base in type(value).__mro__]
-    attributes = _instance_attributes(value).items()
-    return {name: field for name, field in attributes if name not in storage}
+    return {
+        name: field
+        for name, field in _instance_attributes(value).items()
+        if str(name)[:1] != "_"
+        and name not in storage
+        and form_of(type(field)) != "machinery"
+    }
 
 
 def any_has_attributes(kind: type, values: list[Any]) -> bool:

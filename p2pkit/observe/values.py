@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import ClusterError, brief
-from p2pkit.core._attributed import Attributed, without_attributes
+from p2pkit.core._attributed import Attributed, compared_attributes, without_attributes
 
 ATOMIC_TYPES = frozenset({type(None), bool, int, float, str, bytes})
 """Immutable scalar types, whose values need no copy."""
@@ -151,7 +151,9 @@ def frozen(value: Any) -> Hashable:
         return value if value == value else (float, "nan")
     try:
         if isinstance(value, Attributed):
-            return Attributed, frozen(without_attributes(value)), frozen(vars(value))
+            items = frozen(without_attributes(value))
+            attributes = compared_attributes(value)
+            return (Attributed, items, frozen(attributes)) if attributes else items
         if isinstance(value, (list, tuple, deque, ValuesView)):
             return tuple(map(frozen, value))
         if isinstance(value, Mapping):

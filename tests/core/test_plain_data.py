@@ -102,7 +102,7 @@ class Builder:
                 items.reverse()
         collection = kind(items)
         if kind in SUBCLASSES:
-            collection.term = self.value(depth - 1)
+            collection.term = [self.value(depth - 1)]  # a bare lock would be left out
         return collection
 
 
@@ -284,3 +284,35 @@ def test_inspecting_a_cache_is_not_a_read():
     cache.move_to_end("a")
 
     assert list(inspected(cache).items()) == [("b", 2), ("a", 1)]
+
+
+@pytest.mark.parametrize("kind", [set, list, dict, OrderedDict, deque, UserList])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_only_the_public_data_of_a_collection_is_compared(kind, is_nested):
+    class Store(kind):
+        def size(self):
+            return len(self)
+
+    class Keeper(Replica):
+        def fill(self, reads, is_waiting, **public):
+            store = Store()
+            store._reads = reads
+            store.count = store.size
+            store.timer = self.ctx.after(60, print) if is_waiting else None
+            vars(store).update(public)
+            self.value = [store] if is_nested else store
+
+    agree = converges(lambda node: node.inspect())
+    with Cluster(Keeper, 2, carrier="virtual") as cluster:
+        cluster[0].fill(1, True)
+        assert " with " not in repr(cluster[0].inspect())
+
+        for public in {}, {"term": 1}:
+            cluster[0].fill(1, True, **public)
+            cluster[1].fill(2, False, **public)
+            assert agree(cluster)
+            assert cluster[0].inspect() == cluster[1].inspect()
+
+        cluster[1].fill(1, True, term=None)
+        assert not agree(cluster)
+        assert cluster[0].inspect() != cluster[1].inspect()

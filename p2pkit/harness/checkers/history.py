@@ -19,7 +19,7 @@ from operator import attrgetter, length_hint
 from typing import Any, cast
 
 from p2pkit.core import LabError, RequestTimeout
-from p2pkit.core._attributed import Attributed
+from p2pkit.core._attributed import Attributed, compared_attributes
 from p2pkit.core._plain_data import NOT_COPIED
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
@@ -295,7 +295,9 @@ def _reorders(value: Any, other: Any) -> bool:
     """
     if value is other or type(value) in ATOMIC_TYPES:
         return False
-    if isinstance(value, Attributed) and _reorders(vars(value), vars(other)):
+    if isinstance(value, Attributed) and _reorders(
+        compared_attributes(value), compared_attributes(other)
+    ):
         return True
     if isinstance(value, dict) and isinstance(other, dict):
         are_ordered = isinstance(value, OrderedDict) and isinstance(other, OrderedDict)
