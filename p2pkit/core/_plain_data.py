@@ -284,13 +284,13 @@ def _copy_content(
 def _copy_mapping(
     value: Any, content: list[tuple[Any, Any]], copy_all: Callable[[Sequence[Any]], Any]
 ) -> dict[Any, Any]:
-    keys = list(map(itemgetter(0), content))
+    originals = keys = list(map(itemgetter(0), content))
     if not SCALARS.issuperset(map(type, keys)):
         keys = list(map(_key, keys, copy_all(keys)))
     items = copy_all(list(map(itemgetter(1), content)))
     pairs = list(zip(keys, items, strict=True))
     if not isinstance(value, OrderedDict):
-        return _dictionary(pairs)
+        return _dictionary(pairs, originals)
     plain = OrderedDict(pairs)
     return plain if len(plain) == len(pairs) else OrderedDict(_distinct_keys(pairs))
 
@@ -321,7 +321,8 @@ def _simple_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | Non
     if issubclass(kind, (list, tuple)):
         return values
     if issubclass(kind, dict):
-        return chain(values, map(dict.values, values))
+        parts = chain(values, map(dict.values, values))
+        return parts if _keys_stay_distinct(values) else None
     if kind in (set, frozenset):  # sets of sets have no total order
         has_sets = frozenset in map(type, chain.from_iterable(values))
         return None if has_sets else values
@@ -330,6 +331,20 @@ def _simple_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | Non
     if issubclass(kind, Enum):
         return [map(attrgetter("_value_"), values)]
     return _dataclass_parts(kind, values)
+
+
+def _keys_stay_distinct(dictionaries: list[Any]) -> bool:
+    """Return whether msgspec merges no keys, as it does two enums with one value."""
+    kinds = set(map(type, chain.from_iterable(dictionaries)))
+    if kinds == {tuple}:
+        kinds = set(map(type, chain.from_iterable(chain.from_iterable(dictionaries))))
+    if kinds <= _LEAVES:
+        return True
+    try:
+        keys = dict.fromkeys(chain.from_iterable(dictionaries))
+        return len(_to_builtins(keys, order="deterministic")) == len(keys)
+    except Exception:  # noqa: BLE001  # a key may be any object of the user's
+        return False
 
 
 def _dataclass_parts(kind: Any, values: list[Any]) -> Iterable[Iterable[Any]] | None:
@@ -390,11 +405,14 @@ def _key(original: Any, plain: Any) -> Any:
     return tuple(map(_key, originals, plain))
 
 
-def _dictionary(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
-    """Return a dictionary that is sorted by key."""
+def _dictionary(pairs: list[tuple[Any, Any]], originals: list[Any]) -> dict[Any, Any]:
+    """Return a dictionary that is sorted by key; `originals` are the uncopied keys."""
     items = dict(pairs)
     if len(items) < len(pairs):
-        items = _distinct_keys(_sorted(pairs))
+        # By class first: if only the values decided, a swap of two would not show.
+        classes = (type(key).__name__ for key in originals)
+        ranked = _sorted(zip(classes, pairs, strict=True))
+        items = _distinct_keys([pair for _, pair in ranked])
     return {key: items[key] for key in _sorted(items)}
 
 

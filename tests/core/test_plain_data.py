@@ -6,6 +6,7 @@ import sys
 import threading
 from collections import OrderedDict, UserDict, UserList, defaultdict, deque
 from dataclasses import dataclass
+from enum import Enum
 
 import pytest
 
@@ -316,3 +317,32 @@ def test_only_the_public_data_of_a_collection_is_compared(kind, is_nested):
         cluster[1].fill(1, True, term=None)
         assert not agree(cluster)
         assert cluster[0].inspect() != cluster[1].inspect()
+
+
+Phase = Enum("Phase", ["PREPARE", "COMMIT"])
+Kind = Enum("Kind", ["READ"])
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        (Phase.PREPARE, Kind.READ),
+        (Phase.PREPARE, 1),
+        (frozenset({1, 2}), (1, 2)),
+        ((Phase.PREPARE, "a"), (Kind.READ, "a")),
+    ],
+)
+@pytest.mark.parametrize("kind", [dict, Table, OrderedDict])
+def test_data_keys_with_equal_copies_all_stay(keys, kind):
+    counts = kind(zip(keys, [5, 0], strict=True))
+
+    assert sorted(inspected(counts).values()) == [0, 5]
+    assert inspected([Slot(counts)]) == [{"content": inspected(counts)}]
+    assert len(inspected(set(keys))) == 2
+
+
+def test_keys_with_equal_copies_are_numbered_by_their_class():
+    state = inspected({Phase.PREPARE: 5, Kind.READ: 0})
+
+    assert state == inspected({Kind.READ: 0, Phase.PREPARE: 5})
+    assert state != inspected({Phase.PREPARE: 0, Kind.READ: 5})
