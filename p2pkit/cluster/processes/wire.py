@@ -8,11 +8,12 @@ A message is a list of items, since sending one costs far more than its size doe
 item's value is pickled separately, so one that cannot be loaded fails alone.
 """
 
-from typing import Any
+from types import WrapperDescriptorType
+from typing import Any, cast
 
 import msgspec
 
-from p2pkit.cluster.processes.pickling import pack_for_parent, unpack
+from p2pkit.cluster.processes.pickling import Call, pack_for_parent, unpack
 from p2pkit.core import ClusterError, Event, Operation, Record
 from p2pkit.core.driver import signal_name
 
@@ -42,12 +43,41 @@ def pack_reply(kind: str, number: int, value: Any) -> Item:
 def pack_error(call: int, error: BaseException) -> Item:
     """Pack a failed call; an error that cannot be pickled is sent as text."""
     try:
-        item = pack_reply("failed", call, error)
+        item = pack_reply("failed", call, _without_init(error))
         unpack(item[2])  # some errors pickle but cannot be unpickled
     except Exception:  # noqa: BLE001  # whatever a student's error class raises
         fallback = ClusterError(f"{type(error).__name__}: {error}")
         item = pack_reply("failed", call, fallback)
     return item
+
+
+def _without_init(error: BaseException) -> object:
+    """Return what unpickles as `error`, without another call of its ``__init__``.
+
+    Pickle would pass it ``args``, which often hold a message and not its parameters.
+    """
+    kind = type(error)
+    if hasattr(kind.__reduce__, "__code__") or hasattr(kind.__reduce_ex__, "__code__"):
+        return error  # its class says how it is pickled
+    _, args, *state = cast("tuple[Any, ...]", error.__reduce__())
+    attributes: dict[str, Any] = dict(*state)
+    default_state = object.__getstate__(error)
+    if isinstance(default_state, tuple):  # the second item holds the slots
+        attributes |= default_state[1]
+    return Call(_rebuild_error, kind, args, attributes)
+
+
+def _rebuild_error(
+    kind: type[BaseException], args: tuple[Any, ...], attributes: dict[str, Any]
+) -> BaseException:
+    error = kind.__new__(kind, *args)
+    # The built-in base derives its own fields from `args`, as `OSError` does `errno`.
+    inits = (vars(base).get("__init__") for base in kind.__mro__)
+    built_in = next(init for init in inits if isinstance(init, WrapperDescriptorType))
+    built_in(error, *args)
+    for name, value in attributes.items():
+        object.__setattr__(error, name, value)  # also of a frozen dataclass
+    return error
 
 
 def pack_outcome(call: int, operation: Operation[Any]) -> Item:
