@@ -45,7 +45,7 @@ CLOSED = "the cluster was closed"
 """The cause of the exits that `Controller.close` brings about."""
 
 LOG_LINES = 12
-"""Lines of a host's log to include in the error when it fails to start."""
+"""Lines of the hosts' shared log to include in the error when one fails to start."""
 
 
 class HostLink:
@@ -327,11 +327,13 @@ class Controller:
                 sockets.send_to(self._router, link.identity, [order])
         if not link.ready.done():
             lines = self._log_tail()
-            tail = "\n".join(["; it wrote:", *lines]) if lines else ""
+            tail = (
+                "\n".join(["; the log of all hosts ends with:", *lines])
+                if lines
+                else ""
+            )
             reason = f"host {number} did not start: {why}{tail}"
             link.ready.set_exception(SpawnFailed(reason))
-        elif "exit status" in why and (lines := self._log_tail()):
-            why = link.why_down = f"{why}, and the hosts' log ends with {lines[-1]!r}"
         _contain(self._on_host_exit, number, why)
         for future in link.pending.values():
             _contain(future.set_exception, _lost_error(number, why))

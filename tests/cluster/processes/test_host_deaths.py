@@ -34,8 +34,10 @@ class Mortal(Protocol):
     def pid(self):
         return os.getpid()
 
+    def note(self):
+        os.write(2, b"all is well\n")
+
     def exit_soon(self):
-        os.write(2, b"the last words\n")
         self.ctx.after(0.1, lambda: os._exit(3))
 
     def say(self, chars):
@@ -72,14 +74,16 @@ def test_the_next_call_reports_a_killed_host_once(cluster, caplog):
         cluster[3].pid()
 
 
-def test_a_host_that_exits_is_quoted(cluster):
+def test_a_host_that_exits_gives_its_status_and_no_line_of_another_host(cluster):
+    cluster[0].note()
     node = cluster[1]
     with contextlib.suppress(ClusterError):  # on a busy machine, before it has replied
         node.exit_soon()
     until(lambda: node.state == "dead", 20)
 
-    with pytest.raises(ClusterError, match=r"exit status 3.*the last words"):
+    with pytest.raises(ClusterError, match="exit status 3") as caught:
         node.pid()
+    assert "all is well" not in str(caught.value)
 
 
 def test_a_kill_and_a_close_are_not_reported(caplog):
