@@ -578,27 +578,42 @@ def _typed_method(kind: Any, verb: str) -> Method:
 
 
 def _literal(choices: Sequence[Any], text: str) -> Any:
-    """Return what a caller in Python would write; for bytes and addresses, the text."""
+    """Return what a caller in Python would write; for bytes and addresses, the text.
+
+    The members of a union are tried in turn, those that accept any text last.
+    """
     if bytes in choices and text.startswith("hex:"):
         return bytes.fromhex(text.removeprefix("hex:"))
     if choices[0] is bytes:
         return text
-    if Id in choices or (int in choices and len(text) == 40):
-        return _parse_key(text)
-    if int in choices:
-        return int(text, 0)
-    if bytes in choices or Address in choices:
-        return text
-    if Contact in choices:
-        return _parse_contact(text)
-    if float in choices:
-        return float(text)
-    if bool in choices:
-        if text.lower() not in ("true", "false"):
-            reason = "write true or false"
-            raise ValueError(reason)
-        return text.lower() == "true"
+    parsers: dict[Any, Callable[[str], Any]] = {
+        Id: _parse_key,
+        int: _parse_key if Id in choices else _parse_int,  # a short key is a typo
+        Contact: _parse_contact,
+        float: float,
+        bool: _parse_bool,
+    }
+    errors: list[str] = []
+    for kind, parse in parsers.items():
+        if kind in choices:
+            try:
+                return parse(text)
+            except (ValueError, LocalProtocolError) as error:
+                errors.append(str(error))
+    if errors and all(kind in (*parsers, type(None)) for kind in choices):
+        raise ValueError("; or ".join(dict.fromkeys(errors)))
     return text
+
+
+def _parse_int(text: str) -> int:
+    return _parse_key(text) if len(text) == 40 else int(text, 0)
+
+
+def _parse_bool(text: str) -> bool:
+    if text.lower() not in ("true", "false"):
+        reason = "write true or false"
+        raise ValueError(reason)
+    return text.lower() == "true"
 
 
 def _parse_key(text: str) -> Id:

@@ -29,6 +29,14 @@ class Verbs:
 
     def meet(self, contact: Contact) -> None: ...
 
+    def scale(self, factor: int | float | None) -> None: ...
+
+    def label(self, name: int | str) -> None: ...
+
+    def switch(self, level: bool | float) -> None: ...
+
+    def greet(self, peer: Contact | Address | int) -> None: ...
+
 
 def arguments(method, texts):
     return list(bound(Verbs, method.__name__, texts)[0])
@@ -65,11 +73,32 @@ def test_arguments_are_parsed_by_their_type_annotations():
         (Verbs.near, ["127.0.0.1:80", "half", "true", "x"]),
         (Verbs.near, ["127.0.0.1:80", "0.5", "maybe", "x"]),
         (Verbs.meet, [HEX]),
+        (Verbs.scale, ["abc"]),
     ],
 )
 def test_rejects_unparsable_arguments(verb, texts):
     with pytest.raises(LocalProtocolError):
         arguments(verb, texts)
+
+
+@pytest.mark.parametrize(
+    ("verb", "text", "expected"),
+    [
+        (Verbs.scale, "2", 2),
+        (Verbs.scale, "1.5", 1.5),
+        (Verbs.label, "2", 2),
+        (Verbs.label, "abc", "abc"),
+        (Verbs.label, "x" * 40, "x" * 40),
+        (Verbs.switch, "true", True),
+        (Verbs.switch, "0.5", 0.5),
+        (Verbs.greet, "127.0.0.1:80", ("127.0.0.1", 80)),
+        (Verbs.greet, f"{HEX}@127.0.0.1:80", Contact(int(HEX, 16), ("127.0.0.1", 80))),
+    ],
+)
+def test_each_member_of_a_union_is_tried(verb, text, expected):
+    (value,) = arguments(verb, [text])
+
+    assert (value, type(value)) == (expected, type(expected))
 
 
 def test_settings_are_read_as_json_or_text():
