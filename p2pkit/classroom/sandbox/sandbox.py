@@ -30,6 +30,7 @@ from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.context import StreamContext
 from p2pkit.core.driver import signal_name
 from p2pkit.harness.scenarios._base_class import spec_of
+from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
 from p2pkit.harness.scenarios.student_protocol import Examined, with_face
@@ -528,7 +529,7 @@ class SandboxSubject:
         answer = self._caller(cells).ask(0.0, task, name, *args)
         if answer.raised is not None:
             raise to_local_error(answer.raised)
-        return decode_value(answer.value, self.structs)
+        return as_returned(decode_value(answer.value, self.structs))
 
     def _caller(self, cells: Sequence[int] | None) -> ChildConnection:
         key = None if cells is None else tuple(cells)
@@ -584,7 +585,7 @@ class Sandboxed(Examined):
 
     def _call_plain(self, verb: str, *args: Any) -> Any:
         value = self._request("ask", verb, *args)
-        return decode_value(value, self.spec.messages)
+        return as_returned(decode_value(value, self.spec.messages))
 
     def stop(self) -> None:
         """Call the sandboxed node's `stop` method, if it has one."""

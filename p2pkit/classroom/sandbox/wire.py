@@ -131,10 +131,11 @@ _WRITERS: dict[type, Callable[[Any, int], Any]] = {
     str: lambda value, _: str(value),
     bytes: lambda value, _: bytes(value),
     bytearray: lambda value, _: bytes(value),
-    list: lambda value, depth: [_to_packable(one, depth) for one in value],
     tuple: partial(_encode_items, ExtCode.TUPLE),
     frozenset: partial(_encode_items, ExtCode.FROZENSET),
     set: partial(_encode_items, ExtCode.SET),
+    # After those three, which also pass for lists when `as_returned` has made them
+    list: lambda value, depth: [_to_packable(one, depth) for one in value],
     dict: _encode_dict,
     msgspec.Struct: _encode_struct,
 }
@@ -154,7 +155,8 @@ def _decode_ext(code: int, data: bytes, classes: Mapping[str, type], depth: int)
     if code == ExtCode.INTEGER and len(data) <= MAX_INTEGER_BYTES:
         return int.from_bytes(data, "big", signed=True)
     parts = _load(data, classes, depth)
-    if type(parts) is not list or len(parts) > MAX_ENTRIES:
+    is_bounded = code != ExtCode.TUPLE
+    if type(parts) is not list or (is_bounded and len(parts) > MAX_ENTRIES):
         reason = f"not a list, or one of more than {MAX_ENTRIES}"
         raise NotSerializable(reason)
     match code:

@@ -22,7 +22,8 @@ class Finding(msgspec.Struct, frozen=True):
     share : float
         The degree to which it holds, 0 to 1.
     expected, measured : str
-        The result of a correct solution, and the result of this one.
+        The result of a correct solution, and the result of this one; any other value
+        is converted to text.
     hint : str
         What to try next; empty if the property holds.
     weight : float
@@ -35,6 +36,10 @@ class Finding(msgspec.Struct, frozen=True):
     measured: str = ""
     hint: str = ""
     weight: float = 1.0
+
+    def __post_init__(self) -> None:
+        for name in "claim", "expected", "measured", "hint":
+            msgspec.structs.force_setattr(self, name, str(getattr(self, name)))
 
     @property
     def holds(self) -> bool:
@@ -160,14 +165,15 @@ class Verdict(msgspec.Struct, frozen=True):
 def ask(
     claim: str,
     holds: bool,
-    expected: str = "",
+    expected: object = "",
     measured: object = "",
     hint: str = "",
     weight: float = 1.0,
 ) -> Finding:
     """Return a pass-or-fail finding."""
     share = 1.0 if holds else 0.0
-    return Finding(claim, share, expected, str(measured), "" if holds else hint, weight)
+    advice = "" if holds else hint
+    return Finding(claim, share, str(expected), str(measured), advice, weight)
 
 
 NO_ERROR = "no error"

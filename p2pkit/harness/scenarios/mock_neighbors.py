@@ -27,6 +27,7 @@ from p2pkit.harness.scenarios._base_class import has_derived_spec
 from p2pkit.harness.scenarios.id_format import id_format_of
 from p2pkit.harness.scenarios.message_journal import shown
 from p2pkit.harness.scenarios.mock_log import LogEntry, line_of, told
+from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.harness.scenarios.playback import MAX_MESSAGES, Playback, mark_of
 from p2pkit.harness.scenarios.runner import COLLECTORS
 from p2pkit.harness.scenarios.student_errors import StudentError
@@ -218,7 +219,7 @@ class OneNode:
             return self._result.result if self._result.done else None
         events = reversed(self.ctx.events[self._events_before_call :])
         values = (event.value for event in events if isinstance(event, _Returned))
-        return next(values, self._result)
+        return next(map(as_returned, values), self._result)
 
     @result.setter
     def result(self, value: Any) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from itertools import count
 from typing import Any
 
@@ -11,12 +11,14 @@ import msgspec
 from p2pkit.core import (
     LabError,
 )
+from p2pkit.harness.scenarios._returned import RETURNED_TYPES
 
 MAX_ITEMS = 100_000
 """Maximum number of values in one answer, which is a number or a small table."""
 
 MAX_DEPTH = 16
 _ATOMIC_TYPES: tuple[type[Any], ...] = (bool, int, float, str, bytes)
+_Makers = Mapping[Any, Callable[[Iterable[Any]], Any]]
 
 
 def plain(value: Any) -> Any:
@@ -36,6 +38,29 @@ def plain(value: Any) -> Any:
     >>> plain({"heard": (3, 1), "who": {b"b", b"a"}})
     {'heard': [3, 1], 'who': [b'a', b'b']}
     """
+    lists: _Makers = {tuple: list, set: _sorted, frozenset: _sorted, list: list}
+    return _converted(value, lists)
+
+
+def as_returned(value: Any) -> Any:
+    """Convert a value as `plain` does, but keep its tuples and sets.
+
+    They also pass for the lists that `plain` makes, which older checks expect.
+
+    Examples
+    --------
+    >>> address = as_returned(("127.0.0.1", 7000))
+    >>> address, address == ("127.0.0.1", 7000), address == ["127.0.0.1", 7000]
+    (('127.0.0.1', 7000), True, True)
+    """
+    return _converted(value, RETURNED_TYPES)
+
+
+def _sorted(members: Iterable[Any]) -> list[Any]:
+    return sorted(members, key=repr)
+
+
+def _converted(value: Any, makers: _Makers) -> Any:
     items = count(1)
 
     def convert(value: Any, depth: int) -> Any:
@@ -47,10 +72,9 @@ def plain(value: Any) -> Any:
         for atom in _ATOMIC_TYPES:
             if isinstance(value, atom):
                 return atom(value)
-        if isinstance(value, (list, tuple)):
-            return [convert(one, depth + 1) for one in value]
-        if isinstance(value, (set, frozenset)):
-            return sorted((convert(one, depth + 1) for one in value), key=repr)
+        for kind, make in makers.items():
+            if isinstance(value, kind):
+                return make(convert(item, depth + 1) for item in value)
         if isinstance(value, Mapping):
             return {
                 _to_hashable(convert(key, depth + 1)): convert(one, depth + 1)
@@ -68,4 +92,4 @@ def plain(value: Any) -> Any:
 
 
 def _to_hashable(key: Any) -> Any:
-    return tuple(map(_to_hashable, key)) if isinstance(key, list) else key
+    return tuple(map(_to_hashable, key)) if type(key) is list else key

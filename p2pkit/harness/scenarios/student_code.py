@@ -15,7 +15,7 @@ from p2pkit._aliases import getattr_for, with_moved_modules
 from p2pkit.core import LabError, Protocol
 from p2pkit.harness.scenarios._base_class import spec_of
 from p2pkit.harness.scenarios.closed_modules import homes, is_within
-from p2pkit.harness.scenarios.plain_values import plain
+from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
 from p2pkit.harness.scenarios.student_protocol import examined
@@ -95,7 +95,7 @@ class LocalSubject:
 
     def value(self, name: str) -> Any:
         """Return the student's answer in variable `name`, as built-in types."""
-        return plain(self._namespace.get(name))
+        return as_returned(self._namespace.get(name))
 
     def require_own(self, names: Sequence[str]) -> None:
         """Reject a class that adds no behavior to what it inherits."""
@@ -143,7 +143,7 @@ def called(function: Callable[..., Any], where: str, *args: Any) -> Any:
             result = function(*args)
     except (Exception, Endless) as error:
         raise student_error(error, f"{where}()") from error
-    return plain(result)
+    return as_returned(result)
 
 
 def _missing_message(name: str, kind: str, found: Any) -> str:

@@ -31,7 +31,7 @@ from p2pkit.core.causes import node_of
 from p2pkit.core.context import done
 from p2pkit.core.driver import require_ran
 from p2pkit.core.tasks import AsyncCall, Canceled, end_step
-from p2pkit.harness.scenarios.plain_values import plain
+from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless, student_error
 from p2pkit.harness.scenarios.student_errors import StudentError
@@ -195,9 +195,9 @@ class Examined(Protocol):
                 self._guard(verb, report, result)
             return None
         if not isinstance(result, Operation):
-            return plain(result)
+            return as_returned(result)
         if result.done:
-            return plain(self._guard(verb, lambda: result.result))
+            return as_returned(self._guard(verb, lambda: result.result))
         result.then(partial(self._on_late_result, verb))
         return None
 
@@ -207,7 +207,7 @@ class Examined(Protocol):
         if _Returned not in self.spec.events:
             _require_no_result(verb, ended)
         elif not isinstance(ended.error, Canceled):
-            self.ctx.emit(_Returned(verb, plain(ended.result)))
+            self.ctx.emit(_Returned(verb, as_returned(ended.result)))
 
     def _report_result(
         self, args: tuple[Any, ...], earlier_events: int, result: object

@@ -14,6 +14,8 @@ from msgspec.msgpack import Ext
 from p2pkit.classroom.labs.lab1_gossip import Digest, Learned, Tell
 from p2pkit.classroom.sandbox import isolation, wire
 from p2pkit.classroom.sandbox.wire import MAX_DEPTH, NotSerializable, dump, load
+from p2pkit.harness import LocalSubject
+from p2pkit.harness.scenarios.plain_values import as_returned
 
 ATOMS = (
     st.none()
@@ -109,3 +111,26 @@ def test_seccomp_filter_denies_by_default(machine: str) -> None:
         numbers[0] < isolation.X32_BIT
         for numbers in isolation.ALLOWED_SYSCALLS.values()
     )
+
+
+RETURNED = {"peer": ("127.0.0.1", 7), "seen": {3, 1}, frozenset({2}): [(), set()]}
+
+
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_a_returned_value_keeps_its_types_and_passes_for_lists(is_sent: bool) -> None:
+    value = LocalSubject({"answer": RETURNED}).value("answer")
+    if is_sent:
+        value = as_returned(load(dump(value)))
+    peer = value["peer"]
+    seen = value["seen"]
+
+    assert value == RETURNED
+    assert isinstance(peer, tuple)
+    assert isinstance(seen, set)
+    assert peer in {("127.0.0.1", 7)}
+    assert (seen & {1, 2}, seen <= {1, 2, 3}, repr(seen)) == ({1}, True, "{1, 3}")
+    assert [peer, seen, peer[:1]] == [["127.0.0.1", 7], [1, 3], ["127.0.0.1"]]
+    assert isinstance(peer, list)
+    assert (seen[0], seen + [4], [0] + seen) == (1, [1, 3, 4], [0, 1, 3])  # noqa: RUF005
+    assert peer != ["127.0.0.1", 8]
+    assert seen != [3, 1]

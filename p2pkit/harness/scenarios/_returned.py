@@ -1,0 +1,92 @@
+"""The tuples and sets that a student's code returns to a check.
+
+Up to version 0.6 a check received both as lists, and teachers' checks rely on that. So
+wherever one of them is read as a list, it answers as that list did.
+"""
+
+import operator
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+
+def _or_as_list(name: str) -> Callable[[Any, Any], Any]:
+    """Return an operator's method that acts as a list's if the other operand is one."""
+
+    def method(self: Any, other: Any) -> Any:
+        if type(other) is list:
+            return getattr(operator, name)(list(self), other)
+        if own := getattr(self._built_in, name, None):
+            return own(self, other)
+        return NotImplemented
+
+    return method
+
+
+class _AlsoList:
+    """What a tuple or a set needs in order to pass for a list."""
+
+    __slots__ = ()
+
+    __eq__ = _or_as_list("__eq__")
+    __ne__ = _or_as_list("__ne__")
+    __lt__ = _or_as_list("__lt__")
+    __le__ = _or_as_list("__le__")
+    __gt__ = _or_as_list("__gt__")
+    __ge__ = _or_as_list("__ge__")
+    __add__ = _or_as_list("__add__")
+
+    def __radd__(self: Any, other: Any) -> Any:
+        return other + list(self) if type(other) is list else NotImplemented
+
+    def __reduce_ex__(self: Any, protocol: Any) -> Any:
+        return self._built_in, (list(self),)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:  # `isinstance` tries this after the real type
+        return list
+
+
+class _ReturnedTuple(_AlsoList, tuple[Any, ...]):
+    __slots__ = ()
+    _built_in = tuple
+    __hash__ = tuple.__hash__
+
+    def __getitem__(self, index: Any) -> Any:
+        part = tuple.__getitem__(self, index)
+        return _ReturnedTuple(part) if isinstance(index, slice) else part
+
+
+class _AlsoSortedList(_AlsoList):
+    """What a set needs in order to pass for the sorted list of its members."""
+
+    __slots__ = ()
+
+    def __iter__(self: Any) -> Iterator[Any]:
+        return iter(sorted(self._built_in.__iter__(self), key=repr))
+
+    def __getitem__(self, index: Any) -> Any:
+        return list(self)[index]
+
+    def __repr__(self) -> str:
+        members = ", ".join(map(repr, self))
+        return f"{{{members}}}" if members else "set()"
+
+
+class _ReturnedSet(_AlsoSortedList, set[Any]):
+    __slots__ = ()
+    _built_in = set
+
+
+class _ReturnedFrozenSet(_AlsoSortedList, frozenset[Any]):
+    __slots__ = ()
+    _built_in = frozenset
+    __hash__ = frozenset.__hash__
+
+
+RETURNED_TYPES: dict[Any, Callable[[Iterable[Any]], Any]] = {
+    tuple: _ReturnedTuple,
+    set: _ReturnedSet,
+    frozenset: _ReturnedFrozenSet,
+    list: list,  # last, since the others pass for it
+}
+"""By the type of a collection that was returned, what a check receives."""
