@@ -95,7 +95,7 @@ def release(
     """Write the notebooks for students: stubs and visible checks, no solutions.
 
     With a roster, each student gets a folder of personal notebooks, whose parameters
-    and seeds derive from the course secret. Without one, the notebooks are generic.
+    derive from the course secret. Without one, the notebooks are generic.
     """
     from p2pkit.classroom.grading.exports import handout_zip
     from p2pkit.classroom.lab_files import Course
@@ -218,7 +218,8 @@ def verify(
             min=0,
             max=10_000,
             help="Extra students to try the solution with; if any, wrong answers are "
-            "also tried with the lowest and the highest parameters.",
+            "also tried with the lowest and the highest parameters, and their code "
+            "must earn the same points.",
         ),
     ] = 0,
     mutants: Annotated[

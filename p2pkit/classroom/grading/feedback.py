@@ -152,7 +152,11 @@ def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
 
 def _check_html(check: Check, result: CheckResult) -> Iterator[str]:
     for case in result.cases:
-        if case.hidden:
+        if case.hidden and result.is_skipped:
+            # Not the verdict's text, which the student's code could have written.
+            needs = escape(" and ".join(check.needs))
+            yield f"<p>No points: this check counts only with points in {needs}.</p>"
+        elif case.hidden:
             yield _hidden_html(case)
         else:
             points = round(result.points * case.verdict.share, 2)

@@ -28,8 +28,8 @@ from p2pkit.classroom.labs.lab import (
     GENERIC_TICKET,
     LABS_PACKAGE,
     Lab,
+    _origin_of,
     hidden_ticket_of,
-    skip_verdict,
     slugs,
     ticket_of,
 )
@@ -157,10 +157,10 @@ class Grader:
         return left
 
     def tickets(self, student: str) -> Tickets:
-        """Return the tickets that determine a student's parameters and seeds."""
+        """Return the tickets that determine a student's parameters and hidden cases."""
         secret = self.policy.secret
         visible = ticket_of(student, secret) if self.policy.personal else GENERIC_TICKET
-        return Tickets(visible, hidden_ticket_of(student, secret))
+        return Tickets(visible, hidden_ticket_of(secret))
 
 
 def refused_result(
@@ -179,7 +179,7 @@ MIN_CASE_S = 20.0
 
 
 class Tickets(msgspec.Struct, frozen=True):
-    """The tickets that select a student's parameters and seeds; see `labs.ticket`."""
+    """The ticket of a student's parameters, and that of the course's hidden cases."""
 
     visible: str
     hidden: str
@@ -213,7 +213,9 @@ class Examiner:
         self.together = together
         self.structs = structs_of(lab)
         self._cells = CellChooser(code)
-        self._shares: dict[str, float] = {}  # of visible cases, by check
+        # By check, the share of its visible case, and that of its weakest
+        self._visible: dict[str, float] = {}
+        self._graded: dict[str, float] = {}
         self._spent_s = 0.0
 
     def check(self, check: Check) -> CheckResult:
@@ -231,7 +233,8 @@ class Examiner:
             if name not in check.answers
         ):
             result = max(result, self._check(check, None), key=lambda one: one.earned)
-        self._shares[check.id] = result.cases[0].verdict.share
+        self._visible[check.id] = result.cases[0].verdict.share
+        self._graded[check.id] = min(case.verdict.share for case in result.cases)
         return result
 
     def _check(self, check: Check, within: Within) -> CheckResult:
@@ -240,14 +243,17 @@ class Examiner:
         The weakest case counts. So if there is a hidden case, whose nodes each have a
         process, the visible case may run in one process, as fast as in a notebook:
         forging its result cannot raise the grade. Hidden cases are skipped if the
-        visible one earns nothing.
+        visible one earns nothing. That one runs if it does in the notebook, but earns
+        nothing if a prerequisite has lost all points in a hidden case.
         """
         hidden = self.hidden.get(check.id, ())
         ticket = self.tickets.visible
         at_once = bool(hidden) and check.kind != "sockets"
         cases = [self._examine(check, self.lab.case(check.id, ticket), within, at_once)]
         if cases[0].verdict.share > 0:
-            for one in hidden:
+            if skipped := self.lab._skipped(check, self._graded, 0):
+                cases.append(CaseResult(True, 0, {}, skipped))
+            for one in () if skipped else hidden:
                 case = self.lab.case(check.id, ticket, self.tickets.hidden, one.given)
                 cases.append(self._examine(check, case, within, False))
         points = earned(check.points, *(one.verdict for one in cases))
@@ -260,7 +266,8 @@ class Examiner:
     ) -> CaseResult:
         account = self.sandbox.open_account(self._next_allowance())
         judge = self._judge_in_process if at_once else self._judge_isolated
-        verdict = self._unmet_prerequisite(check, case) or judge(check, case, within)
+        skipped = self.lab._skipped(check, self._visible, case.seed)
+        verdict = skipped or judge(check, case, within)
         self._spent_s += account.time_s
         gc.collect()  # runs have reference cycles, and hold a process per node
         if check.kind == "sockets":
@@ -319,17 +326,12 @@ class Examiner:
             code = getattr(error.__cause__ or error, "errno", None)
             if code in (EMFILE, ENFILE, ENOMEM) or "can't start new thread" in text:
                 raise OSError(text) from error  # the machine must not cost points
-            self.sandbox.add_notice(f"check {check.id} itself failed: {text}")
+            file, line = _origin_of(error)
+            place = f"{Path(file).name}, line {line}"
+            self.sandbox.add_notice(f"check {check.id} itself failed: {text} ({place})")
             return Verdict(seed=case.seed, stopped=NOT_UNDERSTOOD)
         finally:
             subject.close()
-
-    def _unmet_prerequisite(self, check: Check, case: Case) -> Verdict | None:
-        """Return a verdict if a prerequisite check earned nothing; see `Lab`."""
-        for first_id in check.needs:
-            if self._shares.get(first_id) == 0:
-                return skip_verdict(self.lab[first_id], case.seed)
-        return None
 
 
 def decode_verdict(data: Any, seed: int) -> Verdict:

@@ -27,13 +27,13 @@ class KernelLoader:
         # By check, the cells of its last visible case, and the share that they earned
         self._last: dict[str, tuple[list[Cell], float]] = {}
 
-    def examine(self, check: Check, case: Case, ticket: str) -> Verdict:
+    def examine(self, check: Check, case: Case) -> Verdict:
         """Run a case, and print what the student's code printed in it.
 
         As in the grader, the visible case of each prerequisite must earn points.
         """
         code, syntax_errors = code_of_history(self._history.input_hist_raw, self.lab)
-        if first := self._unmet_prerequisite(check, code, ticket):
+        if first := self._unmet_prerequisite(check, code, case._ticket):
             reply = Reply(skip_verdict(first, case.seed))
         else:
             reply = self._run(check, case, code)
@@ -64,7 +64,8 @@ class KernelLoader:
         package = f"{LABS_PACKAGE}.{self.lab.slug}"
         cells = _cells_for(check, code)
         preload = [*imported(one.source for one in code.cells), package]
-        request = Request(package, check.id, case, cells)
+        needed = CellChooser(code).statements_for(check)
+        request = Request(package, check.id, case, cells, needed)
         reply = run_check(request, preload, self.lab.all_closed)
         if not case.hidden:
             self._last[check.id] = cells, reply.verdict.share

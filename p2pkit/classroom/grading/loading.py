@@ -7,10 +7,12 @@ that an exercise depends on are kept. A process then runs the cells that it need
 import re
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache
+from itertools import chain, groupby
+from operator import attrgetter
 
 import msgspec
 
-from p2pkit.classroom.grading.slicing import Program
+from p2pkit.classroom.grading.slicing import Program, Statement
 from p2pkit.classroom.lab_files.release import code_cell_of
 from p2pkit.classroom.labs.check import Check
 from p2pkit.classroom.labs.lab import Lab
@@ -96,14 +98,35 @@ class CellChooser:
         self.for_name = cache(self._for_name)
 
     def _for_name(self, name: str, within: Within) -> list[int]:
-        """Return the cells that a node must run to define a name.
+        """Return the cells that a node must run to define a name."""
+        kept = self._slice(name, within)
+        return self._program.cells_of(kept) or [one.number for one in self._code.cells]
+
+    def _slice(self, name: str, within: Within) -> list[Statement]:
+        """Return the statements that define a name.
 
         With all cells, a written exercise overrides older copies in added cells.
         """
         is_final = within is None and name not in self._code.unwritten
         overriding = self._code.added if is_final else frozenset()
-        kept = self._program.slice([name], within, overriding=overriding)
-        return self._program.cells_of(kept) or [one.number for one in self._code.cells]
+        return self._program.slice([name], within, overriding=overriding)
+
+    def statements_for(self, check: Check) -> set[tuple[int, int]]:
+        """Return the statements that a check depends on, by cell and index in it.
+
+        The other statements of their cells run too, but without what they need.
+        """
+        slices = [self._slice(name, None) for name in check.names]
+        is_whole = bool(check.answers) or not slices or not all(slices)
+        kept = set(self._program.statements if is_whole else chain(*slices))
+        return {
+            (cell, index)
+            for cell, statements in groupby(
+                self._program.statements, attrgetter("cell")
+            )
+            for index, statement in enumerate(statements)
+            if statement in kept
+        }
 
     def for_answers(self, check: Check) -> list[int]:
         """Return the cells that compute a question's answers.

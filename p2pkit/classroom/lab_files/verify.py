@@ -11,7 +11,7 @@ import ast
 import re
 import tomllib
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import closing
 from copy import deepcopy
@@ -72,7 +72,7 @@ EXTREMES = "the lowest and the highest parameters"
 """In place of a student: a wrong answer is tried with both, and the grades compared."""
 
 STUDENTS = ("", "ada", "grace")
-"""Students with whose parameters and seeds the solution must pass."""
+"""Students with whose parameters the solution must pass."""
 
 
 @dataclass(frozen=True)
@@ -83,7 +83,7 @@ class Trial:
     slug: str  # the lab
     # ``solution``, ``stub``, ``without work``, ``mutants``, or a wrong answer's name
     what: str
-    student: str = ""  # selects the parameters and seeds
+    student: str = ""  # selects the parameters
 
     def __str__(self) -> str:
         whose = f", as {self.student}" if self.student else ""
@@ -218,11 +218,31 @@ def _run_unguarded(trial: Trial) -> TrialResult:
     problems += _repeated_names(source)
     if trial.what != SOLUTION:
         problems = []  # a stub or wrong answer may raise; only its points matter
-    subject = LocalSubject(namespace, lab.all_closed)
+    pieces = export(notebook)
+    answers = {name for check in lab for name in check.answers}
+    closed = lab.all_closed
+
+    def load(check: Check) -> Subject:
+        """Load the code anew: in the grader, no case sees what another has left."""
+        if check._is_personal:
+            return LocalSubject(namespace, closed)
+        names: dict[str, Any] = {"__name__": "__lab__"}
+        for piece in pieces:
+            defined = names_in(piece.source)
+            if answers.isdisjoint(defined) or not defined.isdisjoint(check.names):
+                run_in_process([piece], names)
+        return LocalSubject(names, closed)
+
     points = {check.id: check.points for check in lab}
     findings: dict[str, list[str]] = {}
-    for check in affected:
-        case, verdict = _weakest(lab, check, subject, trial.student, hidden[check.id])
+    shares: dict[str, float] = {}
+    for check in lab:
+        case = lab.case(check.id, ticket_of(trial.student, ""))
+        if (verdict := lab._skipped(check, shares, case.seed)) is None:
+            if check not in affected:
+                continue
+            case, verdict = _weakest(lab, check, load, trial.student, hidden[check.id])
+        shares[check.id] = verdict.share
         points[check.id] = earned(check.points, verdict)
         _, *lines = CheckReport(check, verdict, points[check.id]).lines()
         which = [f"  in the hidden case {dict(case.given)}"] if case.hidden else []
@@ -310,19 +330,23 @@ def valid_cases(source: Any, lab: Lab) -> dict[str, list[HiddenCase]]:
 def points_of(
     lab: Lab, check: Check, subject: Subject, student: str, hidden: list[HiddenCase]
 ) -> float:
-    """Return the points that tested code earns in a check, with hidden cases too."""
-    _, verdict = _weakest(lab, check, subject, student, hidden)
+    """Return the points of all cases of a check, whatever its prerequisites."""
+    _, verdict = _weakest(lab, check, lambda _: subject, student, hidden)
     return earned(check.points, verdict)
 
 
 def _weakest(
-    lab: Lab, check: Check, subject: Subject, student: str, hidden: list[HiddenCase]
+    lab: Lab,
+    check: Check,
+    load: Callable[[Check], Subject],
+    student: str,
+    hidden: list[HiddenCase],
 ) -> tuple[Case, Verdict]:
     """Return the case that decides a check's points, with its verdict."""
     results = []
     with watched():
         for case in _cases(lab, check, student, hidden):
-            verdict = lab.examine(check.id, subject, case)
+            verdict = check.examine(load(check), case)
             results.append((case, verdict))
             if verdict.share == 0:
                 break
@@ -334,7 +358,7 @@ def _cases(
 ) -> list[Case]:
     """Return the visible case of a check, and its hidden ones."""
     ticket = ticket_of(student, "")
-    hidden_ticket = hidden_ticket_of(student, "")
+    hidden_ticket = hidden_ticket_of("")
     cases = [lab.case(check.id, ticket)]
     cases += [lab.case(check.id, ticket, hidden_ticket, one.given) for one in hidden]
     return cases
@@ -397,7 +421,8 @@ def _unearned_points(
         for check in lab:
             if check.names[:1] == (name,) and check.kind != "question":
                 points = points_of(lab, check, subject, "", hidden[check.id])
-                if points:
+                visible = lab.case(check.id, GENERIC_TICKET)
+                if points and lab.examine(check.id, subject, visible).share:
                     yield f"check {check.id} gives {points:g} points to {name} {how}"
     yield from _guessable_questions(lab, _run(source)[0])
 

@@ -2,7 +2,9 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from inspect import unwrap
 from numbers import Real
+from pathlib import Path
 from types import ModuleType
 from typing import Any, Literal
 
@@ -30,19 +32,24 @@ GROUPS: Mapping[Kind, str] = {
 NOT_UNDERSTOOD = "the check could not interpret what your code did"
 """The verdict of a check that itself raised an error."""
 
+GENERIC_TICKET = "generic"
+"""The seed string (ticket) of a notebook that is not personalized."""
+
 
 @dataclass(frozen=True)
 class Case:
     """The inputs of one run of a check."""
 
-    parameters: Settings  # the student's own, see `Lab.parameters`
+    parameters: Settings  # the student's own only for a question, see `Lab.case`
     seed: int  # seeds all randomness of this case
     # Sizes and faults of this case, which override the parameters
     given: Mapping[str, Any] = field(default_factory=dict)
     hidden: bool = False  # whether the student sees it only in the feedback
+    # Whose case it is; that may change the names in a verdict on code, not its points
+    _ticket: str = field(default=GENERIC_TICKET, compare=False, repr=False)
 
     def __getitem__(self, name: str) -> Any:
-        """Return a value of this case, or else the student's own parameter."""
+        """Return a value of this case, or else its parameter."""
         if name in self.given:
             return self.given[name]
         return getattr(self.parameters, name)
@@ -77,9 +84,13 @@ class Check:
         if isinstance(result, Iterator):
             return Verdict(witnessed(result), case.seed)
         if not isinstance(result, Verdict):
+            code = getattr(unwrap(self.judge), "__code__", None)
+            place = (
+                code and f" ({Path(code.co_filename).name}, line {code.co_firstlineno})"
+            )
             reason = (
-                f"check {self.id} must yield its findings or return a Verdict, not "
-                f"{result!r:.60}"
+                f"check {self.id}{place or ''} must yield its findings or return a "
+                f"Verdict, not {result!r:.60}"
             )
             raise TypeError(reason)
         return result
@@ -93,6 +104,11 @@ class Check:
     def answers(self) -> list[str]:
         """The names of the answer variables, if the check is a question."""
         return [one for one in self.names if one.startswith("answer")]
+
+    @property
+    def _is_personal(self) -> bool:
+        """Whether it judges answers about a student's own parameters, and not code."""
+        return self.kind == "question" or bool(self.answers)
 
     def examine(self, subject: Subject, case: Case) -> Verdict:
         """Run the check; an error in the code under test becomes a verdict."""

@@ -1,6 +1,6 @@
 """Evidence: of the runs that a check makes, its verdict shows the one that failed."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any, TypeVar
 
 from msgspec.structs import asdict, astuple, replace
@@ -34,6 +34,8 @@ def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
         for finding in findings:
             if not isinstance(finding, Finding):
                 reason = f"a check must yield ask(claim, holds), not {finding!r:.60}"
+                if isinstance(findings, Generator):
+                    findings.throw(TypeError(reason))  # at the line of the yield
                 raise TypeError(reason)
             del runs[:-1]  # in the grader, a run holds a process for each node
             found.append(seen_in(runs[0], finding) if runs else finding)

@@ -8,6 +8,7 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from hashlib import sha256
 from importlib import import_module
 from importlib.util import find_spec
@@ -16,8 +17,15 @@ from pkgutil import iter_modules
 from typing import TYPE_CHECKING, Any
 
 from p2pkit._aliases import with_moved_modules
+from p2pkit.classroom.labs._extremes import CANDIDATES, extremes
 from p2pkit.classroom.labs.challenge import Challenge, Score
-from p2pkit.classroom.labs.check import Case, Check, as_number, earned
+from p2pkit.classroom.labs.check import (
+    GENERIC_TICKET,
+    Case,
+    Check,
+    as_number,
+    earned,
+)
 from p2pkit.classroom.labs.check_report import (
     NO_PICTURES,
     CheckReport,
@@ -142,6 +150,13 @@ class Lab:
         with as_lab_error(f"cannot draw the parameters of {self.slug}"):
             return self.draw(seeded(self.slug, ticket, "parameters"))
 
+    @cached_property
+    def _extremes(self) -> tuple[Settings, Settings]:
+        """The lowest and the highest parameters that students get."""
+        drawn = [self.parameters(f"candidate {n}") for n in range(CANDIDATES)]
+        lowest, highest = extremes(drawn)
+        return drawn[lowest], drawn[highest]
+
     def case(
         self,
         check_id: str,
@@ -151,32 +166,45 @@ class Lab:
     ) -> Case:
         """Return the visible case of a check, or a hidden one if given its ticket.
 
-        `check_id`: the check. `ticket`: determines the parameters and the visible
-        case's seed. `hidden_ticket`: determines a hidden case's seed. `given`: sizes
-        and faults that override those of the visible case.
+        Code has the same cases for all students: the visible one has the lowest
+        parameters, and a hidden one the highest. A question has the student's own.
+
+        `check_id`: the check. `ticket`: the student's. `hidden_ticket`: determines a
+        hidden case's seed. `given`: sizes and faults that override those of the
+        visible case.
         """
         check = self[check_id]
         hidden = hidden_ticket is not None
-        words = (hidden_ticket, "hidden") if hidden else (ticket,)
-        sizes = {**check.given, **(given or {})}
+        if check._is_personal:
+            parameters = self.parameters(ticket)
+            visible_ticket = ticket
+        else:
+            lowest, highest = self._extremes
+            parameters = highest if hidden else lowest
+            visible_ticket = GENERIC_TICKET
+        words = (hidden_ticket, "hidden") if hidden else (visible_ticket,)
         seed = seed_of(self.slug, check_id, *words)
-        return Case(self.parameters(ticket), seed, sizes, hidden)
+        return Case(parameters, seed, {**check.given, **(given or {})}, hidden, ticket)
 
     def examine(self, check_id: str, subject: Subject, case: Case) -> Verdict:
-        """Run one check, unless one of its prerequisites earns nothing.
-
-        Prerequisites run their visible cases, with the same parameters and a seed
-        derived from this case.
-        """
+        """Run one check, unless the visible case of a prerequisite earns nothing."""
         check = self[check_id]
         for first_id in check.needs:
-            first = self[first_id]
-            seed = seed_of(case.seed, first_id)
-            visible = Case(case.parameters, seed, first.given)
-            found = self.examine(first_id, subject, visible)
-            if found.share == 0:  # report an infinite loop immediately
-                return found if CALL_MONITOR.ended else skip_verdict(first, case.seed)
+            verdict = self.examine(first_id, subject, self.case(first_id, case._ticket))
+            if verdict.share == 0 and CALL_MONITOR.ended:
+                return verdict  # report an infinite loop immediately
+            if verdict.share == 0:
+                return skip_verdict(self[first_id], case.seed)
         return check.examine(subject, case)
+
+    def _skipped(
+        self, check: Check, shares: Mapping[str, float], seed: int
+    ) -> Verdict | None:
+        """Return the verdict of a check if a prerequisite has earned a share of 0."""
+        for first_id in check.needs:
+            if shares.get(first_id) == 0:
+                return skip_verdict(self[first_id], seed)
+        return None
 
 
 def skip_verdict(first: Check, seed: int) -> Verdict:
@@ -232,6 +260,15 @@ def find(slug: str) -> Lab:
     return lab
 
 
+def _origin_of(error: BaseException) -> tuple[str, int]:
+    """Return the last file and line of a lab that led to an error, or else of any."""
+    frames = list(traceback.walk_tb(error.__traceback__))
+    in_lab = re.compile(rf"{LABS_PACKAGE}\.lab\d").match
+    own = [pair for pair in frames if in_lab(pair[0].f_globals.get("__name__", ""))]
+    frame, line = (own or frames)[-1]
+    return frame.f_code.co_filename, line
+
+
 @contextmanager
 def as_lab_error(what: str) -> Iterator[None]:
     """Turn an exception in a lab's code into a `LabError` with its file and line."""
@@ -240,34 +277,27 @@ def as_lab_error(what: str) -> Iterator[None]:
     except LabError:
         raise
     except Exception as error:
-        frames = traceback.extract_tb(error.__traceback__)
-        own = [one for one in frames if re.search(r"[/\\]lab\d\w*[/\\]", one.filename)]
-        last = (own or frames)[-1]
-        file = last.filename
-        line = last.lineno
+        file, line = _origin_of(error)
         text = str(error)
         if isinstance(error, SyntaxError) and error.filename:
             file = error.filename
-            line = error.lineno
+            line = error.lineno or 1
             text = error.msg
         reason = f"{what}: {file}, line {line}: {type(error).__name__}: {text}"
         raise LabError(reason) from error
 
 
-# Tickets: strings that determine a student's parameters and seeds.
+# Tickets: strings that determine parameters and seeds.
 #
-# A ticket is derived from the student's id and the course secret. The visible one is in
-# the student's notebook; the hidden one is not, and cannot be computed from it.
-
-GENERIC_TICKET = "generic"
-"""The seed string (ticket) of a notebook that is not personalized."""
+# A student's ticket is derived from the student's id and the course secret, and is in
+# the notebook. The course's hidden ticket is not, and cannot be computed from it.
 
 
 class LabSession:
     """A lab session, bound to the namespace of a notebook.
 
     `lab`: the lab. `namespace`: ``globals()`` of the notebook. `student`: the student's
-    id; empty for the generic notebook. `ticket`: determines the parameters and seeds;
+    id; empty for the generic notebook. `ticket`: determines the student's parameters;
     it is part of the released notebook.
     """
 
@@ -283,6 +313,7 @@ class LabSession:
         self._ticket = ticket
         self._namespace = namespace
         self._verdicts: dict[str, Verdict] = {}
+        self._graded: dict[str, float] = {}  # shares with hidden cases, by check
         # A cell that a check loads may call `lab.check` itself, which must not recur.
         self._is_loaded = namespace.get("__name__") == LOADED_MODULE
         self._loader = _loader_for(lab, namespace)
@@ -441,10 +472,13 @@ class LabSession:
         if self._is_loaded:
             return 0.0
         visible = self._verdicts.get(check_id) or self._examine(check_id)
-        ticket = hidden_ticket_of(self._student, course_secret())
+        ticket = hidden_ticket_of(course_secret())
         case = self._lab.case(check_id, self._ticket, ticket, given)
-        verdict = self._run_case(check_id, case)
-        return earned(self._lab[check_id].points, visible, verdict)
+        check = self._lab[check_id]
+        skipped = self._lab._skipped(check, self._graded, case.seed)
+        verdict = skipped or self._run_case(check_id, case)
+        self._graded[check_id] = min(verdict.share, self._graded.get(check_id, 1.0))
+        return earned(check.points, visible, verdict)
 
     def grade(self) -> float:
         """Run all visible checks, show their verdicts, and return the total points."""
@@ -453,6 +487,7 @@ class LabSession:
     def _examine(self, check_id: str) -> Verdict:
         verdict = self._run_case(check_id, self._lab.case(check_id, self._ticket))
         self._verdicts[check_id] = verdict
+        self._graded.pop(check_id, None)  # the code may have changed
         return verdict
 
     def _run_case(self, check_id: str, case: Case) -> Verdict:
@@ -470,7 +505,7 @@ class LabSession:
 
     def _judge(self, check: Check, case: Case) -> Verdict:
         if self._loader is not None:
-            return self._loader.examine(check, case, self._ticket)
+            return self._loader.examine(check, case)
         try:
             with watched():
                 return self._lab.examine(check.id, self._subject, case)
@@ -575,7 +610,7 @@ def require_secret(secret: str) -> None:
 
 
 def ticket_of(student: str, secret: str) -> str:
-    """Return the seed string of a student's visible cases; generic for an empty id.
+    """Return the seed string of a student's parameters; generic for an empty id.
 
     Examples
     --------
@@ -587,9 +622,9 @@ def ticket_of(student: str, secret: str) -> str:
     return _derive_ticket("visible", student, secret) if student else GENERIC_TICKET
 
 
-def hidden_ticket_of(student: str, secret: str) -> str:
-    """Return the secret string from which a student's hidden cases are seeded."""
-    return _derive_ticket("hidden", student, secret)
+def hidden_ticket_of(secret: str) -> str:
+    """Return the secret string from which a course's hidden cases are seeded."""
+    return _derive_ticket("hidden", "", secret)
 
 
 def _derive_ticket(purpose: str, student: str, secret: str) -> str:

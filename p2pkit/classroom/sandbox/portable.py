@@ -17,7 +17,7 @@ import tempfile
 import threading
 import time
 import traceback
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from importlib.machinery import ModuleSpec
 from time import process_time  # the real clock, bound before it is patched
 from typing import Any, NoReturn
@@ -70,6 +70,8 @@ class Request(msgspec.Struct, frozen=True):
     check_id: str
     case: Case
     cells: Sequence[Cell]  # those to run
+    # The statements whose errors concern the check, by cell and index in it
+    needed: Collection[tuple[int, int]] = ()
 
 
 class Reply(msgspec.Struct, frozen=True):
@@ -198,9 +200,13 @@ class CheckProcess:
         threading.Thread(target=stop_if_slow, daemon=True).start()
         for cell, code in compile_cells(self._request.cells, self._note_error):
             self._loading = cell
-            error = run_cell(code, vars(self._shared.module))
+            names = vars(self._shared.module)
+            errors = [run_cell([statement], names) for statement in code]
             self._loading = None
-            self._note_error(cell, error)
+            for index, error in enumerate(errors):
+                if error is not None and (cell.number, index) in self._request.needed:
+                    self._note_error(cell, error)
+                    break
         is_over.set()
         return process_time() - began_s
 

@@ -140,10 +140,10 @@ def test_copied_notebook_is_flagged_and_fails_the_personal_questions(
     assert "was not released for them: bob;" in personal.run.stderr
 
 
-def test_parameters_and_seeds_differ_from_student_to_student() -> None:
+def test_questions_differ_from_student_to_student() -> None:
     lab, tickets = find(SLUG), [ticket_of(one, SECRET) for one in ("ada", "bob")]
 
-    ada, bob = (lab.case("2.3", one) for one in tickets)
+    ada, bob = (lab.case("3.1", one) for one in tickets)
 
     assert ada.parameters != bob.parameters
     assert ada.seed != bob.seed

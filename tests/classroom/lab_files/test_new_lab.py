@@ -154,3 +154,55 @@ def test_new_lab_rejects_a_duplicate_or_invalid_name(tmp_path: Path, name: str) 
         new_lab(Course(tmp_path), name)
 
     assert list(tmp_path.iterdir()) == []
+
+
+TYPED_CHECK = """
+    pair = subject.call("divmod_of", 7, 2)
+    yield ask("a tuple", isinstance(pair, tuple) and pair == (3, 1), [(3, 1)], pair)
+    yield ask("a list, as before", pair == [3, 1], {"a": "dict"}, pair)
+    node.ask("neighbor")
+    node.wait(1)
+    yield ask("an address", node.result in {node.neighbors[0]}, node.neighbors[0])
+"""
+
+TYPED_ANSWER = """
+
+    async def neighbor(self):
+        await self.sleep(0.5)
+        return self.contacts[0]
+
+
+def divmod_of(a, b):
+    return divmod(a, b)
+"""
+
+
+@pytest.mark.slow
+@needs_sandbox
+def test_a_check_gets_tuples_from_the_sandbox_and_expects_anything(
+    tmp_path: Path,
+) -> None:
+    folder = new_lab(Course(tmp_path / "labs"), SLUG)
+    declared = (
+        "    def neighbor(self):\n        raise NotImplementedError\n\n\ndefine_lab("
+    )
+    edit(folder / SLUG / "__init__.py", "\ndefine_lab(", declared)
+    edit(folder / CHECKS, "(steps)])", f"(steps)]){TYPED_CHECK}")
+    notebook = nbformat.read(folder / NOTEBOOK, 4)
+    notebook.cells[2].source += TYPED_ANSWER
+    (tmp_path / "in/ada").mkdir(parents=True)
+    nbformat.write(notebook, tmp_path / "in/ada" / NOTEBOOK)
+
+    graded = run_p2pkit(tmp_path, "grade", "in", "--no-nbval")
+
+    assert f"ada.{SLUG}: 100 of 100 points" in graded.stderr
+
+
+@pytest.mark.slow
+def test_verify_names_the_line_that_yields_no_finding(tmp_path: Path) -> None:
+    folder = new_lab(Course(tmp_path / "labs"), SLUG)
+    edit(folder / CHECKS, "yield ask(", "yield (")
+
+    printed = run_p2pkit(tmp_path, "labs", "verify", "--no-mutants").stdout
+
+    assert "checks.py, line 12: TypeError: a check must yield ask" in printed

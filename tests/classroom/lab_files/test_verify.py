@@ -168,24 +168,28 @@ def test_one_try_too_few_costs_the_same_with_two_tries_and_with_three() -> None:
 
 
 @pytest.mark.parametrize(
-    ("lost", "problem"), [(0, "not caught"), (15, "the checks 2.2 a case")]
+    ("check_id", "earned", "problem"),
+    [("2.2", (12, 12.01), "check 2.2 gives 12.01"), ("3.1", (0, 5), "not caught")],
 )
 def test_a_mistake_whose_cost_depends_on_the_student_is_reported(
-    lost: float, problem: str
+    check_id: str, earned: tuple[float, float], problem: str
 ) -> None:
     lab = find(LAB_0)
     full = {check.id: check.points for check in lab}
-    points = {"ada": full | {"2.2": 12.0}, "grace": full | {"2.2": 15.0 - lost}}
+    points = {
+        "ada": full | {check_id: earned[0]},
+        "grace": full | {check_id: earned[1]},
+    }
 
-    [said] = unfair(lab, points)
+    [message] = unfair(lab, points)
 
-    assert problem in said
+    assert problem in message
 
 
 @pytest.mark.thorough
 @pytest.mark.timeout(1800)  # some twenty notebooks, each examined in full twice
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_each_mistake_costs_about_the_same_whatever_the_parameters(slug: str) -> None:
+def test_each_mistake_costs_the_same_whatever_the_parameters(slug: str) -> None:
     wrong = COURSE.wrong_paths(slug)
     trials = [Trial(COURSE.root, slug, path.stem, EXTREMES) for path in wrong]
 

@@ -150,3 +150,11 @@ def test_cell_that_never_ends_in_the_check_is_named(checked):
     report = checked(f"{TICK}\nwhile __name__ != '__main__': pass")
 
     assert "In [2] was still running" in report.verdict.stopped
+
+
+def test_no_error_is_noted_for_a_statement_that_the_check_does_not_need(checked):
+    wrong = TICK.replace("STEP", "2")
+
+    report = checked("EXAMPLE = 3", f"{wrong}\nprint(tick(EXAMPLE))")
+
+    assert (report.points, report.note) == (0, "")

@@ -133,7 +133,7 @@ def test_partial_credit_is_given_per_property() -> None:
 
 
 def test_lab_parameter_seeds_differ_per_student_and_from_the_hidden_seed() -> None:
-    visible, hidden = ticket_of("ada", "secret"), hidden_ticket_of("ada", "secret")
+    visible, hidden = ticket_of("ada", "secret"), hidden_ticket_of("secret")
 
     assert visible != hidden
     assert visible != ticket_of("grace", "secret")

@@ -11,7 +11,7 @@ from p2pkit.classroom.lab_files import Course, export
 from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.lab_files.verify import points_of, valid_cases
 from p2pkit.classroom.labs.lab12_break_it import LAB, run_plan
-from p2pkit.classroom.labs.lab12_break_it.systems import BUGS, lineup
+from p2pkit.classroom.labs.lab12_break_it.systems import lineup, systems_of
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
 
@@ -38,20 +38,17 @@ def test_solution_of_another_design_earns_every_point() -> None:
     assert earned == {one.id: one.points for one in LAB}
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("family", "check"), [("store", "1.2"), ("broadcast", "2.2")])
-@pytest.mark.parametrize("is_second", [False, True])
-def test_both_solutions_catch_every_bug_that_a_student_can_get(
-    family: str, check: str, is_second: bool
-) -> None:
-    subject = solved(SECOND.read_text("utf-8") if is_second else "")
-    cases = [LAB.case(check, f"ticket {n}") for n in range(6)]
+def test_students_miss_the_same_bug_under_their_own_names() -> None:
+    subject = solved("store_plans = lambda plans=store_plans(): plans[:2]")
+    missed = {}
+    for ticket in "abcd":
+        verdict = LAB["1.2"].examine(subject, LAB.case("1.2", ticket))
+        [claim] = [finding.claim for finding in verdict.findings if not finding.holds]
+        systems = lineup("store", LAB.parameters(ticket).seed)
+        [missed[claim]] = [systems[name].bug for name in systems if name in claim]
 
-    lineups = [tuple(x.bug for x in lineup(family, c["seed"]).values()) for c in cases]
-
-    assert {bug for one in lineups for bug in one} == {"", *BUGS[family]}
-    assert len(set(lineups)) == len(cases)
-    assert [LAB[check].examine(subject, case).share for case in cases] == [1.0] * 6
+    assert set(missed.values()) == {"no disk"}
+    assert len(missed) > 1
 
 
 @pytest.mark.parametrize(
@@ -70,7 +67,7 @@ def test_rejects_a_plan_beyond_the_budget(family: str, check: str, most: int) ->
 
 def test_knowing_which_stores_are_faulty_earns_nothing_without_a_violation() -> None:
     case = LAB.case("1.2", "generic")
-    answers = iter(not x.bug for x in lineup("store", case["seed"]).values())
+    answers = iter(not x.bug for x in systems_of("store"))
     names = {
         "store_plans": lambda: [[("write", 0, 0), ("read", 1, 1)]],
         "store_ok": lambda history: next(answers),

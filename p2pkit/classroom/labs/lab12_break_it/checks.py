@@ -1,17 +1,24 @@
 """The checks of lab 12: properties, plans, the repair, and questions."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import replace
 
+from p2pkit.classroom.labs import lab12_break_it
 from p2pkit.classroom.labs._runs import verdict_on
 from p2pkit.classroom.labs.check import Case, Check, essential, together
 from p2pkit.classroom.labs.lab12_break_it import plans
 from p2pkit.classroom.labs.lab12_break_it.plans import history_of, scenario_of
-from p2pkit.classroom.labs.lab12_break_it.systems import PROTOCOLS, SPEC, Post, lineup
+from p2pkit.classroom.labs.lab12_break_it.systems import (
+    PROTOCOLS,
+    SPEC,
+    Post,
+    lineup,
+    systems_of,
+)
 from p2pkit.classroom.labs.lab12_break_it.wire import NODES, Reply
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
@@ -129,7 +136,10 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
         reason = f"expected a list of at most {MAX_PLANS} plans, not {suite!r:.60}"
         raise LabError(reason)
     scenarios = [scenario_of(plan, family, case.seed, case["steps"]) for plan in suite]
-    for name, config in lineup(family, case["seed"]).items():
+    own_seed = lab12_break_it.LAB.parameters(case._ticket).seed
+    names = {config: name for name, config in lineup(family, own_seed).items()}
+    for config in systems_of(family):  # in the same order for all students
+        name = names[config]
         caught = ""
         missed = "no alarm"
         for number, scenario in enumerate(scenarios):
@@ -145,6 +155,7 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
         if config.bug:
             claim = f"the bug in {name} is caught"
             findings.append(ask(claim, bool(caught), "an alarm", caught or missed))
+    findings.sort(key=lambda finding: finding.claim)  # the order would reveal the bugs
     return Verdict(tuple(findings), case.seed)
 
 
@@ -201,14 +212,32 @@ def _stranded(seed: int) -> Scenario:
     return scenario_of(plan, "store", seed)
 
 
+def _repeated(seed: int) -> Scenario:
+    """Leave three writes in turn to the same reader, whose last two reads overlap."""
+    writer, c, reader, a, b = seeded(seed).sample(range(NODES), NODES)
+    plan: list[Any] = []
+    for at_s, reads in (0.5, 1), (3.0, 1), (5.5, 2):
+        plan += [("write", at_s, writer)]
+        plan += [("cut", at_s + 0.02, at_s + 2, [writer], [a, b, c])]
+        plan += [("read", at_s + 0.1 + 0.01 * n, reader) for n in range(reads)]
+        plan += [("cut", at_s + 1, at_s + 2, [reader], [a, b, c])]
+        plan += [("read", at_s + 1.1, a)]
+        plan += [("cut", at_s + 0.1, at_s + 1, [writer, c], [reader, a, b])]
+    return scenario_of(plan, "store", seed)
+
+
+def _repair_scenarios(seed: int) -> Iterator[Scenario]:
+    yield from (_hostile(seed + n, 0.2 * (n % 2)) for n in range(10))
+    yield from (_split(seed + n) for n in range(10, 300))
+    yield from (_stranded(seed + n) for n in range(300, 310))
+    yield from (_repeated(seed + n) for n in range(310, 312))
+
+
 def _repair(subject: Subject, case: Case) -> Verdict:
     repaired = subject.protocol("Repaired", SPEC)
     verdict = Verdict()
-    for n in range(310):
-        seed = case.seed + n
-        loss = 0.2 * (n % 2)
-        lossless = _split if n < 300 else _stranded
-        run = play_whole(repaired, _hostile(seed, loss) if n < 10 else lossless(seed))
+    for scenario in _repair_scenarios(case.seed):
+        run = play_whole(repaired, scenario)
         history = history_of(run)
         majority = run.scenario.cuts[-1].groups[-1]
         stuck = [str(x) for x in history if x.outcome != "ok" and x.node in majority]

@@ -47,7 +47,7 @@ class Config(Settings, frozen=True, kw_only=True):
 
     quorum: int = 3
     bug: str = ""  # the planted bug, if any
-    limit: int = 0  # its threshold, in seconds or in values
+    limit: int = 7  # posts that a bounded buffer keeps
 
 
 class Store(LabProtocol):
@@ -131,7 +131,7 @@ class Store(LabProtocol):
 class Parameters(Settings, frozen=True, kw_only=True):
     """The parameters that differ per student."""
 
-    seed: int  # selects the planted bugs, and the run that the questions are about
+    seed: int  # names the systems, and selects the run that the questions are about
 
 
 def draw(rng: Rng) -> Parameters:
