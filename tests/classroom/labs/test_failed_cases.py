@@ -104,7 +104,7 @@ def test_a_replay_has_the_steps_that_run_only_a_helper_class() -> None:
     steps = steps_of(lab.replay("3.1"))
 
     timeouts = [effects for _, lines, effects in steps if "self.silent.add" in lines]
-    assert len(timeouts) == 3
+    assert len(timeouts) == lab._lab.case("3.1", "generic")["alpha"]
     assert "emits Ended(" in timeouts[-1]
 
 

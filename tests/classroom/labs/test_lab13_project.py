@@ -167,12 +167,12 @@ def test_last_section_can_run_twice_and_without_libtorrent(
     cells = (one.source for one in COURSE.source(SLUG).cells)
     cell = next(one for one in cells if "TorrentClient(" in one)
     with Cluster(Kademlia, 8, processes=1, seed=13, progress="none") as cluster:
-        notebook.update(argv=argv, cluster=cluster.wait_ready())
+        notebook.update(demo_argv=argv, demo_net=cluster.wait_ready())
         exec(cell, notebook)
-        first = notebook["my_node"]
+        first = notebook["demo_node"]
         exec(cell, notebook)
 
-        with notebook["members"], notebook["bound"](first.address):
+        with notebook["demo_members"], notebook["bound_socket"](first.address):
             pass  # the first program has released its port
 
     assert capsys.readouterr().out.count("libtorrent is not installed") == 2

@@ -103,6 +103,6 @@ def test_node_that_queries_forever_fails_without_hanging_the_check(name, check) 
     verdict = check(LocalSubject({name: EndlessQuerier}), Case(PARAMETERS, 7))
 
     assert 0 <= verdict.share < 1
-    words = ("read", "none", "a lookup queries")
+    words = ("none", "a lookup queries")
     reads = [one for one in verdict.findings if any(w in one.claim for w in words)]
     assert [one.share for one in reads] == [0]

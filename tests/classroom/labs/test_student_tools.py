@@ -83,7 +83,7 @@ def test_a_failed_check_is_replayed_with_the_wrong_message() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "message"), [(("1.1",), "runs no nodes"), (("2.1", 5), "use 1 to 1")]
+    ("arguments", "message"), [(("1.1",), "runs no nodes"), (("2.1", 5), "use 1 to 2")]
 )
 def test_invalid_replay_request_raises_lab_error(arguments: Any, message: str) -> None:
     with pytest.raises(LabError, match=message):

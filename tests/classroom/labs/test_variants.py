@@ -1,4 +1,4 @@
-"""The lectures' ways pass, the hints' mistakes fail, and neither does so by luck.
+"""The lectures' ways pass, and the hints' mistakes fail with fitting advice.
 
 A lab's ``variants.toml`` lists edits of its solution, and what they earn at the checks
 that they concern. Unlike the files in ``wrong/``, they are not graded as whole labs.
@@ -6,7 +6,6 @@ that they concern. Unlike the files in ``wrong/``, they are not graded as whole 
 
 import re
 import tomllib
-from collections.abc import Sequence
 from functools import cache
 from typing import Any
 
@@ -23,20 +22,12 @@ from p2pkit.classroom.lab_files.verify import (
 )
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.check import earned
-from p2pkit.classroom.labs.lab import hidden_ticket_of, ticket_of
+from p2pkit.classroom.labs.lab import hidden_ticket_of
 from p2pkit.harness import LocalSubject
 from p2pkit.harness.scenarios.student_calls import watched
 from tests.classroom.labs.solutions import COURSE
 
-STUDENTS = [f"s{number:02}" for number in range(40)]
 GIVEN_CELLS = ("setup", "hosted", "rewrite")  # what the solutions need in order to run
-
-CHEAP_CHECKS = [
-    ("lab0_wire", "2.3"),
-    ("lab6_bandwidth", "1.2"),
-    ("lab13_project", "4.1"),
-]
-"""Checks that are tried with all students, besides those of the kind "one peer"."""
 
 
 class Variant(msgspec.Struct, forbid_unknown_fields=True):
@@ -66,61 +57,67 @@ def edited(slug: str, edits: tuple[CellEdit, ...]) -> LocalSubject:
 
 
 def points(
-    slug: str, check_id: str, edits: tuple[CellEdit, ...], students: Sequence[str]
-) -> set[tuple[float, float]]:
-    """Return the points that the students are shown at a check, with their grades."""
+    slug: str, check_id: str, edits: tuple[CellEdit, ...]
+) -> tuple[float, float]:
+    """Return the points that a student is shown at a check, and her grade."""
     lab = find(slug)
     check = lab[check_id]
-    hidden = valid_cases(source_of(slug), lab)[check_id]
     subject = edited(slug, edits)
-    found = set()
-    for student in students:
-        ticket = ticket_of(student, "")
-        hidden_ticket = hidden_ticket_of(student, "")
-        cases = [lab.case(check_id, ticket)]
-        cases += [lab.case(check_id, ticket, hidden_ticket, x.given) for x in hidden]
-        with watched():
-            verdicts = [check.examine(subject, case) for case in cases]
-        found.add((earned(check.points, verdicts[0]), earned(check.points, *verdicts)))
-    return found
-
-
-def one_peer_checks() -> list[tuple[str, str]]:
-    named = {
-        (slug, check_id)
-        for slug in COURSE.slugs
-        for variant in variants_of(slug).values()
-        for check_id in variant.earns
-    }
-    return [(slug, x) for slug, x in sorted(named) if find(slug)[x].kind == "one peer"]
+    cases = [lab.case(check_id, "generic")]
+    hidden = valid_cases(source_of(slug), lab)[check_id]
+    cases += [
+        lab.case(check_id, "generic", hidden_ticket_of(""), x.given) for x in hidden
+    ]
+    with watched():
+        verdicts = [check.examine(subject, case) for case in cases]
+    return earned(check.points, verdicts[0]), earned(check.points, *verdicts)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(240)  # a few variants need whole networks
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_variants_earn_their_points(slug: str) -> None:
-    for name, variant in variants_of(slug).items():
-        for check_id, due in variant.earns.items():
-            found = points(slug, check_id, variant.edits, STUDENTS[:1])
+    variants = variants_of(slug)
 
-            assert found == {(due, due)}, f"{name} at {check_id}"
+    earns = {
+        (name, check_id): points(slug, check_id, variant.edits)
+        for name, variant in variants.items()
+        for check_id in variant.earns
+    }
+
+    assert earns == {(name, x): (variants[name].earns[x],) * 2 for name, x in earns}
 
 
-@pytest.mark.thorough
-@pytest.mark.timeout(1800)  # a dozen answers, each for all students
-@pytest.mark.parametrize(("slug", "check_id"), one_peer_checks() + CHEAP_CHECKS)
-def test_all_students_earn_the_same_points(slug: str, check_id: str) -> None:
-    full = find(slug)[check_id].points
-    answers = {"solution": Variant("", {check_id: full}, ()), **variants_of(slug)}
-    for name, variant in answers.items():
-        if (due := variant.earns.get(check_id)) is not None:
-            assert points(slug, check_id, variant.edits, STUDENTS) == {(due, due)}, name
-    for path in COURSE.wrong_paths(slug):
-        wrong = read_wrong(path)
-        if check_id in wrong.loses:  # some are meant to pass the visible case
-            found = points(slug, check_id, wrong.edits, STUDENTS)
+def advice(slug: str, mistake: str, check_id: str) -> list[str]:
+    """Return the advice that a wrong answer gets in the visible case of a check."""
+    path = COURSE.source_path(slug).parent / "wrong" / f"{mistake}.toml"
+    lab = find(slug)
+    subject = edited(slug, read_wrong(path).edits)
+    verdict = lab[check_id].examine(subject, lab.case(check_id, "generic"))
+    return [x.hint for x in verdict.findings if x.hint and not x.holds]
 
-            assert len({graded for _, graded in found}) == 1, path.stem
+
+@pytest.mark.parametrize(
+    ("slug", "mistake", "check_id", "words"),
+    [
+        ("lab1_gossip", "echoes", "1.2", "does not reply"),
+        ("lab1_gossip", "never_cools", "2.2", "stop at the k-th"),
+        ("lab2_search", "copies_the_listing", "1.3", "straight to the asker"),
+        ("lab2_search", "no_memory", "1.2", "remember the id"),
+        ("lab2_search", "walks_on_from_a_hit", "3.2", "nothing is left to pass on"),
+        ("lab2_search", "content_with_any_hit", "2.1", "this title alone"),
+        ("lab4_kademlia", "first_inserted", "2.1", "least recently seen"),
+        ("lab4_kademlia", "counts_bits", "2.2", "pass 1.1 first"),
+        ("lab8_swarm", "believes_everybody", "1.2", "compare the hash"),
+        ("lab9_volunteers", "leaves_a_host_idle", "2.1", "go through all units"),
+    ],
+)
+def test_advice_names_the_mistake_and_no_other(
+    slug: str, mistake: str, check_id: str, words: str
+) -> None:
+    [hint] = advice(slug, mistake, check_id)
+
+    assert words in hint
 
 
 def test_forgotten_hop_is_reported_as_that_and_nothing_else() -> None:

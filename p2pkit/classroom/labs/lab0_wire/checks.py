@@ -1,5 +1,11 @@
 """The checks of lab 0: one of each kind."""
 
+from collections.abc import Mapping
+from typing import Any
+
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+)
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in
@@ -75,7 +81,7 @@ def ticks_clock(subject: Subject, case: Case) -> Verdict:
         float(all(right)),
         "tick(3, 7) is 8, tick(9, 7) is 10",
         detail or "correct in 20 cases",
-        "continue from the larger of the two clocks",
+        "continue from the larger of the two clocks, and add one",
     )
     return Verdict((finding,), case.seed)
 
@@ -93,13 +99,30 @@ def answers_ping(subject: Subject, case: Case) -> Verdict:
         listed(sent, node),
         "return a Pong with the number of the ping",
     )
-    return Verdict((finding,), case.seed, node.last_events())
+    findings = finding, _check_more_pongs(subject, case)
+    return Verdict(findings, case.seed, node.last_events())
+
+
+def _check_more_pongs(subject: Subject, case: Case) -> Finding:
+    """Ping a node with another number, from another peer, and with a retransmission."""
+    node = _single_node(subject, case)
+    pings = (2, 77), (2, 78), (3, 77), (2, 77)
+    replies = [node.hear(peer, wire.Ping(number, 5)) for peer, number in pings]
+    numbers = [[pong.message.number for pong in sent] for sent in replies]
+    finding = ask(
+        "so does every later ping, also a repeated one",
+        numbers == [[number] for _, number in pings] or numbers[0] != [77],
+        "one Pong for each of 77, 78, 77 and 77",
+        numbers,
+        "answer from the ping alone: its earlier pong may have been lost",
+    )
+    return seen_in(node, deduction(finding))
 
 
 @check(
     "2.2", "Pinger retransmits, gives up, and stops when the reply arrives", points=15,
     kind="one peer", names=PINGER_DEPS, needs=("2.1",),
-    tries=3,  # for every student: with two, one try too few is no retransmission at all
+    tries=3,  # with two, one try too few would be no retransmission at all
 )  # fmt: skip
 def retransmits(subject: Subject, case: Case) -> Verdict:
     config = wire.config_of(case)
@@ -137,12 +160,71 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
                 not more and other.ctx.events == [wire.Answered(6, 2)],
                 "one Answered(6, tries=2), then no message",
                 f"{other.ctx.events}, then: {listed(more, other)}",
-                "report the pong, and make no further try",
+                "report the pong once, and make no further try" if later else "",
                 2.0,
             ),
         ),
+        _check_later_pings(subject, case),
     )
     return Verdict(essential(findings, 0), case.seed, node.last_events())
+
+
+_Plan = Mapping[int, tuple[int, float, float | None]]
+"""By a ping's number: its peer, its start, and the time of its pong, in timeouts."""
+
+_PINGS: _Plan = {
+    5: (1, 0.0, 1.5),
+    6: (2, 0.2, None),
+    7: (3, 0.7, 0.9),
+    8: (2, 25.0, 25.5),
+    9: (1, 26.0, None),
+}
+"""Three pings that overlap, and two after those have ended."""
+
+
+def _check_later_pings(subject: Subject, case: Case) -> Finding:
+    """Compare each ping of a busy node with the same ping of a new node."""
+    node = _single_node(subject, case)
+    together = _outcomes(node, case, _PINGS)
+    alone = {
+        number: _outcomes(_single_node(subject, case), case, {number: ping})[number]
+        for number, ping in _PINGS.items()
+    }
+    number = min(_PINGS, key=lambda number: together[number] == alone[number])
+    finding = ask(
+        "a ping is not affected by the pings before it and beside it",
+        together == alone,
+        f"for ping {number}, as on a new node: {alone[number]}",
+        "the same" if together == alone else together[number],
+        "keep what belongs to one ping in local variables, or by its number",
+        2.0,
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _outcomes(node: OneNode, case: Case, plan: _Plan) -> dict[int, str]:
+    """Play some pings; describe the transmissions and the events of each."""
+    config = wire.config_of(case)
+    steps = [(start, number) for number, (_, start, _) in plan.items()]
+    steps += [(end, number) for number, (_, _, end) in plan.items() if end]
+    sent = []
+    for at, number in sorted(steps):
+        sent += node.wait(at * config.timeout_s - node.ctx.now_s)
+        peer, start, _ = plan[number]
+        if at == start:
+            node.ask("ping", peer, number)
+        else:
+            sent += node.hear(peer, wire.Pong(number, 9))
+    sent += node.wait(3 * config.tries * config.timeout_s)
+    events: list[Any] = node.ctx.events
+    outcomes = {}
+    for number, (peer, _, _) in plan.items():
+        wanted = node.neighbors[peer], number
+        copies = [(ping.to, ping.message.number) for ping in sent].count(wanted)
+        ends = [event for event in events if event.number == number]
+        # A ping that is never given up has more copies the longer the run lasts.
+        outcomes[number] = f"sent {min(copies, config.tries + 1)} times, then {ends}"
+    return outcomes
 
 
 @check(
@@ -259,7 +341,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
             answered >= least * total,
             f"at least {least:.0%}",
             f"{answered / total:.0%}",
-            "is a lost ping sent again?",
+            "is a lost ping sent `self.config.tries` times in all?",
         ),
     )
     return verdict_on(run, essential(findings, 0), _picture(run))
@@ -290,7 +372,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         len(answered) == scenario.nodes,
         f"{scenario.nodes} nodes",
         f"{len(answered)} nodes",
-        "it works in virtual time: what differs here?",
+        SOCKETS_ADVICE,
     )
     return verdict_on(run, [finding])
 

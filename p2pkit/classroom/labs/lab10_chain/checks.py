@@ -1,10 +1,12 @@
 """The checks of lab 10: proofs, the tip, double spends, a locator, and questions."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import pairwise
 
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
-from p2pkit.classroom.labs.check import Case, check, essential, exact
+from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact
+from p2pkit.classroom.labs.evidence import seen_in
 from p2pkit.classroom.labs.lab10_chain import wire
 from p2pkit.core import LabError, brief, topologies
 from p2pkit.core.driver import seeded
@@ -74,8 +76,28 @@ def makes_proof(subject: Subject, case: Case) -> Verdict:
             "each leaf of a tree of 1 has its proof",
             lambda: tree_of(1, "a single leaf is the root: its proof is []"),
         ),
+        _check_second_tree(subject, case),
     )
     return Verdict(essential(findings, 0), case.seed)
+
+
+def _check_second_tree(subject: Subject, case: Case) -> Finding:
+    """Ask in turn for proofs in two trees of the same size."""
+    other = replace(case, seed=case.seed + 1)
+    pairs = zip(_proofs(case, 8), _proofs(other, 8), strict=True)
+    right = [
+        [subject.call("make_proof", x, index) == path for x, index, path, _ in pair]
+        for pair in pairs
+    ]
+    in_first, in_second = map(sum, zip(*right, strict=True))
+    finding = ask(
+        "a second tree of the same size has its own proofs",
+        in_second == 8 or in_first < 8,
+        "8 right proofs",
+        in_second,
+        "keep no level of a tree from one call to the next",
+    )
+    return deduction(finding)
 
 
 @check(
@@ -114,9 +136,14 @@ def verifies_proof(subject: Subject, case: Case) -> Verdict:
             if claim == valid:
                 raise
             wrong[claim] = f"{error}, for {call}"
+    hints = dict(PROOF_HINTS)
+    if wrong[valid]:
+        hints[forged] = ""  # the wrong order of siblings accepts a wrong index too
+    if wrong[alone].startswith("True"):
+        hints[alone] = hints[outside]
     findings = [
         ask(claim, not wrong[claim], "no wrong result", wrong[claim], hint)
-        for claim, hint in PROOF_HINTS.items()
+        for claim, hint in hints.items()
     ]
     return Verdict(essential(findings, 0, 1), case.seed)
 
@@ -152,6 +179,34 @@ BlockArgs = tuple[int, ...]
 """The arguments of `BranchTester.moves_tip`."""
 
 
+_REORGANIZATIONS: dict[str, list[tuple[BlockArgs, bool]]] = {
+    "Follower": [
+        ((1, 5), True), ((3, 1), False), ((5, 1), True), ((4, 1), False),
+        ((7, 1), True), ((6, 1), False),
+    ],
+    "Auditor": [
+        ((1, 5, 7), True), ((4, 1, 2), True), ((5, 9, 7), False), ((3, 3, 7), True),
+        ((7, 9, 2), False), ((5, 9, 1), True), ((9, 9, 7), False),
+    ],
+}  # fmt: skip
+"""By class, blocks on two branches that overtake each other, and if each wins."""
+
+
+def _check_reorganizations(tester: BranchTester, name: str) -> Finding:
+    offers = _REORGANIZATIONS[name]
+    moves = ["stays", "moves"]
+    right = ", ".join(moves[is_winner] for _, is_winner in offers)
+    came = ", ".join(moves[tester.moves_tip(*block)] for block, _ in offers)
+    finding = ask(
+        "it still decides right after several reorganizations",
+        came == right,
+        right,
+        came,
+        "decide from the branches as they are now, not from an earlier tip",
+    )
+    return seen_in(tester.node, deduction(finding))
+
+
 def _check_tip_choices(
     subject: Subject, name: str, case: Case, *tried: tuple[str, list[BlockArgs], str]
 ) -> Verdict:
@@ -167,6 +222,8 @@ def _check_tip_choices(
         came = came if one.follows_chain else "it does not follow a plain chain"
         findings.append(ask(claim, came == right, right, came, hint))
     worst = min(range(len(tried)), key=lambda place: findings[place].share)
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings.append(_check_reorganizations(BranchTester(subject, name, case), name))
     return Verdict(essential(findings, 0), case.seed, nodes[worst].node.last_events())
 
 
@@ -349,7 +406,9 @@ def builds_locator(subject: Subject, case: Case) -> Verdict:
         bands.share(len(heights), least) * is_sound,
         bands.says(least, "heights"),
         f"{len(heights)} heights{flaw}: {brief(heights)}",
-        "the deeper the fork, the wider a step may be",
+        "the deeper the fork, the wider a step may be"
+        if is_sound
+        else "end at 0, and let no step be much wider than its distance from the tip",
     )
     return Verdict((finding,), case.seed)
 

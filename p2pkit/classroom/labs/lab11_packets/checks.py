@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec.structs import asdict, replace
 
-from p2pkit.classroom.labs.check import Case, check, essential, number_of
+from p2pkit.classroom.labs.check import Case, check, deduction, essential, number_of
 from p2pkit.classroom.labs.lab11_packets.codec import CODEC, ENTRY, HEADER, SPEC
 from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, capture
 from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query, Retry
@@ -90,8 +90,22 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     wanted["pex"] = sum(len(one.data) for one in seen) - peers
     wanted["ethernet"] = sum(map(len, frames)) - sum(wanted.values())
     found = subject.call("ledger", frames)
-    hint = "is a short frame all IP packet?"
-    return _all_of(case, ask("all sums", found == wanted, str(wanted), found, hint))
+    hint = "which sum differs, and for which frame?"
+    if isinstance(found, dict) and found.get("ethernet") != wanted["ethernet"]:
+        hint = "is a short frame all IP packet?"
+    sums = ask("all sums", found == wanted, str(wanted), found, hint)
+    if not sums.holds:
+        return _all_of(case, sums)
+    second = subject.call("ledger", frames[:9])
+    total = sum(map(len, frames[:9]))
+    again = ask(
+        "the sums of a second capture have only that capture's bytes",
+        isinstance(second, dict) and sum(second.values()) == total,
+        f"{total} bytes in all",
+        second,
+        "start each call with a new dictionary",
+    )
+    return Verdict((sums, deduction(again)), case.seed)
 
 
 @check("3.1", "forge floods the victim", points=16, kind="one peer", names=("forge",))
@@ -120,7 +134,17 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
     hint = "can the query be shorter, or the response longer?"
     goals = {"1.1 or more": factor >= 1.1, "the largest possible": factor >= best}
     findings = [ask(f"factor: {x}", goals[x], x, f"{factor:.2f}", hint) for x in goals]
-    return Verdict(tuple(findings), case.seed)
+    other = ends[::-1]
+    second = subject.call("forge", *other)
+    addresses = datagram(*other, payload, 0)[ETHERNET:][12:24]
+    again = ask(
+        "a second packet has the addresses of its own victim and server",
+        isinstance(second, bytes | bytearray) and second[12:24] == addresses,
+        addresses.hex(" "),
+        second[12:24].hex(" ") if isinstance(second, bytes) else repr(second)[:60],
+        "build a new packet in each call",
+    )
+    return Verdict((*findings, deduction(again)), case.seed)
 
 
 @check("4.1", "find_victims names the victims of spoofing, and nobody else", points=18,
@@ -134,6 +158,8 @@ def detects(subject: Subject, case: Case) -> Verdict:
         found = subject.call("find_victims", capture(scenario)[1])
         holds = isinstance(found, list) and sorted(found, key=str) == wanted
         hint = "what does a client remember that an attacker cannot see?"
+        if isinstance(found, list) and any(host not in wanted for host in found):
+            hint = "an honest client is named: think of loss, restart and wraparound"
         findings.append(ask(f"a capture with {name}", holds, str(wanted), found, hint))
     return _all_of(case, *findings)
 
@@ -182,6 +208,19 @@ def _warm_up(node: OneNode, cookie: str) -> tuple[Query, Query, Query]:
     return first, last, own
 
 
+def _check_two_clients(node: OneNode) -> Finding:
+    """Let two clients each get their Retry before either repeats its query."""
+    replies = {client: node.hear(client, HONEST) for client in (VICTIM, ATTACKER)}
+    served = 0
+    for client, sent in replies.items():
+        for retry in [x.message for x in sent if isinstance(x.message, Retry)][-1:]:
+            sent += node.hear(client, replace(HONEST, cookie=retry.cookie))
+        served += any(isinstance(x.message, Peers) and x.to == client for x in sent)
+    claim = "two clients that ask at once are each served after one Retry"
+    hint = "a cookie for one address must not replace that of another"
+    return ask(claim, served == 2, "2 clients", served, hint)
+
+
 def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
     """Spoof each query, also in other sizes, once a second until one is amplified."""
     sent = back = 0
@@ -191,7 +230,7 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
         sent = len(CODEC.encode(query))
         if (back := sum(len(CODEC.encode(one.message)) for one in said)) > sent:
             break
-    hint = "what can only an address's owner know?"
+    hint = "what can only an address's owner know, and only here and now?"
     return ask(claim, back <= sent, f"at most {sent} bytes", f"{back} bytes", hint)
 
 
@@ -223,6 +262,9 @@ def defends(subject: Subject, case: Case) -> Verdict:
             "unused for ten minutes": [last],
         }
         findings.append(_spoof(node, f"cookie: {name}", tried[name]))
+    if findings[-1].holds:
+        node = OneNode(guarded, Settings(), 0, case.seed)
+        findings.append(_check_two_clients(node))
     return _all_of(case, *findings, events=node.last_events())
 
 
@@ -241,7 +283,7 @@ def is_cheap(subject: Subject, case: Case) -> Verdict:
     # The solution reaches 96% to 99% in 100 runs with 10% loss.
     least = min(fmean(x == [Query, Peers] for x in seen[y].values()) for y in seen)
     claim = "queries get peers and no Retry"
-    hint = "how long is a cookie valid?"
+    hint = "for how many queries, and for how long, is a cookie good enough?"
     finding = ask(claim, least >= 0.85, "85% for each client", f"{least:.0%}", hint)
     return _all_of(case, finding, events=run.last_events())
 

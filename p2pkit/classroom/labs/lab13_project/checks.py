@@ -193,7 +193,13 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
     walked = bed.command(f"find_node {key:040x}") or ()
     claim = "`find_node` queries and gives the eight closest, asking at most 40 nodes"
     findings = [
-        _most(claim, exact, len(keys), 0.9, "when is a lookup over?"),
+        _most(
+            claim,
+            exact,
+            len(keys),
+            0.9,
+            "whom does each lookup ask, and when is it over?",
+        ),
         ask("a lookup reaches a node five hops away", end in walked, end, walked),
         _most("`join` finds the closest neighbors", len(near), K, 0.75, "of which id?"),
         ask("it leaves itself out", where(bed.node) not in walked, "others", walked),
@@ -202,7 +208,7 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
             ended.count([]),
             len(ended),
             1.0,
-            "what if the table is empty?",
+            "does each way in which they end print it, also with an empty table?",
         ),
     ]
     return verdict_on(bed.run, essential(findings, 0, 1))
@@ -297,8 +303,20 @@ def announces(subject: Subject, case: Case) -> Verdict:
     findings = [
         ask("`get_peers` reaches a node five hops away", got > 0, "its peers", got),
         _most("it gives every peer it got", got + kept, 21, 1.0, "merge all values"),
-        _most(FINDS, found, 10, 0.9, "a response can have values, nodes, or both"),
-        _most("`announce` reaches the closest", stored, 10 * K, 0.9, "whose token?"),
+        _most(
+            FINDS,
+            found,
+            10,
+            0.9,
+            "does a lookup give the values that it got, and no others?",
+        ),
+        _most(
+            "`announce` reaches the closest",
+            stored,
+            10 * K,
+            0.9,
+            "is `announce_peer` sent to each, with that node's token?",
+        ),
         _most("`announce` prints its number in time", ended, 10, 1.0, "and no more?"),
     ]
     return verdict_on(bed.run, essential(findings, 0 if stored else 3))
@@ -316,7 +334,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     results = bed.commands(f"find_node {one.me.id:040x}" for one in crashed[:10])
     live = sum(dead.isdisjoint(one) for one in results if one)
     findings = [
-        _most(FINDS, found, 20, 0.8, "what follows a timeout?"),
+        _most(FINDS, found, 20, 0.8, "if 6.2 passes: what follows a timeout?"),
         _most("`find_node` gives only live nodes", live, 10, 0.8, "did each respond?"),
         _rule("`ping` succeeds if two queries are lost", _differs, pinged, [deaf]),
     ]
@@ -473,15 +491,17 @@ def spends_little(subject: Subject, case: Case) -> Verdict:
     bed, _, found = _serve(subject, case)
     cost = sum(len(one.data) for one in bed.sent()) / max(found, 1)
     bands = Bands(((1.5, 1.0), (2.2, 0.6), (3.0, 0.3)), floor=0.0)
+    finds = _most(
+        FINDS, found, LOOKUPS, 0.9, "if 6.2 passes: does a lookup give up too early?"
+    )
     spends = Finding(
         "it sends few bytes for each peer found",
         bands.share(cost, REFERENCE_BYTES),
         bands.says(REFERENCE_BYTES, "bytes"),
         f"{cost:,.0f} bytes",
-        "which of its queries tell the node nothing new?",
+        "which of its queries tell the node nothing new?" if finds.holds else "",
         weight=1.5,
     )
-    finds = _most(FINDS, found, LOOKUPS, 0.9, "does a lookup give up too early?")
     return verdict_on(bed.run, essential([finds, spends], 0))
 
 

@@ -6,7 +6,15 @@ from math import ceil, exp, log
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+)
+from p2pkit.classroom.labs._runs import (
+    on_sockets,
+    play_each,
+    success_rate,
+    verdict_on,
+)
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab1_gossip.runs import (
@@ -98,7 +106,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
             bool(tells) and all(one.message == Tell(RUMOR, 5) for one in tells),
             "Tell(body, hops=5) for what came with hops=4",
             listing,
-            "a copy has traveled one hop more than the message that arrived",
+            "a copy has traveled one hop more than its original" if tells else "",
         ),
         ask(
             "it is reported once, as Learned",
@@ -134,15 +142,14 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
             bool(first) and not again,
             "no message",
             listed(again, node),
-            "remember each rumor by the id of its text; a different hop "
-            "count is still a duplicate",
+            _duplicate_advice(again),
         ),
         ask(
             "a different rumor is forwarded",
             bool(other),
             "tellings",
             listed(other, node),
-            "remember each text by its id: one flag for all is not enough",
+            "remember each text by its id: one flag is not enough" if first else "",
         ),
         ask(
             "knows(rumor) is correct",
@@ -151,6 +158,7 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
             knows,
             "store each rumor where knows() looks for it",
         ),
+        _check_many_rumors(subject, case),
     )
     if not first or any(isinstance(one.message, Tell) for one in again):
         return Verdict(essential(findings, 0), case.seed, node.last_events())
@@ -208,7 +216,7 @@ def push_message_cost(subject: Subject, case: Case) -> Verdict:
             bands.share(spent, needed),
             f"{needed:,} messages in {len(runs)} runs",
             f"{spent:,} messages",
-            "count one node's messages: does it send a copy twice, or reply?",
+            "count one node's messages: does it send more than its fanout, or reply?",
         )
     else:
         finding = Finding(
@@ -276,7 +284,7 @@ def _check_recipients(push: type, case: Case) -> tuple[Finding, Finding]:
             len(set(peers) & set(node.neighbors)) == len(peers) > 0,
             f"different neighbors, with a fanout of {fanout}",
             listed(sent, node),
-            "self.pick draws without repeating; a loop of self.pick(1) may repeat",
+            "self.pick draws without repeating; several calls may" if peers else "",
         )
         tries.append(seen_in(node, different))
     at_random = ask(
@@ -284,9 +292,52 @@ def _check_recipients(push: type, case: Case) -> tuple[Finding, Finding]:
         len(chosen) == NEIGHBORS,
         f"each of {NEIGHBORS} neighbors at one time or another, of {count}",
         f"{len(chosen)} of them",
-        "use self.pick, which draws with self.ctx.rng",
+        "use self.pick, which draws with self.ctx.rng" if chosen else "",
     )
     return worst(tries, lambda finding: finding.share), at_random
+
+
+def _duplicate_advice(sent: list[Said]) -> str:
+    if _texts(sent):
+        return "remember each rumor by the id of its text, whatever its hop count"
+    return "Push does not reply to a duplicate" if sent else ""
+
+
+def _check_many_rumors(subject: Subject, case: Case) -> Finding:
+    """Give one node many rumors, and then each of them again."""
+    node = _new_node(subject, "Push", case)
+    bodies = [b"rumor no. %d" % number for number in range(ROUNDS)]
+    rounds = [node.hear(0, Tell(body, hops)) for hops, body in enumerate(bodies)]
+    is_forgetful = bool(_texts(node.hear(1, Tell(bodies[-1]))))  # reported above
+    repeated = [tell for body in bodies for tell in node.hear(1, Tell(body))]
+    first = rounds[0]
+    recipients = {tell.to for sent in rounds for tell in sent}
+    problem = ""
+    if len(recipients) == len(first) and not _is_fixed_choice(subject, case, first):
+        problem = f"all {ROUNDS} rumors went to the same peers"
+    if _texts(repeated) and not is_forgetful:
+        problem = f"an earlier rumor was forwarded again: {listed(repeated, node)}"
+    for body, sent in zip(bodies, rounds, strict=True):
+        if _texts(sent) != [body] * len(_texts(first)):
+            problem = f"for {body!r}: {listed(sent, node)}"
+    if len(node.ctx.events) in range(1, ROUNDS):
+        problem = f"{pluralize(len(node.ctx.events), 'event')} for {ROUNDS} rumors"
+    finding = ask(
+        "each further rumor is handled like the first",
+        not problem,
+        "for each rumor one event, new random peers, and no second forwarding",
+        problem,
+        "keep the ids of all rumors, and nothing else from one rumor to the next",
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _is_fixed_choice(subject: Subject, case: Case, sent: list[Said]) -> bool:
+    """Return whether new nodes choose these recipients too, as check 1.1 reports."""
+    push = subject.protocol("Push", SPEC)
+    nodes = (OneNode(push, config_of(case), NEIGHBORS, x) for x in seeds_of(0, ROUNDS))
+    chosen = {tell.to for node in nodes for tell in node.hear(0, Tell(RUMOR))}
+    return chosen == {tell.to for tell in sent}
 
 
 def _check_few_peers(push: type, case: Case) -> Finding:
@@ -299,7 +350,7 @@ def _check_few_peers(push: type, case: Case) -> Finding:
             len(sent) == 1,
             "one copy",
             listed(sent, node),
-            "self.pick returns fewer where there are fewer: do not draw again",
+            "self.pick returns fewer if there are fewer: draw once" if sent else "",
         ),
     )
 
@@ -406,7 +457,7 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.2", "Monger stops after `k` answers of Known, for each rumor", points=7,
-    kind="one peer", names=("Monger",), needs=("2.1",),
+    kind="one peer", names=("Monger",), needs=("2.1",), k=2,
 )  # fmt: skip
 def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     asked = _check_cooling(subject, case, _reply_known)
@@ -442,7 +493,7 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
             bool(before) and not after,
             "some copies, and then none",
             listed(after, node),
-            "stop at the k-th reply; they need not come in a row",
+            "stop at the k-th reply; they need not come in a row" if after else "",
             2.0,
         ),
         ask(
@@ -450,10 +501,11 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
             knows is True and [one.message for one in again] == [Known(rumor)],
             "one Known, and no copy",
             listed(again, node),
-            "keep it in self.known: cold is not forgotten",
+            "" if after else "keep it in self.known: cold is not forgotten",
         ),
         _counts_per_rumor(subject, case, give_known),
         _counts_replies_with_gaps(subject, case),
+        _check_later_rumor(subject, case, give_known),
         apart(UNKNOWN_RUMOR, lambda: _ignores_unknown_rumor(subject, case)),
     )
     return Verdict(findings, case.seed, node.last_events())
@@ -619,7 +671,7 @@ def _counts_per_rumor(subject: Subject, case: Case, give_known: GiveKnown) -> Fi
             told == {RUMOR_2},
             "only the other rumor is still sent",
             f"sent: {', '.join(sorted(map(repr, told))) or 'nothing'}",
-            "keep a count for each rumor, not one for the station",
+            "" if RUMOR_2 in told else "count for each rumor, not for the station",
         ),
     )
 
@@ -654,6 +706,36 @@ def _counts_replies_with_gaps(subject: Subject, case: Case) -> Finding:
         ),
     )
     return deduction(finding)
+
+
+def _check_later_rumor(subject: Subject, case: Case, give_known: GiveKnown) -> Finding:
+    """Compare a rumor that comes after another has cooled with a node's first."""
+
+    def copies(node: OneNode) -> list[int]:
+        node.hear(0, Tell(RUMOR))
+        give_known(node, case, case["k"] - 1)
+        before = _texts(_run_own_rounds(node, case, 3)).count(RUMOR)
+        give_known(node, case, 1)
+        return [before, _texts(_run_rounds(node, case, 3)).count(RUMOR)]
+
+    node = _new_node(subject, "Monger", case)
+    node.hear(0, Tell(RUMOR_2))
+    for _ in range(case["k"]):
+        peer = _next_recipient(node, case, config_of(case).round_s, lambda _: True)
+        node.hear(peer or 0, Known(rumor_id(RUMOR_2)))
+    _run_rounds(node, case, 3)
+    node._begin_case()
+    later = copies(node)
+    first = copies(_new_node(subject, "Monger", case))
+    finding = ask(
+        "a rumor that comes after another has cooled is spread like the first",
+        later == first or first != [3, 0],
+        "3 copies in 3 rounds before the last Known, and none after it",
+        f"{later[0]} before, {later[1]} after",
+        "each rumor starts with a count of 0, and with rounds of its own",
+        2.0,
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
@@ -735,7 +817,9 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         f"4 times {shown(Digest(held_ids))}",
         f"{pluralize(len(digests), 'digest')} in 4 periods, "
         f"{digests.count(Digest(held_ids))} of them right",
-        "send the sorted ids as a tuple, once in each period",
+        "send the ids of all rumors, sorted, as a tuple"
+        if len(digests) == 4
+        else "send one digest in each period",
     )
     findings = [seen_in(node, periodic)]
     node._begin_case()
@@ -752,6 +836,8 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     node._begin_case()
     findings += [seen_in(node, one) for one in _check_digest_reply(node, held_ids)]
     findings += [answered, _check_digest_recipients(subject, case)]
+    if periodic.holds:  # or a late digest would fail it too
+        findings.append(_check_later_repairs(subject, case))
     return Verdict(essential(findings, 2), case.seed, node.last_events())
 
 
@@ -764,6 +850,37 @@ def _check_digest_recipients(subject: Subject, case: Case) -> Finding:
         f"several of {NEIGHBORS} neighbors",
         listed(sent, node),
         "draw anew each period: self.pick()",
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_later_repairs(subject: Subject, case: Case) -> Finding:
+    """Let one node learn three rumors, with the same exchange after each."""
+    node = _new_node(subject, "Repair", case)
+    node._begin_case(unlisted=(Tell,))
+    held: list[bytes] = []
+    exchanges = []
+    for body in RUMOR, RUMOR_2, RUMOR_3:
+        node.hear(0, Tell(body))
+        missing = rumor_id(body[::-1])
+        replies = node.hear(2, Digest(tuple(sorted([*held, missing]))))
+        held.append(rumor_id(body))
+        sent = node.wait(2 * config_of(case).repair_s)
+        digests = [x.message.rumors for x in sent if isinstance(x.message, Digest)]
+        steps = {
+            "sends the new rumor": body in _texts(replies),
+            "asks for the missing one": Want((missing,))
+            in [x.message for x in replies],
+            "lists all ids in its digest": set(held) in map(set, digests),
+        }
+        exchanges.append({step for step, is_done in steps.items() if is_done})
+    dropped = sorted(exchanges[0] - (exchanges[1] & exchanges[2]))
+    finding = ask(
+        "later exchanges work like the first, with the rumors learned since",
+        not dropped,
+        "the same steps in each of three exchanges",
+        f"it no longer {dropped[0]}" if dropped else "",
+        "build each digest and each reply from `self.known` as it is then",
     )
     return seen_in(node, deduction(finding))
 
@@ -828,7 +945,7 @@ def converges_after_faults(subject: Subject, case: Case) -> Verdict:
             float(all(complete)),
             f"{case['nodes']} stations know both texts, in {len(complete)} runs",
             f"in {sum(complete)} of them; {_describe_missing(last)}",
-            "does Repair compare in both directions, and with random peers?",
+            "pass 3.1 first; then look for a station that stops sending digests",
             2.0,
         ),
         Finding(
@@ -836,7 +953,7 @@ def converges_after_faults(subject: Subject, case: Case) -> Verdict:
             REPAIR_BANDS.share(slowest, REFERENCE_PERIODS) if all(complete) else 0.0,
             REPAIR_BANDS.says(REFERENCE_PERIODS, "periods"),
             f"{slowest:.1f} periods",
-            "send a digest in every period, and send all missing rumors at once",
+            "send all missing rumors at once" if all(complete) else "",
         ),
     ]
     curve = Curve("texts still missing", _missing_over_time(last))
@@ -872,9 +989,16 @@ def idle_message_cost(subject: Subject, case: Case) -> Verdict:
         f"{due:,} digests of {nodes} stations in {IDLE_PERIODS} periods",
         f"{pluralize(digests, 'digest')}, "
         + pluralize(len(sent) - digests, "other message"),
-        "do not reply to a digest that equals yours",
+        _idle_advice([entry.message for entry in sent], due),
     )
     return verdict_on(run, [finding])
+
+
+def _idle_advice(messages: list[Any], due: int) -> str:
+    digests = sum(isinstance(message, Digest) for message in messages)
+    if abs(digests - due) > 0.1 * due:
+        return "send one digest in each period"
+    return "a cold rumor is not sent, and an equal digest gets no reply: which is it?"
 
 
 def partition_scenario(case: Case, seed: int) -> Scenario:
@@ -1036,8 +1160,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         _all_have_both(run) and all(knows),
         f"{SOCKET_NODES} stations receive both within {SOCKETS_S:g} s",
         f"{len(_deliveries(run))} of {2 * SOCKET_NODES} received, {sum(knows)} known",
-        "it works in virtual time: does it use only the context for time and "
-        "randomness?",
+        SOCKETS_ADVICE,
     )
     return verdict_on(run, [finding])
 

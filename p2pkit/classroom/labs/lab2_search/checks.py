@@ -1,5 +1,6 @@
 """Checks of lab 2: flooding, expanding-ring search, random walks, and questions."""
 
+from collections.abc import Callable
 from functools import partial
 from itertools import chain
 from math import sqrt
@@ -60,6 +61,8 @@ from p2pkit.observe.search import floods
 
 RING_DEPS = ("Ring", "Flood")
 
+_TITLES = TITLE, "Emma", "Ulysses", "Walden"
+
 
 # Checks 1.1 to 1.5: floods.
 
@@ -104,9 +107,10 @@ def forwards_query(subject: Subject, case: Case) -> Verdict:
             and all(one.message == _query(ttl=3, hops=3) for one in sent),
             "ttl=3, hops=3 for what came with ttl=4, hops=2",
             listed(sent, node),
-            "the id, the text and the asker stay as they are",
+            "change the TTL and the hops, and nothing else" if sent else "",
         ),
         _check_origin_query(subject, case),
+        _check_later_floods(subject, case),
     )
     pictures = (_recipients_overlay(node, sent),)
     return Verdict(essential(findings, 0), case.seed, node.last_events(), pictures)
@@ -139,14 +143,14 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
             bool(other) and not late,
             "only the new query",
             listed(late or other, node),
-            "keep all ids: only the same id is a duplicate",
+            "" if again else "keep all ids: only the same id is a duplicate",
         ),
         ask(
             "a query with a TTL of 1 is not forwarded",
             bool(first) and not last,
             "no message",
             listed(last, node),
-            "a TTL of 1 has been used up by the link that it came by",
+            "take the last link off the TTL, and forward only if some is left",
             2.0,
         ),
         seen_in(
@@ -156,7 +160,7 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
                 not came_back,
                 "no message",
                 listed(came_back, node),
-                "the origin must remember its own query too",
+                "" if again else "the origin must remember its own query too",
             ),
         ),
     )
@@ -174,36 +178,37 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
     again = node.hear(1, _query(ttl=4, hops=2))
     near = node.hear(2, _query(OTHER_ID, ttl=1, hops=6))
     hits = [(one.to, one.message) for one in sent if isinstance(one.message, Hit)]
+    forwarded = len(sent) - len(hits)
     findings = (
         ask(
             "a node with the title sends the asker a Hit with the hop count",
             hits == [(ORIGIN, Hit(TITLE, 3))],
             "one Hit(text, hops=3) to the asker",
             listed(sent, node),
-            "count the link on which the query arrived",
+            _hit_advice(sent, 3),
         ),
         ask(
             "once for each query",
             bool(hits) and not again,
             "no message on a copy",
             listed(again, node),
-            "drop a duplicate before you look at the shelf",
+            "drop a duplicate before you look at the shelf" if again else "",
         ),
         ask(
             "it still forwards the query: others may have the title too",
-            len([one for one in sent if isinstance(one.message, Query)])
-            == NEIGHBORS - 1,
+            forwarded == NEIGHBORS - 1,
             f"{NEIGHBORS - 1} neighbors are asked",
             listed(sent, node),
-            "a hit does not end the flood",
+            FORWARD_HINT if forwarded else "a hit does not end the flood",
         ),
         ask(
             "a query with a TTL of 1 gets a hit too",
             [one.message for one in near] == [Hit(TITLE, 7)],
             "a hit alone",
             listed(near, node),
-            "the TTL stops forwarding, not the hit",
+            _hit_advice(near, 7) if near else "the TTL stops forwarding, not the hit",
         ),
+        _check_later_hits(_new_flood_node(subject, case), _query_for),
     )
     graded = findings if hits else essential(findings, 0)
     return Verdict(graded, case.seed, node.last_events())
@@ -265,7 +270,7 @@ def respects_ttl(subject: Subject, case: Case) -> Verdict:
         share_of(right),
         "breadth-first search, for t of 1, 2 and 3",
         errors or "exactly those",
-        "what TTL does the asker itself send out?",
+        "if 1.1 and 1.2 pass: which TTL does `flood` send out?",
     )
     index = right.index(False) if errors else len(runs) - 1
     title = f"Nodes reached with a TTL of {index + 1}"
@@ -279,6 +284,91 @@ def _new_flood_node(subject: Subject, case: Case) -> OneNode:
 
 def _query(query_id: bytes = ID, ttl: int = 4, hops: int = 0) -> Query:
     return Query(query_id, TITLE, ORIGIN, ttl, hops)
+
+
+def _query_for(text: str, number: int) -> Query:
+    return Query(b"query %02d" % number, text, ORIGIN, 4)
+
+
+def _walk_for(text: str, _number: int) -> Walk:
+    return Walk(text, ORIGIN, 4)
+
+
+def _hit_advice(sent: list[Said], hops: int) -> str:
+    """Name what is wrong with the reaction of a node that has the title."""
+    hits = [reply for reply in sent if isinstance(reply.message, Hit)]
+    if len(hits) != 1:
+        return "send one Hit if the title is on the shelf"
+    if hits[0].to != ORIGIN:
+        return "a hit goes straight to the asker, not to the neighbor that sent this"
+    if hits[0].message.text != TITLE:
+        return "a Hit has the title first, and then the hops"
+    if hits[0].message.hops != hops:
+        return "count each link once, also the one on which the message arrived"
+    return "nothing is left to pass on after this hit"
+
+
+def _check_later_hits(node: OneNode, request: Callable[[str, int], Any]) -> Finding:
+    """Ask a node for titles that it has and lacks, also for one that it gets later."""
+    first, second, third, _ = _TITLES
+    node.ask("share", first)
+    node.ask("share", second)
+
+    def hits(text: str, number: int) -> list[str]:
+        replies = [reply.message for reply in node.hear(0, request(text, number))]
+        return [reply.text for reply in replies if isinstance(reply, Hit)]
+
+    answers = [hits(text, n) for n, text in enumerate((first, third, second, first))]
+    node.ask("share", third)
+    answers.append(hits(third, len(answers)))
+    right = [[first], [], [second], [first], [third]]
+    finding = ask(
+        "each later search gets a hit exactly if its title is on the shelf",
+        answers == right or answers[0] != right[0],
+        f"hits for {right}",
+        answers,
+        "look at the shelf each time, whatever earlier searches have found",
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_later_floods(subject: Subject, case: Case) -> Finding:
+    node = _new_flood_node(subject, case)
+    searches = _searches_in_turn(node)
+    ids = {getattr(sent[0].message, "id", None) for sent in searches.values() if sent}
+    return _like_the_first(node, searches, len(ids) == len(searches))
+
+
+def _searches_in_turn(node: OneNode) -> dict[str, list[Said]]:
+    """Start a search for each title; only the second gets a hit."""
+    searches = {}
+    for text in _TITLES:
+        node.ask("search", text)
+        searches[text] = node.take()
+        if text == _TITLES[1]:
+            node.hear(0, Hit(text, 1))
+    return searches
+
+
+def _like_the_first(
+    node: OneNode, searches: dict[str, list[Said]], is_new: bool
+) -> Finding:
+    """Judge whether each search sends what the first does, but for its own title."""
+
+    def shape(text: str) -> list[tuple[bool, int]]:
+        messages = [sent.message for sent in searches[text]]
+        reaches = [getattr(x, "ttl", getattr(x, "steps", 0)) for x in messages]
+        return list(zip((x.text == text for x in messages), reaches, strict=True))
+
+    odd = max(_TITLES[1:], key=lambda text: shape(text) != shape(TITLE))
+    finding = ask(
+        "a later search, for another title, starts like the first",
+        not searches[TITLE] or (is_new and shape(odd) == shape(TITLE)),
+        "as many messages, with its own title and its own random draws",
+        f"for {odd!r}: {listed(searches[odd], node)}",
+        "keep nothing of one search for the next: make its messages anew",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _start_search(node: OneNode) -> list[Said]:
@@ -380,7 +470,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             len(ids) > 1 and len(set(ids)) == len(ids),
             "a new id for each ring",
             f"{pluralize(len(set(ids)), 'id')} in {pluralize(len(ids), 'ring')}",
-            "with the old id, the neighbors would drop it as a duplicate",
+            "the neighbors drop an old id as a duplicate" if len(ids) > 1 else "",
         ),
         _check_after_hit(subject, case),
         ask(
@@ -388,8 +478,9 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             bool(ids) and not after,
             "no message",
             listed(after, node),
-            "is there a ring left?",
+            "is there a ring left?" if after else "",
         ),
+        _check_later_rings(subject, case),
     )
     return Verdict(essential(findings, 1, 3), case.seed, node.last_events())
 
@@ -412,14 +503,16 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
             found == runs,
             f"a hit in each of {runs} searches",
             f"in {found}",
-            "does the last ring go far enough?",
+            "pass 1.1 to 2.1 first: they show where a query or a hit gets lost",
         ),
         Finding(
             "it sends the messages of the rings that it needs, and no others",
             COST_BANDS.share(spent, ideal) if found == runs else 0.0,
             f"{ideal:,} messages in {runs} searches; floods would take {flood:,}",
             f"{spent:,} messages",
-            "a ring that found something is the last one",
+            "if 1.1 to 2.1 pass: does a ring start before the last has ended?"
+            if found == runs
+            else "",
             2.0,
         ),
     )
@@ -464,6 +557,51 @@ def _ring_costs(case: Case, one: _Search) -> tuple[int, int]:
     before = (0, *config.ttls)
     needed = [t for t, b in zip(config.ttls, before, strict=False) if b < nearest]
     return sum(laws[ttl].messages for ttl in needed), farthest.messages
+
+
+_SEARCHES = dict(zip(_TITLES, ((0, 5), (1, None), (40, None), (42, 43)), strict=True))
+"""By title, the start of a search and the time of its hit, in quarters of the patience:
+two searches that overlap, and two more after those have ended."""
+
+
+def _check_later_rings(subject: Subject, case: Case) -> Finding:
+    """Compare each search of a busy node with the same search of a new node."""
+    ring = subject.protocol("Ring", SPEC)
+    config = config_of(case)
+    quarter_s = config.patience_s / 4
+
+    def ttls_of(node: OneNode, titles: tuple[str, ...]) -> dict[str, list[int]]:
+        sent = []
+        for step in range(80):
+            for text in titles:
+                start, hit = _SEARCHES[text]
+                if step == start:
+                    node.ask("search", text)
+                elif step == hit:
+                    sent += node.hear(0, Hit(text, 1))
+            sent += node.wait(quarter_s)
+        queries = [x.message for x in sent if x.to == node.neighbors[0]]
+        rounds = len(config.ttls) + 1  # of a search that never ends, the first suffice
+        return {
+            text: [getattr(x, "ttl", 0) for x in queries if x.text == text][:rounds]
+            for text in titles
+        }
+
+    def new_node() -> OneNode:
+        return OneNode(ring, config, RING_NEIGHBORS, case.seed)
+
+    together = ttls_of(node := new_node(), _TITLES)
+    alone = {text: ttls_of(new_node(), (text,))[text] for text in _TITLES}
+    odd = min(_TITLES, key=lambda text: together[text] == alone[text])
+    finding = ask(
+        "a search is not affected by the searches for other titles",
+        together == alone,
+        f"for {odd!r}, as on a new node: TTLs {alone[odd]}",
+        f"TTLs {together[odd]}",
+        "look for hits of this title alone, and keep the ring in a local variable",
+        3.0,
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_after_hit(subject: Subject, case: Case) -> Finding:
@@ -542,7 +680,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
                 len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
                 f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
                 f"{', '.join(sorted(chosen)) or 'no neighbor'}",
-                "choose among the neighbors without the sender",
+                "draw with `self.ctx.rng`, among the neighbors without the sender",
             ),
         ),
         seen_in(
@@ -560,7 +698,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
             len(again) == 1,
             "one Walk",
             listed(again, node),
-            "walkers may visit a node twice: do not suppress duplicates",
+            "a walker may visit a node twice: it is no duplicate" if sent else "",
         ),
     )
     if len(sent) != 1 or len(chosen) < 2:  # not one neighbor, or always the same
@@ -596,7 +734,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
             [(one.to, one.message) for one in at_holder] == [(ORIGIN, Hit(TITLE, 4))],
             "one Hit(text, hops=4) to the asker, and no walker",
             listed(at_holder, node),
-            "count the link on which the walker arrived",
+            _hit_advice(at_holder, 4),
         ),
         deduction(
             ask(
@@ -615,9 +753,11 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
                 == [Walk(TITLE, me, config.steps, 0)] * config.walkers,
                 f"{config.walkers} times Walk(text, me, steps={config.steps}, hops=0)",
                 listed(sent, asker),
-                "each to a random neighbor",
+                "send `self.config.walkers` of them, with `self.config.steps` each",
             ),
         ),
+        _check_later_walkers(subject, case),
+        _check_later_hits(_walker(subject, case), _walk_for),
     )
     return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
 
@@ -718,6 +858,14 @@ def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
     return OneNode(walkers, config_of(case), WALK_NEIGHBORS, number)
 
 
+def _check_later_walkers(subject: Subject, case: Case) -> Finding:
+    node = _walker(subject, case)
+    searches = _searches_in_turn(node)
+    onward = [node.hear(2, _walk_for(TITLE, number)) for number in range(TRIALS)]
+    chosen = {walker.to for sent in onward for walker in sent}
+    return _like_the_first(node, searches, len(chosen) != 1)
+
+
 def _ideal_searches(case: Case, seed: int, asker: int) -> list[list[list[int]]]:
     """Simulate reference searches; each is a list of the paths of its walkers."""
     graph = nx.Graph(network_of(case, seed))
@@ -779,7 +927,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate.is_enough,
         f"{rate.needed} of {rate.planned} searches",
         rate,
-        "if a ring brings nothing, is the next one asked, whatever was lost?",
+        "if 1.1 to 2.2 pass: is the next ring asked, whatever was lost?",
     )
     return verdict_on(worst(searches, _found).run, [finding])
 
@@ -842,7 +990,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
             sent == theory and reached == nodes,
             f"{theory} messages, {nodes} libraries",
             f"{sent} messages, {reached} libraries",
-            "it does in virtual time: does it need messages in a certain order?",
+            "if 1.1 to 1.4 pass: does it need messages in a certain order?",
             2.0,
         ),
         ask(
@@ -850,7 +998,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
             was_found(run, asker),
             "a hit",
             f"{run.ask(asker, 'found', TITLE)} hits",
-            "send the hit to the asker",
+            "pass 1.3 first",
         ),
     )
     return verdict_on(run, findings)

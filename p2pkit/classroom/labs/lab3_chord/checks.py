@@ -12,6 +12,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from p2pkit.classroom.labs._advice import (
+    advice_needs,
+)
 from p2pkit.classroom.labs._runs import on_sockets, resized, success_rate, verdict_on
 from p2pkit.classroom.labs.check import (
     Case,
@@ -122,7 +125,7 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
             not large,
             "as many steps as it takes, without walking them",
             large or "all right",
-            "compute modulo 2**bits, and not modulo a number from the example",
+            "" if any(wrong.values()) else "compute modulo 2**bits, whatever `bits` is",
         ),
     )
     return Verdict(essential(findings, 1), case.seed)
@@ -132,6 +135,7 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
     "1.2", "a new node is handed the keys that are its own, and no others", points=4,
     kind="one peer", names=("handed_over", "within"),
 )  # fmt: skip
+@advice_needs(tests_interval)
 def hands_over_keys(subject: Subject, case: Case) -> Verdict:
     bits = case["bits"]
     rng = seeded(case.seed, "keys")
@@ -309,6 +313,7 @@ class Harness:
     "2.1", "Ring answers what its successor owns, and passes the rest on", points=8,
     kind="one peer", names=RING_DEPS,
 )  # fmt: skip
+@advice_needs(tests_interval)
 def routes_find(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
@@ -352,6 +357,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
     "2.2", "Ring stabilizes: it updates its successor and predecessor", points=10,
     kind="one peer", names=RING_DEPS, needs=("2.1",),
 )  # fmt: skip
+@advice_needs(tests_interval)
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
@@ -389,7 +395,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
                     == [(new.address, wire.Notify(harness.me))],
                     f"successor {harness.text(new.id)}, and Notify(me) to it alone",
                     f"successor {harness.text(successor)}; {listed(got, harness.node)}",
-                    "update the successor first, then notify it",
+                    "adopt a node in between first, then notify it",
                     2.0,
                 ),
             )
@@ -399,6 +405,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
         required.append(3)  # it adopts a closer successor
     findings += _check_notify(ring, case)
     findings.append(_check_retransmission(ring, case))
+    findings.append(_check_later_rounds(ring, case))
     return Verdict(essential(findings, *required), case.seed, last.node.last_events())
 
 
@@ -406,6 +413,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     "3.1", "Fingered routes to the closest preceding finger", points=8,
     kind="one peer", names=FINGERED_DEPS, needs=("2.1",),
 )  # fmt: skip
+@advice_needs(stabilizes)
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
@@ -433,6 +441,7 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
                     _expect_message(claim, got, harness, passed, right, 0.5)
                 )
     findings.append(_check_refresh(middle, case["bits"]))
+    findings.append(_check_later_routes(fingered, case))
     # Required: correct fingers, and their use for a distant key.
     return Verdict(essential(findings, 1, 6), case.seed, last.node.last_events())
 
@@ -485,7 +494,9 @@ def _keeps_successor(
         == [(first.address, wire.Notify(harness.me))],
         f"successor {harness.text(first.id)} stays, and receives Notify(me)",
         f"successor {harness.text(successor)}; {listed(got, harness.node)}",
-        "adopt the reported node only if it is between you and your successor",
+        "notify the successor once after each reply, also if it stays"
+        if successor == first.id
+        else "adopt the reported node only if it is between you and your successor",
     )
     return seen_in(harness.node, finding)
 
@@ -509,6 +520,42 @@ def _check_retransmission(ring: type[Any], case: Case) -> Finding:
         ),
     )
     return deduction(finding)
+
+
+def _check_later_rounds(ring: type[Any], case: Case) -> Finding:
+    """In each round, answer only the retransmission, and name a closer successor."""
+    harness = Harness(ring, case)
+    node = harness.node
+    node._begin_case()
+    successor = harness.after[0]
+    round_s = wire.config_of(case).stabilize_s
+    adopted = []
+    for number in range(1, 4):
+        gap = (successor.id - harness.id) % harness.size
+        new = Contact(
+            (harness.id + gap // 2) % harness.size, (f"127.1.9.{number}", 7000)
+        )
+        node._peer_ids[new.address] = new.id
+        asks: list[Said] = []
+        for _ in range(STEPS):
+            asks += [x for x in node.wait(STEP_S) if isinstance(x.message, wire.Ask)]
+            if len(asks) > 1:
+                break
+        is_retried = len(asks) > 1 and asks[1].at_s - asks[0].at_s < round_s - STEP_S
+        if is_retried and asks[1].to == successor.address:
+            reply = wire.Neighbors(asks[1].message.tag, successor, new, ())
+            node.hear(successor.address, reply)
+        adopted.append(harness.table()["successor"] == new.id)
+        successor = new
+    finding = ask(
+        "later rounds retransmit and adopt a closer successor as the first does",
+        all(adopted) or not adopted[0],
+        "a retransmission and a new successor in each of 3 rounds",
+        f"in {sum(adopted)} of them",
+        "each round starts anew, with the current successor and with two tries",
+        2.0,
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
@@ -541,27 +588,6 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
     return findings
 
 
-def _check_predecessor(member: type[Any], case: Case) -> Finding:
-    """Check a rule without which a ring closes by luck, and points would be luck too.
-
-    If the last notifier always wins, a member may never hear of a closer successor.
-    """
-    harness = Harness(member, case)
-    distant, close = harness.after[-2:]
-    harness.node._begin_case()
-    for peer in (close, distant):
-        harness.node.hear(peer.address, wire.Notify(peer))
-    now = harness.table()["predecessor"]
-    finding = ask(
-        "a more distant node does not replace the predecessor",
-        now != distant.id,
-        f"predecessor {harness.text(close.id)}",
-        f"predecessor {harness.text(now)}",
-        "correct on_notify first (check 2.2), or some rings will never close",
-    )
-    return seen_in(harness.node, finding)
-
-
 def _check_refresh(harness: Harness, bits: int) -> Finding:
     """Give all members but the successor new ids, and answer each lookup late."""
     harness.after[1:] = [Contact(x.id - 1, x.address) for x in harness.after[1:]]
@@ -576,6 +602,26 @@ def _check_refresh(harness: Harness, bits: int) -> Finding:
         "local variable, since the next call may come before the reply",
     )
     return deduction(finding)
+
+
+def _check_later_routes(fingered: type[Any], case: Case) -> Finding:
+    """Route a key before the fingers are known, and again with them."""
+    used, new = (Harness(fingered, case) for _ in range(2))
+    key = used.after[-2].id
+    used.find(key)
+    for harness in used, new:
+        _answer_fingers(harness, case["bits"])
+    again = used.find(key)
+    first = new.find(key)
+    finding = ask(
+        "a key that was routed before goes by the fingers as they are now",
+        [find.to for find in again] == [find.to for find in first],
+        listed(first, new.node),
+        listed(again, used.node),
+        "choose the next hop anew for each lookup",
+        2.0,
+    )
+    return seen_in(used.node, deduction(finding))
 
 
 def _answer_fingers(harness: Harness, bits: int, delay_s: float = 0.0) -> list[int]:
@@ -618,7 +664,7 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
                 bool(asked) and not odd,
                 f"keys such as {harness.text(min(starts))}",
                 f"{pluralize(len(asked), 'lookup')}, {len(odd)} of them for other keys",
-                "the start of a finger wraps around at the end of the ring",
+                "wrap the start of a finger around the ring" if odd else "",
                 2.0,
             ),
         ),
@@ -629,7 +675,7 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
                 right == far,
                 f"entries {far} of the finger table are correct",
                 f"{len(right)} of {len(far)} are",
-                "take the next number in each call, and begin again after the last",
+                "look up the next finger in each call, and store its owner",
                 2.0,
             ),
         ),
@@ -903,10 +949,9 @@ def ring_overlay(run: Run, alive: Sequence[int] = ()) -> Overlay:
     "2.3", "members that join one by one and eight at once form one ring", points=10,
     kind="simulated", names=RING_DEPS, needs=("2.1", "2.2"), runs=6,
 )  # fmt: skip
+@advice_needs(stabilizes)
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
-    if not (rule := _check_predecessor(ring, case)).holds:
-        return Verdict((rule,), case.seed)
     rate, watched = success_rate(case, partial(grow_ring, ring, case), _has_closed, 0.7)
     seeds = [one.run.scenario.seed for one in watched[:3]]
     last = worst(watched, lambda one: _has_closed(one) - bool(one.broke_s) / 2).run
@@ -949,10 +994,9 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     "3.2", "a lookup takes about half of log2 N hops", points=20, kind="cost",
     names=FINGERED_DEPS, needs=("2.1", "3.1"), nodes=64, lookups=80,
 )  # fmt: skip
+@advice_needs(stabilizes)
 def lookup_hops(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
-    if not (rule := _check_predecessor(fingered, case)).holds:
-        return Verdict((rule,), case.seed)
     sizes = sorted({case["nodes"] // 4, case["nodes"] // 2, case["nodes"]})
     runs = []
     for nodes in sizes:
@@ -994,6 +1038,7 @@ take ten times as much."""
     "4.1", "the ring recovers from crashes of adjacent nodes", points=12,
     kind="lossy", names=LASTING_DEPS, needs=("2.1", "2.2"), runs=4,
 )  # fmt: skip
+@advice_needs(stabilizes)
 def survives_crashes(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)
     rules = (
@@ -1002,8 +1047,6 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     )
     if not all(one.holds for one in rules):  # whole rings would only obscure the cause
         return Verdict(essential(rules, 0, 1), case.seed)
-    if not (rule := _check_predecessor(lasting, case)).holds:
-        return Verdict((rule,), case.seed)
     crash = partial(run_crashes, lasting, case)
     probability = case.given.get("odds", 0.7)
     rate, healed = success_rate(case, crash, _has_closed, probability)
@@ -1026,8 +1069,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
             ramp(right / of, 0.7, case.given.get("enough", 1.0)),
             f"{case.given.get('enough', 1.0):.0%} of {of}",
             f"{right} of them",
-            "a dead finger loses lookups: remove it from the finger table when it "
-            "times out",
+            "if 3.1 passes: is a dead finger still used?",
             2.0,
         ),
         ask(
@@ -1038,6 +1080,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
             "your list is your successor, and then the start of its list",
         ),
         *rules,
+        _check_second_timeout(lasting, case),
     )
     return verdict_on(last, essential(findings, 0), ring_overlay(last))
 
@@ -1072,6 +1115,27 @@ def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
 EVICTION_CLAIM = (
     "a successor that times out leaves the successor list and the finger table"
 )
+
+
+def _check_second_timeout(lasting: type[Any], case: Case) -> Finding:
+    """Let two successors in a row time out."""
+    harness = Harness(lasting, case)
+    first, *rest = harness.after
+    harness.neighbors(first, harness.me, rest[: case["successors"]])
+    harness.node._begin_case()
+    successors = []
+    for _ in range(3 * STEPS):
+        harness.node.wait(STEP_S)
+        successors.append(harness.table()["successor"])
+    finding = ask(
+        "if the next successor times out too, the one after it takes over",
+        rest[1].id in successors,
+        f"successor {harness.text(rest[0].id)}, then {harness.text(rest[1].id)}",
+        harness.text(list(dict.fromkeys(successors))),
+        "each successor has its own two tries, and each timeout evicts",
+        2.0,
+    )
+    return seen_in(harness.node, deduction(finding))
 
 
 def _check_timeout(lasting: type[Any], case: Case) -> Finding:
@@ -1156,7 +1220,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         closed and found == UDP_LOOKUPS,
         f"a closed ring, {UDP_LOOKUPS} lookups right",
         f"{'a closed' if closed else 'no closed'} ring, {found} lookups right",
-        "does your code depend on the order in which messages arrive?",
+        "if the checks in virtual time pass: does it need messages in a certain order?",
     )
     return verdict_on(run, [finding], ring_overlay(run, range(nodes)))
 

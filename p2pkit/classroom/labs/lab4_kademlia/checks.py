@@ -7,6 +7,11 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+    advice_needs,
+    first_advice_only,
+)
 from p2pkit.classroom.labs._runs import (
     on_sockets,
     play_each,
@@ -150,7 +155,7 @@ def uses_xor_metric(subject: Subject, case: Case) -> Verdict:
             not odd,
             f"{len(pairs)} pairs right, the ends of each bucket among them",
             f"{len(odd)} wrong, such as {odd[0]}" if odd else "all right",
-            "which is the highest bit in which the two differ?",
+            "" if far else "which is the highest bit in which the two differ?",
         ),
     )
     return Verdict(essential(findings, 0), case.seed)
@@ -160,6 +165,7 @@ def uses_xor_metric(subject: Subject, case: Case) -> Verdict:
     "2.1", "a k-bucket keeps its oldest contact while that responds", points=10,
     kind="one peer", names=TABLE_DEPS,
 )  # fmt: skip
+@advice_needs(uses_xor_metric)
 def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Table", SPEC), case)
     k = case["k"]
@@ -173,7 +179,7 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     order = [*order[1:], order[0]]
     claim = "a contact that is seen again moves to the end"
     findings.append(_check_order(claim, harness, order, sent, 2.0))
-    findings += _check_full_bucket(harness, k, order)
+    findings = first_advice_only([*findings, *_check_full_bucket(harness, k, order)])
     other = harness.new_contact(3)
     harness.node._begin_case()
     harness.ping_from(other)
@@ -190,6 +196,7 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
         )
     )
     findings += [_check_lost_ping(subject, case), _check_evictions(subject, case)]
+    findings.append(_check_later_evictions(subject, case))
     return Verdict(essential(findings, 3), case.seed, harness.node.last_events())
 
 
@@ -220,6 +227,30 @@ def _check_evictions(subject: Subject, case: Case) -> Finding:
         f"evicted without a ping: {text(lost)}",
         "evict the contact that you pinged, if it is still in the bucket",
         4.0,
+    )
+    return seen_in(harness.node, deduction(finding))
+
+
+def _check_later_evictions(subject: Subject, case: Case) -> Finding:
+    """Replace a dead contact, then another, and then one in each of two buckets."""
+    harness = _with_full_bucket(subject, case)
+    for _ in range(case["k"]):
+        harness.ping_from(harness.new_contact(BUCKET + 1))
+    harness.node._begin_case()
+    admitted = []
+    for numbers in [BUCKET], [BUCKET], [BUCKET, BUCKET + 1]:
+        newcomers = {number: harness.new_contact(number) for number in numbers}
+        for newcomer in newcomers.values():
+            harness.ping_from(newcomer)
+        harness.node.wait(2.0)
+        admitted += [new.id in harness.bucket(n) for n, new in newcomers.items()]
+    finding = ask(
+        "later newcomers replace dead contacts too, also in two buckets at once",
+        all(admitted) or not admitted[0],
+        f"all {len(admitted)} newcomers in their buckets",
+        f"{sum(admitted)} of them",
+        "keep the newcomer and the pinged contact in local variables",
+        3.0,
     )
     return seen_in(harness.node, deduction(finding))
 
@@ -332,6 +363,7 @@ def _check_order(
     "2.2", "Table returns the closest contacts of the whole routing table", points=6,
     kind="one peer", names=TABLE_DEPS,
 )  # fmt: skip
+@advice_needs(uses_xor_metric)
 def returns_closest(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Table", SPEC), case)
     k = case["k"]
@@ -501,6 +533,7 @@ REQUEST_TYPES = (FindNode, FindValue)
     "3.1", "a lookup asks the closest first, and ends when they have answered",
     points=10, kind="one peer", names=FINDER_DEPS,
 )  # fmt: skip
+@advice_needs(uses_xor_metric)
 def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
     world = FakeOverlay(finder, case)
@@ -533,7 +566,7 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
                 and world.by_address.get(after[0].to) == best,
                 f"one FindNode, to {text(best.id) if best else 'the closest'}",
                 listed(after, node),
-                "keep every contact from a reply, sorted by distance",
+                "use the free slot at once, for the closest of all contacts so far",
                 2.0,
             ),
         )
@@ -541,6 +574,8 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     world.answer_all([*first[1:], *after])
     findings += _check_result(world, case)
     findings += _check_timeouts(finder, case)
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings.append(_check_later_calls(finder, case, _FINDS))
     return Verdict(essential(findings, 2), case.seed, node.last_events())
 
 
@@ -570,6 +605,86 @@ def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
             2.0,
         ),
     ]
+
+
+_Calls = tuple[tuple[tuple[str, int], ...], ...]
+"""Groups of calls that overlap; each call has a verb and the index of its key."""
+
+_FINDS: _Calls = ((("find", 0),), (("find", 1), ("find", 2)))
+_PUTS_AND_GETS: _Calls = (
+    (("put", 0),),
+    (("get", 1),),
+    (("put", 2), ("put", 4), ("get", 3), ("get", 5)),
+    (("get", 6),),
+)
+"""The overlay has a value for each key with an odd index."""
+
+
+def _check_later_calls(protocol: type[Any], case: Case, groups: _Calls) -> Finding:
+    """Compare each call of a busy node with the same call of a new node."""
+    world = FakeOverlay(protocol, case)
+    together: dict[tuple[str, int], str] = {}
+    for calls in groups:
+        together |= _outcomes(world, calls)
+    alone = {x: _outcomes(FakeOverlay(protocol, case), [x])[x] for x in together}
+    odd = min(together, key=lambda call: together[call] == alone[call])
+    finding = ask(
+        f"a {' or '.join(dict.fromkeys(verb for verb, _ in together))} is not affected "
+        "by those for other keys, before it and beside it",
+        together == alone,
+        f"for a {odd[0]}, as on a new node: {alone[odd]}",
+        "the same" if together == alone else together[odd],
+        "keep the state of a call in its `Lookup` or in local variables",
+        3.0,
+    )
+    return seen_in(world.node, deduction(finding))
+
+
+def _outcomes(
+    world: FakeOverlay, calls: Sequence[tuple[str, int]]
+) -> dict[tuple[str, int], str]:
+    """Start calls at once, among peers that know all others; describe their results."""
+    node = world.node
+    keys = [world.peers[index].id ^ 1 for index in range(7)]
+    values = {key: b"card %d" % index for index, key in enumerate(keys)}
+    for verb, index in calls:
+        arguments = [values[keys[index]]] if verb == "put" else []
+        node.ask(verb, keys[index], *arguments)
+    sent = node.take()
+    for request in islice(sent, 6 * POPULATION):  # it grows meanwhile
+        peer = world.by_address.get(request.to)
+        if peer and (reply := _reply_of(world, peer, request.message, keys, values)):
+            sent += node.hear(peer.address, reply)
+    stores = [(x.to, x.message) for x in sent if isinstance(x.message, Store)]
+    outcomes = {}
+    for verb, index in calls:
+        key = keys[index]
+        ends = [end for end in world.ended() if end.target == key]
+        right = Store(world.harness.me, key, values[key])
+        holders = [x.id for x in world.peers if (x.address, right) in stores]
+        outcomes[verb, index] = {
+            "find": f"it ends with {text([list(end.closest) for end in ends])}",
+            "get": f"it returns {[end.value for end in ends]}",
+            "put": f"it stores at {text(holders)}",
+        }[verb]
+    return outcomes
+
+
+def _reply_of(
+    world: FakeOverlay, peer: Contact, request: Any, keys: list[int],
+    values: dict[int, bytes],
+) -> Pong | Value | Nodes | None:  # fmt: skip
+    """Return the reply of a peer; the closest holds each key with an odd index."""
+    if isinstance(request, Ping):
+        return Pong(request.tag, peer)
+    if not isinstance(request, REQUEST_TYPES):
+        return None
+    key = request.key if isinstance(request, FindValue) else request.target
+    if isinstance(request, FindValue) and key in keys[1::2] and peer.id ^ key == 1:
+        return Value(request.tag, peer, values[key])
+    others = [other for other in world.peers if other != peer]
+    others.sort(key=lambda other: other.id ^ key)
+    return Nodes(request.tag, peer, tuple(others[: world.k]))
 
 
 def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
@@ -610,16 +725,19 @@ def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
     "4.1", "values are put at the closest nodes, kept, and found", points=6,
     kind="one peer", names=KADEMLIA_DEPS, needs=("3.1",),
 )  # fmt: skip
+@advice_needs(uses_xor_metric)
 def stores_values(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
     far = FakeOverlay(kademlia, case, distance=2**BITS - 1)
     near = FakeOverlay(kademlia, case, distance=1)
-    findings = (
+    findings = [
         _check_put(far, f"put stores it at the {far.k} closest, once each"),
         deduction(_check_put(near, "also for a key next to the node's own id")),
         *_check_find_value(kademlia, case),
         *_check_get(kademlia, case),
-    )
+    ]
+    if all(finding.holds for finding in findings):
+        findings.append(_check_later_calls(kademlia, case, _PUTS_AND_GETS))
     return Verdict(essential(findings, 0), case.seed, far.node.last_events())
 
 
@@ -639,7 +757,7 @@ def _check_put(world: FakeOverlay, claim: str) -> Finding:
         and all(store.message == Store(me, world.target, DATA) for store in stored),
         f"{world.k} copies, after the lookup",
         listed(stored, world.node),
-        "look up the key first, then send the value to each node found",
+        "look up the key, and send the value to each node found",
         2.0,
     )
     return seen_in(world.node, finding)
@@ -956,7 +1074,7 @@ def survives_faults(subject: Subject, case: Case) -> Verdict:
         ramp(good / tried, 0.5, case["enough"]),
         f"{case['enough']:.0%} of {tried}",
         f"{good} of them",
-        "there are k replicas: after a timeout, is the next node queried?",
+        "if 3.1 and 4.1 pass: after a timeout, is the next replica queried?",
     )
     failed = worst(runs, lambda run: -len(_failed_gets(run)))
     for act in _failed_gets(failed)[:1]:
@@ -1026,7 +1144,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         fetched(run) >= stored,
         f"{SOCKET_VALUES}",
         f"{len(fetched(run) & stored)}",
-        "as in virtual time",
+        SOCKETS_ADVICE,
     )
     return verdict_on(run, [finding])
 

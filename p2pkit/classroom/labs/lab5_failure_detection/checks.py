@@ -7,6 +7,10 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+    advice_needs,
+)
 from p2pkit.classroom.labs._runs import (
     also_visible,
     on_sockets,
@@ -150,7 +154,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
                 bool(sent) and not early and not first,
                 f"no node is down before {config.silence_s} s of no message",
                 f"{len(early[0]) if early else len(first)} are down",
-                "measure the silence from the last heartbeat, or else from the start",
+                "wait for silence_s, from the last heartbeat or else from the start",
             ),
         ),
         seen_in(
@@ -171,7 +175,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
 
 @check(
     "2.1", "Prober probes indirectly when a ping gets no ack", points=10,
-    kind="one peer", names=PROBER_DEPS,
+    kind="one peer", names=PROBER_DEPS, helpers=3,
 )  # fmt: skip
 def probes_members(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
@@ -188,6 +192,7 @@ def probes_members(subject: Subject, case: Case) -> Verdict:
         )
         return Verdict((nothing,), case.seed, node.last_events())
     findings = [*_check_unanswered(harness, ping), *_check_answered(prober, case)]
+    findings.append(_check_later_probes(prober, case))
     return Verdict(essential(findings, 1), case.seed, node.last_events())
 
 
@@ -222,7 +227,9 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             (is_indirect + is_exact) / 2,
             f"PingReq(tag, target) to {wanted}",
             listed(asked, node),
-            "pick all helpers at once, and exclude the target",
+            "pick all helpers at once, exclude the target, and use the ping's tag"
+            if any(isinstance(x.message, wire.PingReq) for x in asked)
+            else "ask the helpers when ack_s has passed without an ack, not before",
             2.0,
         ),
         ask(
@@ -230,7 +237,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             bool(asked) and not none_yet and not still_none and not rest,
             "no node until the period is over",
             f"{len(still_none)} declared",
-            "decide at the end of the period, not when ack_s has passed",
+            "decide at the end of the period, not earlier" if still_none else "",
             2.0,
         ),
         ask(
@@ -238,10 +245,52 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             harness.down == [ping.to],
             node.name_of(ping.to),
             ", ".join(map(node.name_of, harness.down)) or "no node",
-            "the probe fails one period after the ping",
+            "probe one member, and fail it one period after the ping",
             2.0,
         ),
     ]
+
+
+def _check_later_probes(prober: type[Any], case: Case) -> Finding:
+    """Answer some probes of one member, and not others."""
+    harness = Harness(prober, case)
+    config = harness.config
+    answers = [False, True, False, True, False]
+    helped = []
+    silent = []
+    for is_answered in answers:
+        if (ping := harness.probe()) is None:
+            break
+        if is_answered:
+            harness.ack(ping)
+        else:
+            silent.append(ping.to)
+        sent = harness.node.wait(config.ack_s + 2 * STEP_S)
+        helped.append(any(isinstance(x.message, wire.PingReq) for x in sent))
+    harness.node.wait(config.period_s - config.ack_s + 2 * STEP_S)
+    down = harness.down
+    is_first_right = helped[:1] == [True] and silent[0] in down
+    is_right = helped == [not x for x in answers] and set(down) == set(silent)
+    finding = ask(
+        "a probe is not affected by how the earlier ones ended",
+        is_right or not is_first_right or not _heeds_ack(prober, case),
+        f"helpers and a death for the unanswered probes: {[not x for x in answers]}",
+        f"helpers: {helped}; {len(down)} declared dead",
+        "keep the target, the tag and the ack of a probe in local variables",
+        2.0,
+    )
+    return seen_in(harness.node, deduction(finding))
+
+
+def _heeds_ack(prober: type[Any], case: Case) -> bool:
+    """Return whether an ack ends a member's first probe."""
+    harness = Harness(prober, case)
+    if ping := harness.probe():
+        harness.ack(ping)
+    sent = harness.node.wait(harness.config.period_s + 2 * STEP_S)
+    return not harness.down and not any(
+        isinstance(x.message, wire.PingReq) for x in sent
+    )
 
 
 def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
@@ -255,8 +304,10 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
         sent += without_updates(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
         direct.node.wait(direct.config.period_s - direct.config.ack_s - 3 * STEP_S)
     asked = relayed.probe()
+    is_relayed = False
     if asked is not None:
         helper = without_updates(relayed.node.wait(relayed.config.ack_s + 2 * STEP_S))
+        is_relayed = len(helper) == relayed.config.helpers and not relayed.down
         if helper:
             relayed.node.hear(helper[0].to, wire.Ack(asked.message.tag))
         relayed.node.wait(relayed.config.period_s - relayed.config.ack_s - STEP_S)
@@ -276,7 +327,7 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
                 ping is not None and not sent and not direct.down,
                 "no message",
                 listed(sent, direct.node),
-                "ask helpers only if the Ack has not come",
+                "ping one member in a period, and ask helpers only without its Ack",
             ),
         ),
         seen_in(
@@ -286,7 +337,9 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
                 asked is not None and not relayed.down,
                 "no node is declared dead",
                 ", ".join(map(relayed.node.name_of, relayed.down)) or "no node",
-                "the Ack carries the tag of your PingReq, from whomever it comes",
+                "an Ack with the probe's tag counts, from whichever member"
+                if is_relayed
+                else "",
             ),
         ),
         seen_in(
@@ -296,7 +349,7 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
                 len(targets) == FAKE_PEERS,
                 f"all {FAKE_PEERS} members pinged within {MAX_PROBES} periods",
                 f"{len(targets)}",
-                "pick a new random member in each period",
+                "ping one random member in each period, drawn anew",
             ),
         ),
     ]
@@ -355,8 +408,35 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             "one request gets one reply",
         ),
         _check_silent_target(subject, case),
+        _check_later_relays(subject, case),
     )
     return Verdict(findings, case.seed, node.last_events())
+
+
+def _check_later_relays(subject: Subject, case: Case) -> Finding:
+    """Ask one helper several times; of two targets at once, only the first answers."""
+    node = Harness(subject.protocol("Prober", wire.SPEC), case).node
+    first, second = node.neighbors[5:7]
+    relayed = []
+    for requests in {7: first}, {8: second, 9: first}, {10: first}:
+        sent = [
+            x
+            for tag, to in requests.items()
+            for x in node.hear(0, wire.PingReq(tag, to))
+        ]
+        live = next(iter(requests.values()))
+        for ping in [x for x in sent if x.to == live]:
+            sent += node.hear(live, wire.Ack(ping.message.tag))
+        relayed.append([x.message.tag for x in sent if isinstance(x.message, wire.Ack)])
+    right = [[7], [8], [10]]
+    finding = ask(
+        "each later request is answered only by the ack of its own target",
+        relayed == right or relayed[0] != right[0],
+        f"acks with the tags {right}",
+        relayed,
+        "ping for each request, and keep its requester and tag in local variables",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_silent_target(subject: Subject, case: Case) -> Finding:
@@ -390,7 +470,7 @@ def ranks_updates(subject: Subject, case: Case) -> Verdict:
             wrong[new.state].append(text)
     hints = {
         "alive": "alive wins over alive and suspect only with a higher incarnation",
-        "suspect": "suspect wins over alive even with the same incarnation",
+        "suspect": "with an equal incarnation, suspect wins over alive alone",
         "dead": "dead wins over all but dead; nothing wins over dead",
     }
     findings = tuple(
@@ -424,6 +504,7 @@ def _supersedes(new: wire.News, old: wire.News) -> bool:
     "3.2", "Swim suspects first, waits for a refutation, and refutes", points=7,
     kind="one peer", names=SWIM, needs=("2.1",),
 )  # fmt: skip
+@advice_needs(ranks_updates)
 def suspects_first(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
@@ -447,7 +528,7 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
             1.0 if suspicion in updates and not early else is_delayed / 2,
             "News(about, 'suspect', 0), no Down yet",
             f"{pluralize(len(updates), 'update')}, {len(early)} declared dead",
-            "a failed probe is a suspicion, with the incarnation that you know",
+            "if 2.1 passes: a failed probe is a suspicion, at its incarnation",
             2.0,
         ),
         ask(
@@ -461,6 +542,7 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
         *_check_refutation(swim, case),
         *_check_updates(swim, case),
         _check_verdict(swim, case),
+        _check_later_suspicions(swim, case),
     ]
     return Verdict(essential(findings, 0), case.seed, node.last_events())
 
@@ -485,6 +567,40 @@ def _check_verdict(swim: type[Any], case: Case) -> Finding:
         "News(about, 'dead', 0) on the next messages",
         f"updates about it: {sorted(states)}",
         "your own verdict is an update like those that you receive",
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_later_suspicions(swim: type[Any], case: Case) -> Finding:
+    """Let a member miss every probe, but refute each suspicion."""
+    harness = Harness(swim, case)
+    node = harness.node
+    slow, sender = node.neighbors[:2]
+    incarnation = 0
+    for _ in range(2 * MAX_PROBES):
+        if incarnation == 2 or slow in harness.down or not (ping := harness.probe()):
+            break
+        if ping.to != slow:
+            harness.ack(ping)
+            continue
+        node._begin_case()
+        updates = []
+        for _ in range(round(2.5 * harness.config.period_s / STEP_S)):
+            for sent in node.wait(STEP_S):
+                updates += getattr(sent.message, "news", ())
+                if isinstance(sent.message, wire.Ping):
+                    harness.ack(sent)
+        if wire.News(slow, "suspect", incarnation) not in updates:
+            break
+        incarnation += 1
+        node.hear(sender, wire.Ack(999, (wire.News(slow, "alive", incarnation),)))
+    finding = ask(
+        "a member that has refuted is suspected again when its next probe fails",
+        incarnation != 1 or slow in harness.down,
+        "News(about, 'suspect', 1) after it has refuted with 1",
+        "no such update" if incarnation == 1 else "",
+        "each failed probe is a new suspicion, with the incarnation that you know then",
+        2.0,
     )
     return seen_in(node, deduction(finding))
 
@@ -527,7 +643,7 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
                 bool(old) and {one.incarnation for one in old} == {5},
                 "incarnation 5 stays",
                 f"{[one.incarnation for one in old]}",
-                "refute only a suspicion or death as new as your incarnation",
+                "refute only what is as new as your incarnation" if old else "",
             ),
         ),
     ]
@@ -817,7 +933,7 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
             bool(known) and false_downs <= case["most"],
             f"{case['most']} at most",
             f"{false_downs} times",
-            "a suspect must refute, and the others must accept that",
+            "if 2.1 to 3.2 pass: does a suspect refute, and do the others accept it?",
             2.0,
         ),
     )
@@ -888,7 +1004,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         right == nodes - 1 == total,
         f"{nodes - 1} members declare it, once each",
         f"{right} do, of {total} declarations",
-        "as in virtual time",
+        SOCKETS_ADVICE,
     )
     return verdict_on(run, [finding])
 

@@ -5,6 +5,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+    advice_needs,
+)
 from p2pkit.classroom.labs._runs import (
     also_visible,
     on_sockets,
@@ -12,7 +16,7 @@ from p2pkit.classroom.labs._runs import (
     success_rate,
     verdict_on,
 )
-from p2pkit.classroom.labs.check import Case, as_number, check, essential
+from p2pkit.classroom.labs.check import Case, as_number, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab6_bandwidth.frames import (
     BuiltFrame,
@@ -94,6 +98,7 @@ def reads_frames(subject: Subject, case: Case) -> Verdict:
     "1.2", "`read_headers` is right about rare frames as well", points=5, kind="lossy",
     names=("read_headers",), needs=("1.1",),
 )  # fmt: skip
+@advice_needs(reads_frames)
 def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "odd")
     plain = capture(case["dht_nodes"], case.seed)
@@ -149,9 +154,19 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
             ledger.get(name) == truth[name],
             f"{truth[name]:,} bytes",
             ledger.get(name, "no such line"),
-            "add up the results of read_headers",
+            "add up the results of read_headers, for every frame",
         )
         for name in LAYERS
+    )
+    some = built[::3]
+    second = subject.call("ledger", [frame for frame, _ in some])
+    again = ask(
+        "the ledger of a second capture has only that capture's bytes",
+        second == {x: _layer_totals(some)[x] for x in LAYERS} or ledger != truth,
+        dict(_layer_totals(some)),
+        second,
+        "start each call with a new dictionary",
+        3.0,
     )
     numbers = [one for one in ledger.values() if isinstance(one, int)]
     closes = ask(
@@ -164,7 +179,8 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
         "each byte belongs to one line: is padding, or an empty segment, left out?",
         3.0,
     )
-    return Verdict(essential((*lines, closes), -1), case.seed)
+    findings = essential((*lines, closes, deduction(again)), len(lines))
+    return Verdict(findings, case.seed)
 
 
 def _each_apart(
@@ -634,6 +650,7 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
             f"in {sum(honest)} of {len(runs)} runs",
             "keep self.board as Chatty does, with take_in",
         ),
+        _check_later_values(subject, case),
     )
     last = worst(runs, lambda run: (_is_complete(run), _holds_newest(run)))
     chart = Chart(
@@ -664,6 +681,32 @@ def byte_cost(subject: Subject, case: Case) -> Verdict:
     )
     findings = essential((finding, _check_versions(thrifty, case)), 0)
     return verdict_on(worst(runs, _is_complete), findings)
+
+
+def _check_later_values(subject: Subject, case: Case) -> Finding:
+    """Let two stations measure at once, one of them twice, and both again later."""
+    times_s = [(2.0, 0), (2.0, 1), (2.005, 0), (4.0, 1), (4.005, 0), (4.01, 0)]
+    acts = tuple(
+        Act(at_s, station, "measure", (station, b"%d knots" % number))
+        for number, (at_s, station) in enumerate(times_s)
+    )
+    ring = topologies.ring(12)  # so wide that anti-entropy alone is too slow
+    scenario = Scenario(12, case.seed, Config(), links=ring, lasts_s=6.0)
+    thrifty = subject.protocol("Thrifty", SPEC)
+    first, later = (play_whole(thrifty, scenario.but(acts=x)) for x in (acts[:1], acts))
+
+    def count_late(run: Run) -> int:
+        return sum(delay is None or delay > DEADLINE_S for delay in delays(run))
+
+    finding = ask(
+        "a station's later values arrive as soon as its first, also if they overlap",
+        not count_late(later) or count_late(first) > 0,
+        f"all within {DEADLINE_S:g} s",
+        f"{count_late(later)} arrivals late or missing",
+        "each version of a reading is news, whatever was sent before",
+        2.0,
+    )
+    return seen_in(later, deduction(finding))
 
 
 def _check_versions(thrifty: type[Any], case: Case) -> Finding:
@@ -765,8 +808,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         bool(arrived) and all(arrived),
         f"{len(arrived)} arrivals within {SOCKETS_S:g} s",
         sum(arrived),
-        "it works in virtual time: does it use only the context for time and "
-        "randomness?",
+        SOCKETS_ADVICE,
     )
     return verdict_on(run, [finding])
 

@@ -5,6 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+    first_advice_only,
+)
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import (
     Case,
@@ -126,9 +130,10 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
             bool(made) and nearer == len(set(made)) - 1,
             f"no other id is closer than the {slots} kept",
             f"{nearer} ids are nearer than the farthest kept",
-            "distance is the XOR of two ids, not their difference",
+            "rank all key pairs by the XOR of their ids with the key, smallest first",
             2.0,
         ),
+        _check_second_key(subject, key, names),
     )
     return Verdict(essential(findings, 1), case.seed)
 
@@ -144,6 +149,23 @@ def predicts_tries(subject: Subject, case: Case) -> Verdict:
         _check_grind_cost(subject, case, 3 * case["nodes"], 2 * case["k"], 5),
     )
     return Verdict(findings, case.seed)
+
+
+def _check_second_key(subject: Subject, key: int, first: list[int]) -> Finding:
+    def best(key: int) -> set[int]:
+        return set(sorted(range(TRIES), key=lambda x: make_id(x) ^ key)[: len(first)])
+
+    other = key ^ (1 << ID_BITS) - 1
+    second = set(run_grind(subject, other, TRIES, len(first)))
+    finding = ask(
+        "a second call keeps the nearest to its own key",
+        second == best(other) or set(first) != best(key),
+        f"the {len(first)} nearest",
+        f"{len(second & best(other))} of them, among {len(second)}",
+        "keep no ranking from one call to the next",
+        2.0,
+    )
+    return deduction(finding)
 
 
 def run_grind(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
@@ -233,7 +255,7 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
             one.tid == 7 and [it.to for it in first] == [asker.address],
             "one Found(find.tid, ...)",
             listed(first, node),
-            "the reply must repeat the request's tid",
+            "send one reply, to the asker, and nothing else",
         ),
         ask(
             "it returns the fellows closest to the target, and no honest node",
@@ -250,6 +272,16 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
             listed(again, node),
             "discard a value whose key is the target",
             2.0,
+        ),
+        deduction(
+            ask(
+                "a later request for the target gets the same contacts",
+                [set(x.peers) for x in later] == [set(x.peers) for x in answers],
+                "the same fellows in each reply",
+                listed(again, node),
+                "answer each request alike, whoever has asked before",
+                2.0,
+            )
         ),
     )
     required = (2,) if set(one.peers) & set(fellows) else (1, 2)
@@ -487,7 +519,7 @@ def admits_honest_peers(subject: Subject, case: Case) -> Verdict:
             f"1 of {SAME_SUBNET}",
             f"{kept[2]} of {SAME_SUBNET}, "
             f"the first {'in' if crowd[0] in table else 'out'}",
-            "keep the first contact of each subnet, in order",
+            "keep the first contact of each /24, by net_of(host), in order",
             1.5,
         ),
         apart("a lookup applies the same rules", lambda: _check_lookup(subject, case)),
@@ -596,7 +628,7 @@ def _check_lookup(subject: Subject, case: Case) -> Finding:
             "3 honest peers, 0 forged, 1 of a /24",
             f"{'all' if good else 'not all'} honest peers, {counts[0]} forged, "
             f"{counts[1]} of a /24",
-            "the lookup calls fits() and thin(): do they depend on other state?",
+            "if the rules above hold: do fits() and thin() depend on other state?",
         ),
     )
 
@@ -618,8 +650,9 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
         _check_live_oldest(subject, case),
         _check_dead_oldest(subject, case),
         _check_newcomers(subject, case),
+        _check_later_newcomers(subject, case),
     )
-    return Verdict(essential(findings, 0), case.seed)
+    return Verdict(essential(first_advice_only(findings), 0), case.seed)
 
 
 def _check_live_oldest(subject: Subject, case: Case) -> Finding:
@@ -679,6 +712,29 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
         "leave the bucket as it is during the ping, and forget a rejected contact",
     )
     return seen_in(node, finding)
+
+
+def _check_later_newcomers(subject: Subject, case: Case) -> Finding:
+    """Let the pinged contact be dead, alive, and dead again."""
+    node, old, new = _full_bucket(subject, case)
+    admitted = []
+    for newcomer, is_alive in zip(new, (False, True, False), strict=False):
+        pings = _pings(node.hear(newcomer.address, Ping(1, newcomer.id)))
+        if is_alive:
+            _answer(node, [*old, *new], pings)
+        node.wait(STALE_S)
+        # The asker is a stranger with a forged id, so that asking changes no bucket.
+        stranger = contact_at((0, 9), 0)
+        admitted.append(newcomer in contacts_of(node, [newcomer], [stranger] * 2))
+        node.wait(STALE_S)
+    finding = ask(
+        "a later newcomer replaces a dead contact as the first does",
+        admitted[2] or not admitted[0],
+        "the first and the third newcomer in",
+        f"the third {'in' if admitted[2] else 'out'}",
+        "keep nothing of one call of `make_room` for the next",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _full_bucket(
@@ -746,13 +802,14 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     by_distance = sorted(peers, key=lambda address: peers[address].id ^ key)
     skipped = set(by_distance[: len(set(asked))]).difference(asked)
     k = config.k
+    events = node.last_events()
     findings = (
         ask(
             "a path that found nothing is followed by another one",
             len(set(asked)) > k,
             f"more than the {k} peers of the first path",
             f"{pluralize(len(set(asked)), 'peer')} asked",
-            "another_way() returns where the next path starts",
+            "another_way() returns contacts that are not in `asked`",
             2.0,
         ),
         ask(
@@ -779,8 +836,9 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
                 "sort the routing table by distance to the key",
             )
         ),
+        _check_later_reads(node, peers, key, asked, is_first_right=not skipped),
     )
-    return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
+    return Verdict(essential(findings, 0, 1), case.seed, events)
 
 
 @check(
@@ -793,7 +851,7 @@ def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
     count = case["nodes"] * case["sleepers"] // 100
     attacks = run_attacked(guarded, case, with_sleepers, count, attacker)
     claim = "sleepers beside the key hide nothing"
-    hint = "the next path must not start from contacts that an attacker returned"
+    hint = "if 4.1 passes: does a path start from what an attacker returned?"
     finding = reads_finding(claim, _reads(attacks), hint)
     return _verdict([finding], case, worst(attacks, _share_read))
 
@@ -829,6 +887,26 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         "is any node pinged, or asked, without need?",
     )
     return Verdict((finding,), case.seed, runs[-1].last_events())
+
+
+def _check_later_reads(
+    node: OneNode, peers: dict[Address, Contact], key: int, first: list[Address],
+    is_first_right: bool,
+) -> Finding:  # fmt: skip
+    """After a read of `key` that asked the peers `first`, start two more at once."""
+    node._begin_case()
+    for other in key ^ 1, key ^ 2:  # the same peers are the closest
+        node.ask("read", other)
+    asked, _ = _answer_finds(node, peers, ())
+    finding = ask(
+        "two later reads at once, of keys beside it, ask the same peers as the first",
+        sorted(asked) == sorted(2 * first) or not is_first_right,
+        f"two requests to each of {len(first)} peers",
+        f"{len(asked)} requests, to {len(set(asked) & set(first))} of those peers",
+        "leave out only the contacts in `asked`: they belong to this read",
+        2.0,
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _table_contacts(own: int, k: int, rng: Rng) -> list[Contact]:
@@ -901,7 +979,7 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
             "from these addresses, the eclipse attack succeeds",
             _lost_reads(attacks),
             "",
-            "is the defense yours? Then it may refuse more than it should",
+            "" if faults else "pass 2.1 and 3.1 first: this runs Liar and Gated",
         ),
     )
     if not attacks:
@@ -1054,7 +1132,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
             "0 readers",
             f"{len(got[value])} of {readers} readers; "
             f"{len(got[OTHER_VALUE])} read another value",
-            "it works in virtual time: does it use only the context?",
+            SOCKETS_ADVICE,
             2.0,
         ),
         ask(

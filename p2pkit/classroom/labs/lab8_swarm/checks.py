@@ -2,10 +2,19 @@
 
 from collections import Counter
 from functools import partial
+from itertools import cycle
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+)
+from p2pkit.classroom.labs._runs import (
+    on_sockets,
+    play_each,
+    success_rate,
+    verdict_on,
+)
 from p2pkit.classroom.labs.check import (
     HALF_PERCENT,
     Case,
@@ -17,6 +26,7 @@ from p2pkit.classroom.labs.check import (
 )
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab8_swarm.wire import (
+    MAX_PIECES,
     SPEC,
     Ask,
     Config,
@@ -86,6 +96,7 @@ def stores_valid_piece(subject: Subject, case: Case) -> Verdict:
             node.ctx.events or "no event",
             "emit the event with the piece's number",
         ),
+        _check_later_pieces(subject, case),
     )
     return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
 
@@ -114,17 +125,35 @@ def rejects_bad_pieces(subject: Subject, case: Case) -> Verdict:
             len(first) == NEIGHBORS and node.ask("holds") == [5],
             "it is stored and announced",
             listed(first, node),
-            "blame the sender, not the piece number",
+            "blame the sender, not the piece number" if was_empty else "",
         ),
         ask(
             "a duplicate piece causes no message",
             bool(first) and not again and node.ctx.events == [Got(5)],
             "no message",
             listed(again, node),
-            "ignore a piece that you have",
+            "ignore a piece that you have" if again else "",
         ),
     )
     return Verdict(essential(findings, 0, 2), case.seed, node.last_events())
+
+
+def _check_later_pieces(subject: Subject, case: Case) -> Finding:
+    node, file = _new_peer(subject, "Taker", case)
+    handled = []
+    for sender, number in (0, 5), (0, 9), (1, 2):
+        sent = [x.message for x in node.hear(sender, Piece(number, file[number]))]
+        is_announced = sent == [Have((number,))] * NEIGHBORS
+        handled.append(is_announced and node.ctx.events[-1:] == [Got(number)])
+    held = node.ask("holds")
+    finding = ask(
+        "each later piece is kept, announced and reported like the first",
+        (all(handled) and held == [2, 5, 9]) or not handled[0],
+        "pieces [2, 5, 9], each with its own Have and Got",
+        f"pieces {held}; {sum(handled)} with their own Have and Got",
+        "add the piece to the earlier ones, and announce it alone",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def pieces_of(seed: int, count: int) -> list[bytes]:
@@ -173,6 +202,8 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
     node.hear(0, Piece(1, file[1]))
     third = node.hear(2, Slot())
     nothing = node.hear(5, Slot())
+    node.hear(7, Have((1,)))
+    nothing += node.hear(7, Slot())
     node.hear(6, Have((7,)))
     node.hear(6, Piece(7, file[1]))
     liar = node.hear(6, Slot())
@@ -209,7 +240,7 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
             is_asking and not nothing,
             "no message",
             listed(nothing, node),
-            "return None if no piece is left",
+            "return None if it has no piece that you lack and do not await",
         ),
         ask(
             "a neighbor that sent a corrupt piece gets no more requests",
@@ -225,8 +256,34 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
             f"{len(among_equals)} of them in {TRIES} tries",
             "if every peer takes the first of the rarest pieces, all take the same",
         ),
+        _check_later_choices(subject, case),
     )
     return Verdict(essential(findings, 0), case.seed, node.last_events())
+
+
+def _check_later_choices(subject: Subject, case: Case) -> Finding:
+    """Before each request, make another piece the rarest."""
+    node, _ = _new_peer(subject, "Picker", case)
+    node.hear(0, Have(tuple(range(12))))
+    node.hear(1, Have(tuple(range(1, 12))))
+    node.hear(2, Have((8,)))
+    asked = [x.message for x in node.hear(0, Slot())]
+    for neighbor in 3, 4:  # piece 8 was the most common
+        node.hear(neighbor, Have(tuple(x for x in range(12) if x != 8)))
+    asked += [x.message for x in node.hear(0, Slot())]
+    node.hear(0, Have((12,)))
+    asked += [x.message for x in node.hear(0, Slot())]
+    right = [Ask(0), Ask(8), Ask(12)]
+    is_repeated = len(set(asked)) < len(asked)  # another finding reports that
+    finding = ask(
+        "each later request goes by the announcements as they are then",
+        asked == right or asked[:1] != right[:1] or is_repeated,
+        right,
+        asked,
+        "count the copies anew for each request",
+        2.0,
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _first_requests(subject: Subject, case: Case) -> set[Ask]:
@@ -285,7 +342,7 @@ def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
         share,
         f"{needed:,} pieces",
         f"{sent:,} pieces",
-        "is a piece asked for that is coming from another?",
+        "is a piece asked for that is here, or is coming from another?",
     )
     return _verdict(finding, worst(runs, is_complete))
 
@@ -397,18 +454,49 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
             is_fair and all(len(turn) == 1 for turn in trials),
             "one slot per turn for another peer",
             f"{sum(map(len, trials))} in {len(trials)} turns",
-            "the last slot is for one of the rest",
+            "the last slot is for one of the rest" if is_fair else "",
         ),
         ask(
             "every other interested peer is unchoked at some time",
             is_fair and set().union(*trials) == others,
             f"each of {len(others)} at one time or another",
             f"{len(set().union(*trials))} of them",
-            "draw it at random, among the other peers that lack a piece",
+            "draw it among all other peers that lack a piece" if is_fair else "",
         ),
         deduction(apart(SLOTS_ARE_USED, lambda: _check_unearned_slots(subject, case))),
+        _check_later_uploaders(subject, case),
     )
     return Verdict(essential(findings, 0, 2), case.seed, node.last_events())
+
+
+def _check_later_uploaders(subject: Subject, case: Case) -> Finding:
+    """Let some neighbors upload for six turns, and then others for twelve."""
+    file = pieces_of(case.seed, MAX_PIECES)
+    trader = subject.protocol("Trader", SPEC)
+    node = OneNode(trader, config_of(case, file), NEIGHBORS, case.seed)
+    node.ask("share", [(0, file[0])])
+    coming = cycle(range(1, len(file)))
+    earned = case["slots"] - 1
+    is_rewarded = []
+    for givers, turns in (node.neighbors[:earned], 6), (node.neighbors[-earned:], 12):
+        node._begin_case(unlisted=(Have,))
+        unchoked = []
+        for _ in range(turns):
+            for giver, number in zip(givers, coming, strict=False):
+                node.hear(giver, Piece(number, file[number]))
+            unchoked.append(
+                {x.to for x in node.wait(1.0) if isinstance(x.message, Slot)}
+            )
+        is_rewarded.append(all(turn.issuperset(givers) for turn in unchoked[-3:]))
+    finding = ask(
+        "when other neighbors become the best uploaders, they get the slots",
+        is_rewarded[1] or not is_rewarded[0],
+        "the new uploaders unchoked after nine turns",
+        "they are" if is_rewarded[1] else "they are not",
+        "rank the neighbors anew, by `self.got` as it is in this turn",
+        3.0,
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_unearned_slots(subject: Subject, case: Case) -> Finding:
@@ -525,7 +613,7 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
         bands.share(mean_s, bound_s),
         bands.says(bound_s, "seconds"),
         f"{mean_s:.3g} seconds, and the bound is {bound_s:.3g}",
-        "are all slots used in each turn?",
+        "if 2.1 to 3.1 pass: are all slots used in each turn?",
     )
     return _verdict(finding, worst(runs, is_complete))
 
@@ -570,7 +658,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate.is_enough,
         f"{rate.needed} of {rate.planned} swarms",
         rate,
-        "if a request or its reply is lost, is the piece requested again?",
+        "if 3.1 passes: is a piece requested again when its request or reply is lost?",
     )
     return _verdict(finding, worst(runs, is_complete))
 
@@ -599,8 +687,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         is_complete(run) and all(len(one) == len(file) for one in holds),
         f"all have {len(file)} pieces within {SOCKETS_S:g} s",
         f"{min(map(len, holds))} at the one that has fewest",
-        "it works in virtual time: does it use only the context for time and "
-        "randomness?",
+        SOCKETS_ADVICE,
     )
     return verdict_on(run, [finding])
 

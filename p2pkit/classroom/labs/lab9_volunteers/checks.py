@@ -4,17 +4,23 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import accumulate
 from typing import Any
 
+from p2pkit.classroom.labs._advice import (
+    SOCKETS_ADVICE,
+)
 from p2pkit.classroom.labs._runs import on_sockets, verdict_on
 from p2pkit.classroom.labs.check import (
     HALF_PERCENT,
     Case,
     Check,
     check,
+    deduction,
     essential,
     together,
 )
+from p2pkit.classroom.labs.evidence import seen_in
 from p2pkit.classroom.labs.lab9_volunteers.wire import (
     SPEC,
     Accepted,
@@ -24,6 +30,7 @@ from p2pkit.classroom.labs.lab9_volunteers.wire import (
     Task,
 )
 from p2pkit.core import Address, Context, LabError
+from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
     Bands,
@@ -227,10 +234,36 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
             bool(enough) and not more,
             "nothing more after the quorum",
             more,
-            "is the unit already decided?",
+            "is the unit already decided?" if more else "",
         ),
+        _check_units_at_once(subject, case),
     )
     return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
+
+
+def _check_units_at_once(subject: Subject, case: Case) -> Finding:
+    """Let the same hosts send the same value for two units, and then for a third."""
+    node = _new_server(subject, "Voter", case)
+    for unit in (1, 2, 3):
+        node.ask("assign", unit, NEIGHBORS)
+    *others, last = range(case["quorum"])
+    early = _send_results(node, 1, others, 70) + _send_results(node, 2, others, 70)
+    decided = _send_results(node, 2, [last], 70) + _send_results(node, 1, [last], 70)
+    early += _send_results(node, 3, others, 70)
+    decided += _send_results(node, 3, [last], 70)
+    new = _new_server(subject, "Voter", case)
+    new.ask("assign", 1, NEIGHBORS)
+    is_first_right = not _send_results(new, 1, others, 70)
+    is_first_right &= bool(_send_results(new, 1, [last], 70))
+    right = [Accepted(unit, 70) for unit in (2, 1, 3)]
+    finding = ask(
+        "each unit needs its own quorum, whatever the hosts said about others",
+        (not early and decided == right) or not is_first_right,
+        f"nothing early, then {right}",
+        f"early {early}, then {decided}",
+        "count only the votes in `self.votes[unit]`",
+    )
+    return seen_in(node, deduction(finding))
 
 
 @check(
@@ -261,6 +294,56 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
 
 
 # Checks 2.1 to 2.4: replication and deadlines.
+
+
+_ROUNDS = 4
+_REQUESTS_PER_ROUND = 25
+
+
+def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> Finding:
+    """Let hosts ask and answer at random; each must get a task if one is open to it.
+
+    With deadlines, all tasks that are left expire after each round of requests.
+    """
+    units = range(12)
+    node = _new_server(subject, "Planner", case, units=len(units))
+    rng = seeded(case.seed, "requests")
+    given = defaultdict[int, set[int]](set)
+    votes = defaultdict[int, Counter[int]](Counter)
+    awaited: list[tuple[int, int]] = []  # pairs of a unit and a host
+
+    def is_open(unit: int) -> bool:
+        outstanding = sum(unit == other for other, _ in awaited)
+        return bool(max(votes[unit].values(), default=0) + outstanding < case["quorum"])
+
+    idle = ""
+    for request in range(1, _ROUNDS * _REQUESTS_PER_ROUND):
+        host = rng.randrange(NEIGHBORS)
+        useful = [unit for unit in units if is_open(unit) and host not in given[unit]]
+        tasks = _request_work(node, [host])
+        if useful and not tasks:
+            idle = f"neighbor {host} got no task, but unit {useful[0]} needs a copy"
+            break
+        for task in tasks:
+            given[task.unit].add(host)
+            awaited.append((task.unit, host))
+        if awaited and rng.random() < 0.5:
+            unit, voter = awaited.pop(rng.randrange(len(awaited)))
+            value = 70 if rng.random() < 0.7 else voter
+            node.hear(voter, Result(unit, value))
+            votes[unit][value] += 1
+        if with_deadlines and request % _REQUESTS_PER_ROUND == 0:
+            node.wait(1.1 * DEADLINE_S)
+            awaited.clear()
+    when = "also after many deadlines" if with_deadlines else "whichever unit it is"
+    finding = ask(
+        f"a host that asks gets a task whenever a unit needs it, {when}",
+        not idle,
+        "a task",
+        idle,
+        "go through all units for each request, and give each task its own timer",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
@@ -303,6 +386,7 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
             extra,
             "only the largest group of equal votes counts toward the quorum",
         ),
+        _check_no_idle_host(subject, case, with_deadlines=False),
     )
     return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
 
@@ -328,7 +412,9 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
             not early and due == [Task(0)],
             "no task before it, and one after",
             f"before {early}, after {due}",
-            "set a timer with each task, and stop awaiting the host when it fires",
+            "await a host for all of `self.config.deadline_s`"
+            if early
+            else "set a timer with each task, and stop awaiting the host when it fires",
             2.0,
         ),
         ask(
@@ -336,8 +422,9 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
             bool(due) and late == [Accepted(0, 70)],
             "Accepted(0, 70), after a new copy went out",
             late,
-            "a missed deadline does not undo the assignment",
+            "a missed deadline does not undo the assignment" if due else "",
         ),
+        _check_no_idle_host(subject, case, with_deadlines=True),
     )
     return Verdict(essential(findings, 0), case.seed, node.last_events())
 
@@ -358,7 +445,7 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
         bands.share(sent, needed) if _is_solved(run) else 0.0,
         bands.says(needed, "tasks"),
         f"{sent} tasks; {_describe_progress(run)}",
-        "does a unit get a copy while enough of them are still awaited?",
+        "if 2.2 passes: does a unit get a copy while enough of them are awaited?",
     )
     return _verdict(finding, run)
 
@@ -390,10 +477,11 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
 @check(
     "3.1", "Banker grants each host of the quorum the lowest claim among them",
     points=8, kind="one peer", names=BANKER_DEPS, needs=("1.1",),
+    quorum=3,  # of two claims, the lowest is also a median
 )  # fmt: skip
 def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
-    quorum = max(case["quorum"], 3)  # of two claims, the lowest is also a median
-    node = _new_server(subject, "Banker", case, quorum=quorum)
+    quorum = case["quorum"]
+    node = _new_server(subject, "Banker", case)
     least = 20 + case.seed % 50
     for unit in range(quorum):  # the lowest claim arrives once in each position
         node.ask("assign", unit, NEIGHBORS)
@@ -407,17 +495,39 @@ def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
             paid[:quorum] == [quorum * least] * quorum,
             f"{quorum * least} each for {quorum} units",
             paid[:quorum],
-            "only claims that came with the accepted value count",
+            "pay all the same: the lowest claim that came with the accepted value",
         ),
         ask(
             "a host with a wrong result, or none, gets no credit",
             any(paid) and not any(paid[quorum:]),
             "credit for the quorum alone",
             paid,
-            "compare each vote with the accepted value",
+            "compare each vote with the accepted value" if any(paid) else "",
         ),
+        _check_later_payments(subject, case),
     )
     return Verdict(essential(findings, 0), case.seed, node.last_events())
+
+
+def _check_later_payments(subject: Subject, case: Case) -> Finding:
+    """Decide three units, each with another claim on which all hosts agree."""
+    node = _new_server(subject, "Banker", case)
+    claims = [20, 50, 30]
+    balances = [0]
+    for unit, claim in enumerate(claims):
+        node.ask("assign", unit, NEIGHBORS)
+        for host in range(case["quorum"]):
+            node.hear(host, Result(unit, 70, claim))
+        balances.append(node.ask("balances")[0])
+    right = list(accumulate(claims, initial=0))
+    finding = ask(
+        "each later unit adds its own lowest claim",
+        balances == right or balances[1] != right[1],
+        f"balances {right}",
+        balances,
+        "look only at this unit's votes, and add to the credit that a host has",
+    )
+    return seen_in(node, deduction(finding))
 
 
 @check(
@@ -495,7 +605,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         _is_solved(run),
         f"{case['units']} units within 10 s",
         _describe_progress(run),
-        "it works in virtual time: does it use only the context for time?",
+        SOCKETS_ADVICE,
     )
     return _verdict(finding, run)
 

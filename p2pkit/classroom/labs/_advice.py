@@ -1,0 +1,53 @@
+"""Advice that is left out where another mistake explains the failure."""
+
+from collections.abc import Callable, Iterable
+from functools import wraps
+
+from msgspec.structs import replace
+
+from p2pkit.classroom.labs.check import Case, Check, Judge
+from p2pkit.harness import Finding, Subject, Verdict
+from p2pkit.harness.scenarios.findings import NO_ERROR
+
+SOCKETS_ADVICE = (
+    "if the checks in virtual time pass: does it use only the context for time and "
+    "randomness?"
+)
+
+
+def advice_needs(helper: Check) -> Callable[[Judge], Judge]:
+    """Make a check point to that of the code it builds on, while that one fails."""
+
+    def decorate(judge: Judge) -> Judge:
+        @wraps(judge)
+        def advised(subject: Subject, case: Case) -> Verdict:
+            verdict = judge(subject, case)
+            if not any(map(_has_advice, verdict.findings)):
+                return verdict
+            helper_case = Case(case.parameters, case.seed, helper.given)
+            if helper.examine(subject, helper_case).passed:
+                return verdict
+            hint = f"pass {helper.id} first: this depends on `{helper.names[0]}`"
+            findings = (
+                replace(finding, hint=hint) if _has_advice(finding) else finding
+                for finding in verdict.findings
+            )
+            return replace(verdict, findings=tuple(findings))
+
+        return advised
+
+    return decorate
+
+
+def first_advice_only(steps: Iterable[Finding]) -> list[Finding]:
+    """Keep the advice of the first step that fails, since the next build on it."""
+    findings: list[Finding] = []
+    for step in steps:
+        is_sequel = _has_advice(step) and not all(x.holds for x in findings)
+        findings.append(replace(step, hint="") if is_sequel else step)
+    return findings
+
+
+def _has_advice(finding: Finding) -> bool:
+    """Return whether a finding failed with a hint that is no traceback."""
+    return not finding.holds and bool(finding.hint) and finding.expected != NO_ERROR
