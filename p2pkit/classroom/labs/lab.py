@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 from p2pkit._aliases import with_moved_modules
 from p2pkit.classroom.labs._extremes import CANDIDATES, extremes
 from p2pkit.classroom.labs.challenge import Challenge, Score
+from p2pkit.classroom.labs.check import GENERIC_TICKET as GENERIC_TICKET
 from p2pkit.classroom.labs.check import (
-    GENERIC_TICKET,
     Case,
     Check,
     as_number,

@@ -136,8 +136,8 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
         reason = f"expected a list of at most {MAX_PLANS} plans, not {suite!r:.60}"
         raise LabError(reason)
     scenarios = [scenario_of(plan, family, case.seed, case["steps"]) for plan in suite]
-    own_seed = lab12_break_it.LAB.parameters(case._ticket).seed
-    names = {config: name for name, config in lineup(family, own_seed).items()}
+    own: Any = lab12_break_it.LAB.parameters(case._ticket)
+    names = {config: name for name, config in lineup(family, own.seed).items()}
     for config in systems_of(family):  # in the same order for all students
         name = names[config]
         caught = ""

@@ -584,7 +584,7 @@ def _check_later_suspicions(swim: type[Any], case: Case) -> Finding:
             harness.ack(ping)
             continue
         node._begin_case()
-        updates = []
+        updates: list[wire.News] = []
         for _ in range(round(2.5 * harness.config.period_s / STEP_S)):
             for sent in node.wait(STEP_S):
                 updates += getattr(sent.message, "news", ())
