@@ -765,7 +765,7 @@ def expected_bytes(case: Case) -> float:
     "5.3", "Thrifty converges despite packet loss", points=4,
     kind="lossy", names=("Thrifty",), needs=("5.2",), runs=6, loss=0.2,
 )  # fmt: skip
-@also_visible("in a smaller network", nodes=20, loss=0.3)
+@also_visible("with more loss", nodes=20, loss=0.3)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
     link = Link(latency=Constant(0.01), loss=case["loss"])
