@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator
 from itertools import pairwise
 from math import ceil, dist, hypot, prod
@@ -35,6 +36,9 @@ RING_PX = 3
 
 LABEL_ROOM = 20.0
 """Pixels between the centers of two labels above each other."""
+
+MAX_EQUAL_LABELS = 3
+"""More would bury the picture, and say nothing new."""
 
 GROUP_MARGIN = 22
 """Pixels between a group's box and what is drawn at its nodes."""
@@ -87,6 +91,7 @@ def _groups(drawing: Drawing, scene: Scene) -> Iterator[str]:
 
 def _trails(drawing: Drawing, scene: Scene) -> Iterator[str]:
     labels: dict[Position, str] = {}
+    uses: Counter[str] = Counter()
     for look in scene.living_looks().values():
         for names, label, category, is_dashed, *widths in look.trails:
             color = look_color(scene, category) or INK
@@ -96,7 +101,8 @@ def _trails(drawing: Drawing, scene: Scene) -> Iterator[str]:
             for points in arcs:
                 yield polyline(points, color, 2.2 * prod(widths), style)
                 yield arrowhead(points, color)
-            if label and arcs:
+            uses[label] += bool(arcs)
+            if label and arcs and uses[label] <= MAX_EQUAL_LABELS:
                 middle = arcs[-1][len(arcs[-1]) // 2]
                 spots = sorted(arcs[-1][6:-6], key=lambda x: dist(x, middle))
                 spot = _clearest(spots, labels)

@@ -96,6 +96,8 @@ class Layer {
   }
 }
 
+const MAX_LABELS_BESIDE_ROUTE = 48; // nodes up to which a route leaves room for all names
+
 // What changes only with the graph or the selection: names, faulty links, highlights.
 class Labels extends Layer {
   paint() {
@@ -122,7 +124,7 @@ class Labels extends Layer {
     for (const name of pointed) this.ring(context, name, inks.accent, 4);
     for (const name of view.picker.names) this.ring(context, name, inks["side-a"], 4);
     if (node) this.ring(context, node, inks.ink, 2.5);
-    const others = stage.shown.nodes.size <= MAX_LABELS ? [...stage.shown.nodes.keys()].filter((name) => !needed.includes(name)) : [];
+    const others = stage.shown.nodes.size <= (route ? MAX_LABELS_BESIDE_ROUTE : MAX_LABELS) ? [...stage.shown.nodes.keys()].filter((name) => !needed.includes(name)) : [];
     for (const placed of [...names, ...others.flatMap((name) => this.placeName(context, name, false, false))]) this.name(context, ...placed);
     for (const name of view.drawing.isLarge ? stage.shown.nodes.keys() : []) {
       const lines = view.drawing.linesInside(this, name);

@@ -7,6 +7,7 @@ import { arrowTip, circle, curve, font, inkOn, polygon } from "./shapes.js";
 
 const MAX_DECORATED = 250; // nodes up to which badges, cells and rings are legible
 const MAX_LABELED_KEYS = 12;
+const MAX_EQUAL_LABELS = 3; // more would bury the picture, and say nothing new
 const CELLS_PER_ROW = 8;
 const KEY_LANES = 3;
 const FADED = 0.4; // the opacity of the arrows that a sentence is not about
@@ -210,7 +211,8 @@ export function paintTrails(tools, marked = []) {
       const { end: [x, y], angle } = last, ahead = 0.7 * gap;
       arrowTip(context, [x + ahead * Math.cos(angle), y + ahead * Math.sin(angle)], angle, tip);
     }
-    if (label && last) labels.push([label, LABEL_SHARES.map(last.at), color]);
+    const isRepeated = !drawing.isLarge && labels.filter(([text]) => text === label).length >= MAX_EQUAL_LABELS;
+    if (label && last && !isRepeated) labels.push([label, LABEL_SHARES.map(last.at), color]);
   }
   context.setLineDash([]);
   context.globalAlpha = 1;
@@ -244,6 +246,11 @@ export function paintNodeParts(tools) {
   if (drawing.living.length > MAX_DECORATED) return;
   const ringPx = drawing.ringPx(layer);
   const { hasRoomForBadges } = drawing;
+  const badges = drawing.living.map(([name]) => drawing.badgeOf(name));
+  // The legend explains a color once for all the nodes that have it.
+  const isInLegend = (badge) =>
+    !drawing.isLarge && Object.hasOwn(drawing.shown.legend.colors, badge) &&
+    badges.filter((other) => other === badge).length > MAX_EQUAL_LABELS;
   for (const [name, { cells = [], rings = [] }] of drawing.living) {
     const at = layer.at(name), body = layer.stage.network.body.nodes[name];
     if (!at || !body) continue;
@@ -267,7 +274,7 @@ export function paintNodeParts(tools) {
     if (!badge || inside.length > 1) continue;
     Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
     if (inside.length || Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
-      if (!hasRoomForBadges) continue;
+      if (!hasRoomForBadges || isInLegend(badge)) continue;
       const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
       const spots = [-1, 1].map((down) => [x + side * 0.5 * reach, y + down * (0.9 * reach + 0.5 * px + 3)]);
       placePill({ ...tools, px: px - 1 }, badge, [...spots, [x + side * (reach + 2), y]], inks.edge, side);
