@@ -9,22 +9,24 @@ from __future__ import annotations
 import logging
 import os
 import sys
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from p2pkit.cluster.control.operations import FollowedOperation
+from p2pkit.cluster.injection.schedule import _has_pending_steps
 from p2pkit.cluster.options import require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, validate
 from p2pkit.observe.capture.packets import Packets, reserved
-from p2pkit.protocols.wording import counted
+from p2pkit.protocols.wording import counted, listed
 from p2pkit.scenes.attack import Attack, attack_of
 from p2pkit.scenes.cost_packets import Selection
 from p2pkit.scenes.joined_log import JoinedLog
 from p2pkit.scenes.membership import Membership, dead_nodes
 from p2pkit.scenes.story_builder import StoryBuilder
-from p2pkit.scenes.story_text import STORM, gap_notes
+from p2pkit.scenes.story_text import STORM, _paused_text, _some, gap_notes
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
@@ -34,7 +36,7 @@ MAX_POLL_S = 0.25
 """The pause between two looks at whether the calls have ended grows within these."""
 
 LONG_WAIT_S = 5.0
-"""Seconds until the next timer, from which a measurement says why it waits."""
+"""Seconds without a new message after which a measurement says why it waits."""
 
 PAUSE_PER_MESSAGE_S = 1e-4
 """Each look reads all their messages, so many of them make the pause longer still."""
@@ -139,7 +141,7 @@ def measure_cost(
                     "use cluster.capture() for all traffic"
                 )
                 raise CaptureError(reason)
-            log, ended = _wait(cluster, calls, timeout_s)
+            log, ended, is_timed_out = _wait(cluster, calls, timeout_s)
             unmeasured = operations.unmeasured
             shown = operations.latest()
         stories = [StoryBuilder(run, state, members) for state, members in ended]
@@ -147,20 +149,26 @@ def measure_cost(
     selection.save(cost.packets)
     cost.parts = selection.account().parts
     cost.attack = attack_of(built.story for built in stories)
-    if shown in calls and not any(selection.gaps()):  # its picture gets these numbers
+    memberships = [members for _, members in ended]
+    has_ended = shown in calls and memberships[calls.index(shown)].is_complete
+    if shown and has_ended and not any(selection.gaps()):  # for its picture
         own = stories[calls.index(shown)]
         is_alone = not any(built.told for built in stories if built is not own)
         of_shown = selection if is_alone else Selection(run, everything, [own])
         shown.captured[len(own.told)] = of_shown.account()
-    memberships = [members for _, members in ended]
-    gaps = [*selection.gaps(), *_gaps(memberships, stories, timeout_s)]
+    gaps = [*selection.gaps(), *_gaps(memberships, stories, timeout_s, is_timed_out)]
     if unmeasured:
         gaps.append(
             f"Incomplete: calls from callbacks are not counted ({unmeasured:,}); "
             "make them in the block itself."
         )
     cost.is_lower_bound = bool(gaps)
-    cost.notes = [*gaps, *gap_notes((), log.class_error), *selection.remarks()]
+    cost.notes = [
+        *gaps,
+        *_not_awaited(memberships),
+        *gap_notes((), log.class_error),
+        *selection.remarks(),
+    ]
     if cost.is_lower_bound:
         logging.getLogger("p2pkit").warning("%s", cost)
     else:
@@ -168,14 +176,17 @@ def measure_cost(
 
 
 def _gaps(
-    memberships: list[Membership], stories: list[StoryBuilder], timeout_s: float
+    memberships: list[Membership],
+    stories: list[StoryBuilder],
+    timeout_s: float,
+    is_timed_out: bool,
 ) -> Iterator[str]:
     """Yield why the calls may have more messages; one may have what another lacks."""
     gaps = set[str]().union(*(members.gaps for members in memberships))
     known = {message for members in memberships for message in members.parents}
     if all(known.issuperset(members.left_out) for members in memberships):
         gaps.discard("background")
-    if "late" in gaps or not all(members.is_complete for members in memberships):
+    if "late" in gaps or is_timed_out:
         gaps.discard("late")
         yield f"Incomplete: it had not ended after timeout_s={timeout_s:g}."
     yield from gap_notes(gaps)
@@ -188,41 +199,75 @@ def _gaps(
         yield STORM
 
 
-def _explain_wait(left_s: float) -> None:
+def _not_awaited(memberships: list[Membership]) -> Iterator[str]:
+    """Yield what the calls have left for later."""
+    held = {
+        wait.node: 0
+        for members in memberships
+        for wait in members.waits
+        if wait.node in members.paused
+    }
+    for members in memberships:
+        for node, count in members.held.items():
+            held[node] += count
+    if held:
+        yield f"{_paused_text(held)}; what follows a resume is not counted."
+
+
+def _explain_wait(unfinished: list[Membership], now_s: float) -> None:
+    nodes = defaultdict[str, set[str]](set)
+    waits = [wait for members in unfinished for wait in members.waits]
+    for wait in waits:
+        nodes[wait.what].add(wait.node)
+    awaited = [
+        f"{what} ({_some(sorted(names))})" if all(names) else what
+        for what, names in nodes.items()
+    ]
+    left_s = min(wait.due_s for wait in waits) - now_s
+    due = f", due in {left_s:.0f} s" if left_s >= 1 else ""
     text = (
-        f"Waiting {left_s:.0f} s for a timer that the calls have set, since it may "
-        "send; pass timeout_s= to measure_cost to stop earlier."
+        f"No message for {LONG_WAIT_S:g} s; waiting for {listed(awaited)}{due}. "
+        "Pass timeout_s= to measure_cost to stop earlier."
     )
     print(text, file=sys.stderr)  # noqa: T201
 
 
 def _wait(
     cluster: Cluster, calls: list[FollowedOperation], timeout_s: float
-) -> tuple[JoinedLog, list[tuple[FollowedOperation, Membership]]]:
-    """Return the log, and each call's part of it once all have ended or time is up."""
+) -> tuple[JoinedLog, list[tuple[FollowedOperation, Membership]], bool]:
+    """Return the log, each call's part of it, and whether the time ran out.
+
+    A paused node is awaited only while a schedule may resume it, as the caller cannot.
+    """
     run = cluster.run
     operations = run.watching.operations
     log = JoinedLog(run)
-    began_s = cluster.now()
+    began_s = changed_s = cluster.now()
     for call in calls:
         waited_s = 0.0 if call.ended_s is None else began_s - call.ended_s
         call.time_limit_s = max(call.time_limit_s, timeout_s) + waited_s
-    taken = 0
+    taken = messages = 0
     has_explained = False
     while True:
+        may_resume = _has_pending_steps(run)
         dead = dead_nodes(run)
         first, *_ = states = operations.take_measured(taken)
         taken += len(first.entries)
         log.extend(first.entries, first.logged_until_s)
         ended = [(state, Membership(run, log, state, dead)) for state in states]
-        waited_s = cluster.now() - began_s
-        if waited_s >= timeout_s or all(members.is_complete for _, members in ended):
-            return log, ended
-        next_s = min(members.next_s for _, members in ended if not members.is_complete)
-        if not has_explained and next_s > cluster.now() + LONG_WAIT_S:
+        unfinished = [members for _, members in ended if not members.is_complete]
+        if not any(may_resume or not members.is_suspended() for members in unfinished):
+            return log, ended, False
+        now_s = cluster.now()
+        waited_s = now_s - began_s
+        if waited_s >= timeout_s:
+            return log, ended, True
+        if (count := sum(len(members.parents) for _, members in ended)) != messages:
+            messages = count
+            changed_s = now_s
+        if not has_explained and now_s >= changed_s + LONG_WAIT_S:
             has_explained = True
-            _explain_wait(next_s - cluster.now())
+            _explain_wait(unfinished, now_s)
         pause_s = min(max(MIN_POLL_S, waited_s / 4), MAX_POLL_S)
-        messages = sum(len(members.parents) for _, members in ended)
         pause_s = max(pause_s, min(waited_s, messages * PAUSE_PER_MESSAGE_S))
         cluster.advance(min(pause_s, timeout_s - waited_s))

@@ -11,10 +11,11 @@ does it also wait for silence, see ``background.py``.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.telemetry.causes import Due, LogEntry
@@ -35,10 +36,20 @@ from p2pkit.scenes.joined_log import (
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
 
+_IN_FLIGHT = "a message in flight"
+
 
 def dead_nodes(run: ClusterRun) -> set[str]:
     """Return the names of the dead nodes; ask before fetching their last entries."""
     return {node.name for node in run.records if node.state == "dead"}
+
+
+class _Wait(NamedTuple):
+    """Something that keeps an operation from ending."""
+
+    what: str
+    node: str  # where it goes on; empty if that may be anywhere
+    due_s: float  # it does not go on earlier
 
 
 class Membership:
@@ -62,8 +73,12 @@ class Membership:
         Whether it began with packets that no node sent.
     is_carried : bool
         Whether work with other causes has sent copies of its broadcasts.
-    next_s : float
-        The earliest time at which it may act again.
+    waits : list
+        Its messages in flight, and its timers and tasks within the time limit.
+    paused : set
+        The nodes that are paused.
+    held : Counter
+        How many of its messages each of those has yet to read.
     ended_s : float
         When it was last known to act.
     is_complete : bool
@@ -88,6 +103,7 @@ class Membership:
         self._operation = operation
         self._is_closed = run.watching.is_closed
         self.dead = dead - operation.alive if self._is_closed else dead
+        self.paused = {node.name for node in run.records if node.state == "paused"}
         self._end_s = min(log.end.at_s if log.end else inf, operation.deadline_s)
         self._now_s = min(operation.logged_until_s, self._end_s)
         self.broadcasts = Broadcasts(log, [])
@@ -178,9 +194,11 @@ class Membership:
         """Return when a message counts as lost, though no host has reported that."""
         if message.target in self.dead:
             return -inf if self._is_closed else message.due_s + self._log.skew_s
+        if message.target in self.paused:
+            return inf
         target = self._run.by_name.get(message.target)
-        is_paused = target is not None and target.state == "paused"
-        return inf if is_paused else message.due_s + FLIGHT_TIMEOUT_S
+        resumed_s = target.resumed_s if target else 0.0
+        return max(message.due_s, resumed_s) + FLIGHT_TIMEOUT_S
 
     def _is_in_flight(self, message: LoggedMessage) -> bool:
         return not message.is_settled and self._now_s < self._given_up_s(message)
@@ -188,44 +206,66 @@ class Membership:
     def _is_lost(self, message: LoggedMessage) -> bool:
         return not message.receipts and not self._is_in_flight(message)
 
+    def is_suspended(self) -> bool:
+        """Return whether nothing more can happen until a node is resumed."""
+        return all(
+            wait.node in self.paused
+            and (wait.what != _IN_FLIGHT or wait.due_s <= self._now_s)
+            for wait in self.waits
+        )
+
     def _find_end(self) -> None:
         operation = self._operation
         returned_s = inf if operation.ended_s is None else operation.ended_s
         last_s = max(map(_last_seen_s, self.parents), default=operation.began_s)
-        own_s, others = self._timers()
+        own, others = self._timers()
         background = Background(self._run, self._log, operation, self, others)
         quiet_s = background.quiet_s(last_s)
-        awaited_s = [at_s for at_s in own_s if at_s <= operation.deadline_s]
-        if any(map(self._is_in_flight, self.parents)) or returned_s > self._now_s:
-            awaited_s.append(self._now_s)
-        if quiet_s > self._now_s:
-            awaited_s.append(quiet_s)
-        self.next_s = min(awaited_s, default=-inf)
+        self.waits = list(self._waits(own, returned_s, quiet_s))
+        self.held = Counter(
+            wait.node
+            for wait in self.waits
+            if wait.what == _IN_FLIGHT and wait.node in self.paused
+        )
         acted_s = (event.at_s for event in self.events[-1:])
         self.ended_s = max(last_s, returned_s, quiet_s, *acted_s)
-        self.is_complete = not awaited_s or self._has_log_ended()
+        self.is_complete = not self.waits or self._has_log_ended()
         # A timer beyond the limit counts if the operation was still sending.
         horizon_s = min(last_s, self._end_s) + operation.time_limit_s
-        if awaited_s or min(own_s, default=inf) <= horizon_s or self._is_cut_short:
+        next_s = min((due.at_s for due in own), default=inf)
+        if self.waits or next_s <= horizon_s or self._is_cut_short:
             self._note_unfinished()
         self.left_out = background.left_out()
         self.may_send_later = background.may_send_later()
         if self.left_out:
             self.gaps.add("background")
 
-    def _timers(self) -> tuple[list[float], list[Due]]:
-        """Return when its own timers and tasks are due, and all the others."""
-        own_s = []
+    def _waits(
+        self, own: list[Due], returned_s: float, quiet_s: float
+    ) -> Iterator[_Wait]:
+        for message in filter(self._is_in_flight, self.parents):
+            yield _Wait(_IN_FLIGHT, message.target, message.due_s + self._log.skew_s)
+        for due in own:
+            if due.at_s <= self._operation.deadline_s:
+                yield _Wait(due.work, due.node, due.at_s)
+        if returned_s > self._now_s:
+            yield _Wait("a running method", self._operation.origin, self._now_s)
+        if quiet_s > self._now_s:
+            yield _Wait("further periodic rounds", "", self._now_s)
+
+    def _timers(self) -> tuple[list[Due], list[Due]]:
+        """Return its own timers and tasks, and all the others."""
+        own = []
         others = []
         for due in chain(*self._operation.due.values()):
             cause = cause_at(due.node, due.cause)
             if due.node in self.dead:
                 continue
             if cause in self.causes and cause not in self._shared:
-                own_s.append(due.at_s)
+                own.append(due)
             else:
                 others.append(due)
-        return own_s, others
+        return own, others
 
     def _has_log_ended(self) -> bool:
         operation = self._operation

@@ -91,6 +91,7 @@ class Story(Struct, kw_only=True):
     took_s: float | None = None  # until its result or its error
     finders: list[str] = []  # nodes from which the result came, the earliest first
     down: list[str] = []  # dead nodes to which its lost messages were sent
+    held: dict[str, int] = {}  # how many of its messages wait at each paused node
     sentence: str = ""
     by_hop: list[HopSummary] = []
     cost: Account = field(default_factory=Account)

@@ -126,6 +126,7 @@ class StoryBuilder:
         story.others += len(reached - self._operation.alive)  # they have joined since
         targets = {message.target for message in self._members.lost}
         story.down = sorted(targets & self._members.dead)
+        story.held = dict(self._members.held)
         story.is_complete = self._members.is_complete
         story.is_lower_bound = bool(self._members.gaps)
         story.is_storm = self._is_storm()

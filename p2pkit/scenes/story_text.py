@@ -1,7 +1,7 @@
 """The words of a story: its sentence, and a call's result."""
 
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from msgspec import Struct
@@ -95,6 +95,7 @@ def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> 
     clauses = [
         f"{subject} {_reach(story, until)}{until}",
         *_fates(story),
+        _paused_text(story.held),
         _ending(story),
     ]
     return with_caveat("; ".join(filter(None, clauses)) + ".", story, gaps)
@@ -108,6 +109,17 @@ def with_caveat(sentence: str, story: Story, gaps: Collection[str]) -> str:
     elif notes := gap_notes({*gaps} - {"closed"}):
         sentences.append(notes[0].removeprefix("Incomplete: ").capitalize())
     return " ".join(sentences)
+
+
+def _paused_text(held: Mapping[str, int]) -> str:
+    """Return a clause on some paused nodes and the messages that wait at them."""
+    if not held:
+        return ""
+    is_single = len(held) == 1
+    clause = f"{_some(sorted(held))} {'is' if is_single else 'are'} paused"
+    if count := sum(held.values()):
+        clause += f" and {'holds' if is_single else 'hold'} {counted(count, 'message')}"
+    return clause
 
 
 def _ending(story: Story) -> str:

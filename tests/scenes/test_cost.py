@@ -4,7 +4,8 @@ import pytest
 from matplotlib.figure import Figure
 
 from p2pkit import Cluster, Packets, measure_cost
-from p2pkit.core import CaptureError, Message, MsgpackCodec, Protocol
+from p2pkit.cluster.injection.schedule import Step
+from p2pkit.core import CaptureError, Message, MsgpackCodec, Operation, Protocol
 from p2pkit.faults import Link
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Kademlia, Rumor
@@ -36,6 +37,16 @@ class Rally(Protocol):
 
     def serve(self, peer, strokes, data=b""):
         self.ctx.send(tuple(peer), Ball(strokes - 1, data))
+
+    def lease(self):
+        self.ctx.after(45, lambda: None)
+
+    def start_worker(self):
+        self._work()
+
+    async def _work(self):
+        self._job = Operation("job")
+        await self._job
 
     def receive(self, sender, message):
         if isinstance(message, Ball) and message.left:
@@ -158,3 +169,40 @@ def test_counts_every_call_of_a_batch():
 
     assert len(cost.packets) == 12
     assert not cost.is_lower_bound
+
+
+def test_names_a_paused_node_and_does_not_wait_for_it():
+    with started(Rally) as cluster:
+        cluster.link(latency=0.1)
+        cluster.pause(1)
+        with measure_cost(cluster, source="tap") as cost:
+            cluster[0].serve(cluster[1].address, 2)
+
+    assert (len(cost.packets), cost.is_lower_bound) == (1, False)
+    assert cost.notes == [
+        "n01 is paused and holds 1 message; what follows a resume is not counted."
+    ]
+
+
+def test_waits_for_a_scheduled_resume():
+    with started(Rally) as cluster, measure_cost(cluster, source="tap") as cost:
+        Step(0, "pause", (1,), lasts_s=0.5).begin(cluster.run)
+        cluster[0].serve(cluster[1].address, 2)
+
+    assert (len(cost.packets), cost.notes) == (2, [])
+
+
+@pytest.mark.parametrize(
+    ("method", "awaited"),
+    [("lease", "a timer (n01), due in 4"), ("start_worker", "a running method (n01).")],
+)
+def test_says_what_it_waits_for_after_a_silence(monkeypatch, capsys, method, awaited):
+    with started(Rally) as cluster:
+        with measure_cost(cluster, source="tap", timeout_s=0.2):
+            getattr(cluster[1], method)()
+        assert "waiting" not in capsys.readouterr().err.lower()
+        monkeypatch.setattr("p2pkit.scenes.cost.LONG_WAIT_S", 0.0)
+        with measure_cost(cluster, source="tap", timeout_s=1):
+            getattr(cluster[1], method)()
+
+    assert capsys.readouterr().err.count(f"waiting for {awaited}") == 1

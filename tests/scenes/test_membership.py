@@ -113,6 +113,23 @@ def test_an_endless_call_is_a_lower_bound_however_often_it_is_read(is_read):
     assert story.sentence.endswith("It was still active at the time limit.")
 
 
+def test_a_paused_node_holds_its_messages_until_it_resumes():
+    with watched(Node, 2) as cluster:
+        cluster.pause(1)
+        cluster[0].now()
+        cluster.advance(20)
+        assert (
+            "so far; n01 is paused and holds 1 message" in story_now(cluster).sentence
+        )
+        cluster.resume(1)
+        story = final_report(cluster).story
+
+    assert (
+        story.sentence
+        == "n00's now reached 1 of 1 other in 1 hop; it returned nothing."
+    )
+
+
 def test_a_sleep_that_has_lost_its_race_is_not_awaited():
     with watched(RandomWalk, 4) as cluster:
         cluster[2].share("song")

@@ -412,8 +412,8 @@ class FollowedOperations:
 
 def _has_timer(operation: FollowedOperation) -> bool:
     """Return whether a call has left a timer or a task, which may send later."""
-    due = chain(*operation.due.values())
-    own_s = (at_s for _, cause, at_s in due if cause == operation.cause)
+    pending = chain(*operation.due.values())
+    own_s = (due.at_s for due in pending if due.cause == operation.cause)
     return min(own_s, default=inf) <= operation.deadline_s
 
 

@@ -420,6 +420,7 @@ class ClusterRun:
     def resume(self, node: NodeRecord) -> None:
         """Resume a paused node."""
         node.require("paused")
+        node.resumed_s = self.carrier.now()
         if self._has_own_process(node) and hasattr(signal, "SIGCONT"):
             self.carrier.signal(node.host, "resume")
             node.paused_snapshot = node.final_wire = None

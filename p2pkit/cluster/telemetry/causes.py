@@ -86,12 +86,16 @@ class LogEntry(Struct, gc=False):
     payload: bytes = b""
 
 
+Work = Literal["a timer", "a running method", "a connection attempt"]
+
+
 class Due(NamedTuple):
     """The earliest time at which a node may do more for a cause, without a message."""
 
     node: str
     cause: int
     at_s: float
+    work: Work
 
 
 class LogPart(NamedTuple):
@@ -273,7 +277,7 @@ class CauseLog:
         cause = self._nodes[name].cause
         if now_s > self._until_s or self._count >= self._max_count:
             self._end("late" if now_s > self._until_s else "full")
-            self._due_at_end.append(Due(name, cause, now_s))  # it is reacting
+            self._due_at_end.append(Due(name, cause, now_s, "a running method"))
             return None
         if now_s > self._looks_until_s:
             self._end_looks()
@@ -291,14 +295,15 @@ class CauseLog:
         self.stop()
 
     def _due(self) -> list[Due]:
-        earliest_s: dict[tuple[str, int], float] = {}
-        for name, cause, at_s in self._pending():
+        earliest: dict[tuple[str, int], tuple[float, Work]] = {}
+        for name, cause, at_s, work in self._pending():
             key = name, cause & ~VIA_TIMER
-            earliest_s[key] = min(at_s, earliest_s.get(key, inf))
-        return [Due(name, cause, at_s) for (name, cause), at_s in earliest_s.items()]
+            if key not in earliest or at_s < earliest[key][0]:
+                earliest[key] = at_s, work
+        return [Due(*key, *first) for key, first in earliest.items()]
 
-    def _pending(self) -> Iterator[tuple[str, int, float]]:
-        """Yield the node, cause and time of each timer, task and connection attempt."""
+    def _pending(self) -> Iterator[tuple[str, int, float, Work]]:
+        """Yield the fields of a `Due` for each timer, task and connection attempt."""
         now_s = self._now()
         for due_s, timer in self._driver._timers():
             yield from _served_by(timer, due_s)
@@ -308,10 +313,10 @@ class CauseLog:
             for timer in node.held_timers:
                 yield from _served_by(timer, now_s)
             for cause in node._connect_causes.values():
-                yield name, cause, now_s
+                yield name, cause, now_s, "a connection attempt"
             for tasks in node._tasks:
                 for cause in tasks.waiting_causes():
-                    yield name, cause, now_s
+                    yield name, cause, now_s, "a running method"
 
     def _end_looks(self) -> None:
         if self._look_bytes_left > 0:
@@ -338,13 +343,16 @@ class CauseLog:
                 self._entries.append(LogEntry(at_s, name, "look", cause, "", look))
 
 
-def _served_by(timer: NodeTimer, due_s: float) -> list[tuple[str, int, float]]:
+def _served_by(timer: NodeTimer, due_s: float) -> list[tuple[str, int, float, Work]]:
     node = timer.node
     if node is None or timer.is_canceled:
         return []
     if timer._serves is None:
-        return [(node.name, timer._cause, due_s)]
-    return [(node.name, cause, due_s + later_s) for cause, later_s in timer._serves()]
+        return [(node.name, timer._cause, due_s, "a timer")]
+    return [
+        (node.name, cause, due_s + later_s, "a timer")
+        for cause, later_s in timer._serves()
+    ]
 
 
 def identify(data: bytes) -> tuple[bytes, int]:
