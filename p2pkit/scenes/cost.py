@@ -133,7 +133,8 @@ def measure_cost(
     run = cluster.run
     operations = run.watching.operations
     with reserved(cost.packets, overwrite=overwrite):
-        with operations.measure() as calls, capture as everything:
+        feeds = run.frame_builder.feeds
+        with operations.measure(feeds) as calls, capture as everything:
             yield cost
             if not calls:
                 reason = (

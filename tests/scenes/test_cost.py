@@ -38,6 +38,9 @@ class Rally(Protocol):
     def serve(self, peer, strokes, data=b""):
         self.ctx.send(tuple(peer), Ball(strokes - 1, data))
 
+    def is_logged(self):
+        return self.ctx._node._driver.tap is not None
+
     def lease(self):
         self.ctx.after(45, lambda: None)
 
@@ -206,3 +209,13 @@ def test_says_what_it_waits_for_after_a_silence(monkeypatch, capsys, method, awa
             getattr(cluster[1], method)()
 
     assert capsys.readouterr().err.count(f"waiting for {awaited}") == 1
+
+
+def test_the_hosts_stop_logging_with_the_block():
+    with started(Rally) as cluster:
+        with measure_cost(cluster, source="tap"):
+            cluster[0].serve(cluster[1].address, 1)
+            assert cluster.run.call(0, "is_logged", (), {}).result(10)
+
+        # Not `cluster[0].is_logged()`, which would itself end the log.
+        assert not cluster.run.call(0, "is_logged", (), {}).result(10)

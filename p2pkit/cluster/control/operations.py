@@ -10,7 +10,7 @@ and the log ends early if the later ones fill it with their messages.
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sized
 from concurrent.futures import Future
 from contextlib import contextmanager
 from copy import copy
@@ -166,8 +166,11 @@ class FollowedOperations:
         return not all(reply.done() for reply in self._overdue)
 
     @contextmanager
-    def measure(self) -> Iterator[list[FollowedOperation]]:
-        """Yield the operations that begin in a block; none is skipped or replaced."""
+    def measure(self, feeds: Sized) -> Iterator[list[FollowedOperation]]:
+        """Yield the operations that begin in a block; none is skipped or replaced.
+
+        The log ends with the block, unless there are `viewers` or `feeds` to read it.
+        """
         if self._measured is not None:
             reason = "this cluster's calls are already measured: end that block first"
             raise CaptureError(reason)
@@ -179,6 +182,8 @@ class FollowedOperations:
         finally:
             self.viewers.discard(self)
             with self._lock:
+                if not (self.viewers or feeds):
+                    self._close_all()
                 self._measured = None
             self._limit_log()
 
