@@ -8,7 +8,7 @@ import logging
 import random
 import signal
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property, partial
 from pathlib import Path
@@ -344,6 +344,13 @@ class Node:
         """Count and report a message that was malformed or violated the protocol."""
         self._counters.reject(reason)
         self.report_lost(peer, data, reason)
+
+    def _open_streams(self) -> Mapping[Address, Any]:
+        """Return its stream ends by peer.
+
+        Both ends of a stream have the same `_client`: the address that opened it.
+        """
+        return {}
 
     def _report_stream_send(
         self, tap: Tap, to: Address, message: Any, data: bytes

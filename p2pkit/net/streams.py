@@ -7,7 +7,7 @@ import errno
 import socket
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -159,6 +159,9 @@ class StreamNode(NetNode):
                 await self.awake.wait()
             else:
                 self._accept(sock)
+
+    def _open_streams(self) -> Mapping[Address, NetStream]:
+        return self.streams
 
     def _receive(self, peer: Address, payload: bytes) -> None:
         try:
@@ -401,6 +404,7 @@ class NetStream(asyncio.Protocol):
         self._written = self._read = 0  # bytes written to and read from the transport
         self._is_broken = False
         self.local: Address = ("", 0)
+        self._client = self.local
         self._requested_ns = time.perf_counter_ns()
         self._in = DelayQueue(node.network.wheel, self._on_payload)
         self._out = DelayQueue(node.network.wheel, self._write)
@@ -421,6 +425,7 @@ class NetStream(asyncio.Protocol):
             self.node.network.record_endpoint(self.local, self.node.name)
         else:
             self.peer = transport.get_extra_info("peername")[:2]
+        self._client = self.local if self.is_outgoing else self.peer
         self.is_open = self.is_delivering = True
         if (tap := self.node.network.wire_tap) is not None:
             ends = self.local, self.peer
@@ -661,6 +666,9 @@ class DualNode(DatagramNode):
         count.stream_received = half.stream_received
         count.broken = half.broken
         return count
+
+    def _open_streams(self) -> Mapping[Address, NetStream]:
+        return self.half.streams
 
     def _release_address(self, *, abrupt: bool) -> None:
         super()._release_address(abrupt=abrupt)

@@ -254,7 +254,7 @@ def _wait(
         dead = dead_nodes(run)
         first, *_ = states = operations.take_measured(taken)
         taken += len(first.entries)
-        log.extend(first.entries, first.logged_until_s)
+        log.extend(first)
         ended = [(state, Membership(run, log, state, dead)) for state in states]
         unfinished = [members for _, members in ended if not members.is_complete]
         if not any(may_resume or not members.is_suspended() for members in unfinished):

@@ -86,7 +86,7 @@ class Follower:
         state = operations.take(self.operation, self._taken)
         self._taken += len(state.entries)
         log = self._log
-        log.extend(state.entries, state.logged_until_s)
+        log.extend(state)
         members = Membership(run, log, state, dead)
         if members.is_complete:
             self._log = JoinedLog(run)  # frees the entries

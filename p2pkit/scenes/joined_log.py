@@ -11,6 +11,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import cache
 from heapq import heappop, heappush
+from itertools import chain
 from math import inf
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
@@ -23,6 +24,7 @@ from p2pkit.observe.frames import MAX_SKEW_S
 from p2pkit.scenes.packets import Carried
 
 if TYPE_CHECKING:
+    from p2pkit.cluster.control.operations import FollowedOperation
     from p2pkit.cluster.control.run import ClusterRun
 
 ROUNDING_S = 1e-9
@@ -141,21 +143,23 @@ class JoinedLog:
         self.looks_until_s = inf  # later ones were not read
         self.class_error = ""  # of its `Description.useful`
         self.skew_s = ROUNDING_S if run.is_virtual else MAX_SKEW_S
-        self._name_of = cache(run.frame_builder.names.of_address)
+        self._listener_of = cache(run.frame_builder.names.of_address)
+        self._clients: dict[Address, str] = {}  # the nodes behind ephemeral ports
         self._run = run
         self._count = 0
         self._wakers: dict[Cause, Cause] = {}
         self._last_sent: dict[str, LoggedMessage] = {}
         # By payload and target, then by source. The target is empty if the address,
-        # as that of a stream, a NAT or a relay, may belong to any node.
+        # as that of a NAT or a relay, may belong to any node.
         self._flights: dict[tuple[Any, str], dict[str, _Flights]] = {}
         self._unmatched: list[LogEntry] = []
         self._leaving: list[LoggedMessage] = []  # for `own_addresses`
 
-    def extend(self, entries: list[LogEntry], until_s: float) -> None:
-        """Add entries; all hosts have reported up to `until_s`."""
+    def extend(self, state: FollowedOperation) -> None:
+        """Add the entries that an operation has gained."""
+        self._note_clients(state)
         ends = self._unmatched
-        for entry in self._within_limit(entries):
+        for entry in self._within_limit(state.entries):
             match entry.way:
                 case "sent":
                     self._on_sent(entry)
@@ -176,9 +180,9 @@ class JoinedLog:
         self._unmatched = [
             end
             for end in ends
-            if not self._match(end) and end.at_s + self.skew_s > until_s
+            if not self._match(end) and end.at_s + self.skew_s > state.logged_until_s
         ]
-        self._receive_outside(until_s)
+        self._receive_outside(state.logged_until_s)
 
     def _receive_outside(self, until_s: float) -> None:
         """Take what left for an attacker's socket as received: no host can log that."""
@@ -192,6 +196,17 @@ class JoinedLog:
             receipt = LogEntry(message.due_s, message.target, "heard", 0, "", what)
             copies = len(message.sent.delays_s) - len(message.losses)
             message.receipts += [receipt] * copies
+
+    def _note_clients(self, state: FollowedOperation) -> None:
+        """Learn who has opened each stream; those that were used may have closed."""
+        used = ((entry.node, entry.peer, entry.client) for entry in state.entries)
+        for node, peer, client in chain(used, state.open_streams()):
+            if client and client != peer:
+                self._clients[client] = node
+
+    def _name_of(self, address: Address) -> str:
+        name = self._listener_of(address)
+        return name if name in self._run.by_name else self._clients.get(address, name)
 
     def _within_limit(self, entries: list[LogEntry]) -> list[LogEntry]:
         """Return the earliest entries for which there is room; note the others."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
@@ -20,7 +21,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.telemetry.causes import Due, LogEntry
 from p2pkit.cluster.telemetry.reporter import FLIGHT_TIMEOUT_S
-from p2pkit.core import Heard
+from p2pkit.core import Address, Heard
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.scenes.background import Background
@@ -37,6 +38,9 @@ if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
 
 _IN_FLIGHT = "a message in flight"
+
+_ACCEPT_S = 1.0
+"""Seconds for which a stream that seems closed may be one that is not accepted yet."""
 
 
 def dead_nodes(run: ClusterRun) -> set[str]:
@@ -194,11 +198,19 @@ class Membership:
         """Return when a message counts as lost, though no host has reported that."""
         if message.target in self.dead:
             return -inf if self._is_closed else message.due_s + self._log.skew_s
-        if message.target in self.paused:
+        if (target := self._run.by_name.get(message.target)) is None:
+            return message.due_s + FLIGHT_TIMEOUT_S
+        client = message.sent.client
+        if target.name in self.paused or (client and client in self._open_clients):
             return inf
-        target = self._run.by_name.get(message.target)
-        resumed_s = target.resumed_s if target else 0.0
-        return max(message.due_s, resumed_s) + FLIGHT_TIMEOUT_S
+        timeout_s = _ACCEPT_S if client else FLIGHT_TIMEOUT_S
+        return max(message.due_s, target.resumed_s) + timeout_s
+
+    @cached_property
+    def _open_clients(self) -> set[Address]:
+        """The streams of which an end is open, and which may thus still deliver."""
+        ends = self._operation.open_streams()
+        return {client for node, _, client in ends if node not in self.dead}
 
     def _is_in_flight(self, message: LoggedMessage) -> bool:
         return not message.is_settled and self._now_s < self._given_up_s(message)

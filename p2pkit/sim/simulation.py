@@ -690,13 +690,14 @@ class StreamEnd:
     """One node's end of a stream."""
 
     __slots__ = (
-        "due_s", "framing", "inbox", "is_open", "max_unsplit_bytes", "node", "other",
-        "peer", "retransmitter", "unread_bytes",
+        "_client", "due_s", "framing", "inbox", "is_open", "max_unsplit_bytes", "node",
+        "other", "peer", "retransmitter", "unread_bytes",
     )  # fmt: skip
 
     def __init__(self, node: SimStreamNode, peer: Address) -> None:
         self.node = node
         self.peer = peer
+        self._client = peer  # see `Node._open_streams`
         self.other = self  # until the two ends are paired
         self.framing = node.framing.start()
         self.inbox = bytearray()
@@ -902,6 +903,9 @@ class SimStreamNode(SimNode):
         deliveries = self.sim.faults.judge(packet, self.fault_rng).deliveries
         return deliveries[0] if deliveries else None
 
+    def _open_streams(self) -> dict[Address, StreamEnd]:
+        return self.streams
+
     def _on_syn(self, to: Address) -> None:
         """Handle a connection request at the listener, and schedule the reply."""
         if self.state is NodeState.DEAD:
@@ -922,6 +926,7 @@ class SimStreamNode(SimNode):
             return
         near = StreamEnd(self, to)
         far = StreamEnd(listener, self.sim.free_address(host))
+        near._client = far.peer
         near.pair_with(far)
         far.pair_with(near)
         far.due_s = at_s  # no data may overtake the handshake reply

@@ -7,6 +7,7 @@ import pytest
 
 from p2pkit import Cluster, measure_cost, watch
 from p2pkit.cluster.control import operations
+from p2pkit.cluster.injection.schedule import Step
 from p2pkit.cluster.telemetry import causes
 from p2pkit.core import (
     Id,
@@ -19,6 +20,7 @@ from p2pkit.core import (
     topologies,
 )
 from p2pkit.core.description import Description
+from p2pkit.faults import Bandwidth
 from p2pkit.protocols import BitTorrent, Ipfs, Kademlia
 from p2pkit.scenes import following
 from p2pkit.scenes.director import director
@@ -372,3 +374,71 @@ def test_a_stuck_node_delays_only_the_first_picture(monkeypatch):
         monkeypatch.setattr(operations, "REPLY_TIMEOUT_S", 600)
 
         assert "n00's now reached 1 of 1" in repr(view.still())
+
+
+class Pusher(Protocol):
+    carrier = "stream"
+    codec = MsgpackCodec(Token, max_bytes=20_000)
+
+    def dial(self, peer):
+        self._peer = tuple(peer)
+        self.ctx.connect(self._peer)
+
+    def on_connected(self, peer):
+        self._is_connected = True
+
+    def is_connected(self):
+        return hasattr(self, "_is_connected")
+
+    def push(self, count, text="ping"):
+        for _ in range(count):
+            self.ctx.send(self._peer, Token(text))
+
+    def receive(self, sender, message):
+        if message.text == "ping":
+            self.ctx.send(sender, Token("pong"))
+
+
+def connect(cluster, client, server):
+    cluster[client].dial(cluster[server].address)
+    cluster.wait_until(lambda _: cluster[client].is_connected())
+
+
+def test_a_message_is_in_flight_while_its_stream_is_open():
+    with watched(Pusher, 2) as cluster:
+        connect(cluster, 0, 1)
+        cluster.link(bandwidth=Bandwidth(10_000))
+        cluster[0].push(20, "x" * 10_000)
+        story = final_report(cluster).story
+
+    assert len(story.messages) == 20
+    assert "lost" not in story.sentence
+    assert story.messages[-1].took_s > 19
+
+
+def test_a_message_is_lost_with_its_stream():
+    with watched(Pusher, 2) as cluster:
+        connect(cluster, 0, 1)
+        cluster.link(latency=0.1)
+        cluster[0].push(1)
+        cluster.restart(1)
+        cluster.advance(2)
+        story = story_now(cluster)
+
+    assert story.is_complete
+    assert "1 of 1 message was lost" in story.sentence
+
+
+@pytest.mark.sockets
+@pytest.mark.slow
+def test_equal_messages_on_streams_of_one_host_are_not_swapped():
+    with watched(Pusher, 3, processes=1, addresses="shared") as cluster:
+        connect(cluster, 0, 2)
+        connect(cluster, 1, 2)
+        Step(0, "slow", (0, 1.0)).begin(cluster.run)
+        cluster[0].push(1)
+        cluster[1].push(1)
+        story = final_report(cluster).story
+
+    links = [(message.source, message.target) for message in story.messages]
+    assert links == [("n01", "n02"), ("n02", "n01")]

@@ -483,7 +483,7 @@ class Population:
 
     def do_causes(self, is_idle: bool) -> LogPart:
         """Return what the log has gained."""
-        return self._log.take(is_idle) if self._log else LogPart(0, "", [], [])
+        return self._log.take(is_idle) if self._log else LogPart(0, "", [], [], {})
 
     def do_limit_log(self, cause: int, until_s: float, entries: int | None) -> None:
         """Set the end of a log, unless it has been replaced."""

@@ -23,8 +23,8 @@ from typing import Any
 
 from p2pkit.cluster.control.calls import after_callbacks
 from p2pkit.cluster.control.hosts import Hosts
-from p2pkit.cluster.telemetry.causes import SKIPPED, Due, LogEntry, LogPart
-from p2pkit.core import CaptureError, Event
+from p2pkit.cluster.telemetry.causes import SKIPPED, Due, LogEntry, LogPart, _Streams
+from p2pkit.core import Address, CaptureError, Event
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.core.libraries import ipython_shell
 from p2pkit.observe.epidemic import receipt_of
@@ -79,6 +79,7 @@ class FollowedOperation:
     is_open: bool = True  # it still gets entries
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
     due: dict[str, list[Due]] = field(default_factory=dict)  # after those, by host
+    streams: dict[str, _Streams] = field(default_factory=dict)  # open then, by host
     logged_until_s: float = -inf  # all hosts have reported up to this time
     time_limit_s: float = TIME_LIMIT_S
     # The `Account` that `measure_cost` has made, by the number of messages in it
@@ -86,7 +87,17 @@ class FollowedOperation:
 
     def frozen(self, taken: int) -> "FollowedOperation":
         """Return a copy that stays as it is, with the entries after those `taken`."""
-        return replace(self, entries=self.entries[taken:], due=dict(self.due))
+        entries = self.entries[taken:]
+        return replace(
+            self, entries=entries, due={**self.due}, streams={**self.streams}
+        )
+
+    def open_streams(self) -> Iterator[tuple[str, Address, Address]]:
+        """Yield the node, the peer and the client address of each open stream end."""
+        for by_node in self.streams.values():
+            for node, by_peer in by_node.items():
+                for peer, client in by_peer.items():
+                    yield node, peer, client
 
     @property
     def deadline_s(self) -> float:
@@ -382,7 +393,7 @@ class FollowedOperations:
 
     def store(self, part: LogPart) -> None:
         """Give a log's new entries to the operations that they may concern."""
-        log, host, entries, due = part
+        log, host, entries, due, streams = part
         senders, broadcasters = _active_causes(entries)
         is_cut = any(entry.way == "ended" for entry in entries)
         with self._lock:
@@ -390,6 +401,7 @@ class FollowedOperations:
                 if log <= operation.cause:  # that log began with it, or later
                     operation.entries += entries
                     operation.due[host] = due
+                    operation.streams[host] = streams
                     operation.has_sent |= operation.cause in senders
                     operation.is_silent &= not operation.has_sent
                     operation.is_cut |= is_cut

@@ -40,7 +40,7 @@ def follow_packets(
     def start(cause: int) -> Future[None]:
         if cause != SKIPPED:  # first, since a receipt without its send is discarded
             entries = list(_entries(run, sender, cause, packets))
-            operations.store(LogPart(cause, sender, entries, []))
+            operations.store(LogPart(cause, sender, entries, [], {}))
         send()
         sent = Future[None]()
         sent.set_result(None)

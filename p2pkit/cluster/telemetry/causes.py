@@ -79,6 +79,7 @@ class LogEntry(Struct, gc=False):
     delays_s: tuple[float, ...] = ()
     # Only for ``sent``
     is_stream: bool = False
+    client: Address | None = None  # identifies its stream, if that is open
     is_reply: bool = False
     is_useful: bool | None = None  # None if its class does not say
     # Only if its sender is not a node: its source address, and its whole payload
@@ -98,13 +99,18 @@ class Due(NamedTuple):
     work: Work
 
 
+_Streams = dict[str, dict[Address, Address]]
+"""The open streams by node, then by peer: the address from which each was opened."""
+
+
 class LogPart(NamedTuple):
-    """What a log has gained, and all that is due after its last entry."""
+    """What a log has gained, and all that is due or open after its last entry."""
 
     cause: int  # for which the log began
     host: str  # the name of its first node
     entries: list[LogEntry]
     due: list[Due]
+    streams: _Streams
 
 
 class CauseLog:
@@ -139,6 +145,7 @@ class CauseLog:
         self._quota: int | None = None
         self._is_stopped = False
         self._due_at_end: list[Due] = []
+        self._streams_at_end: _Streams = {}
         self._sending: tuple[LogEntry, bytes] | None = None  # until any other entry
         self._hearing = b""
         self._useful_of: Callable[[Any], Any] = cache(
@@ -190,13 +197,16 @@ class CauseLog:
         self._entries = []
         self._sending = None
         due = self._due_at_end if self._is_stopped else self._due()
-        return LogPart(self.cause, next(iter(self._nodes), ""), entries, due)
+        streams = self._streams_at_end if self._is_stopped else self._streams()
+        return LogPart(self.cause, next(iter(self._nodes), ""), entries, due, streams)
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         is_useful = self._is_useful(node, message)
         kind = type(message).__name__
         if entry := self._log(node.name, "sent", kind, identify(data), to):
             entry.is_stream = node.is_on_stream
+            if entry.is_stream and (stream := node._open_streams().get(to)):
+                entry.client = stream._client
             entry.delays_s = (self._driver.faults.fixed_delay_s or 0.0,)
             entry.is_reply = isinstance(message, Reply)
             entry.is_useful = is_useful
@@ -292,7 +302,15 @@ class CauseLog:
     def _end(self, reason: str) -> None:
         self._entries.append(LogEntry(self._now(), "", "ended", 0, reason, None))
         self._due_at_end = self._due()
+        self._streams_at_end = self._streams()
         self.stop()
+
+    def _streams(self) -> _Streams:
+        return {
+            name: {peer: stream._client for peer, stream in streams.items()}
+            for name, node in self._nodes.items()
+            if (streams := node._open_streams())
+        }
 
     def _due(self) -> list[Due]:
         earliest: dict[tuple[str, int], tuple[float, Work]] = {}
