@@ -226,7 +226,7 @@ class StoryBuilder:
             return "result" if message.sent.is_useful else "other"
         is_news = told.is_first or message in self._broadcasts.firsts
         is_repeat = told.target in self._reached and not (is_news or self._requests)
-        return "other" if is_repeat else "useful"
+        return "other" if is_repeat and message.receipts else "useful"
 
     def _is_wasted(self, message: LoggedMessage, told: StoryMessage) -> bool:
         """Return whether it is a copy seen before, an unneeded request or its reply."""

@@ -170,9 +170,10 @@ def _fates(story: Story) -> Iterator[str]:
     elif wasted:
         yield f"{wasted:,} of {counted(len(forward), noun)} {_were(wasted)} wasted"
     elif story.route == "all" and len(kinds) == 1 and not story.cost.parts.get(USEFUL):
-        alike = [message for message in story.messages if message.kind in kinds]
-        if again := sum(message.role == "other" for message in alike):
-            whole = counted(len(alike), noun)
+        alike = sum(message.kind in kinds for message in story.messages)
+        if again := sum(message.role == "other" for message in forward):
+            noun = f"forwarded {noun}" if alike > len(forward) else noun
+            whole = counted(len(forward), noun)
             yield f"{again:,} of {whole} went to a node already reached"
     if lost := sum(message.role == "lost" for message in story.messages):
         if not story.cost.parts and story.route == "requests":  # a trace cannot tell

@@ -442,3 +442,15 @@ def test_equal_messages_on_streams_of_one_host_are_not_swapped():
 
     links = [(message.source, message.target) for message in story.messages]
     assert links == [("n01", "n02"), ("n02", "n01")]
+
+
+def test_neither_answers_nor_messages_in_flight_went_to_a_node_already_reached():
+    with watched(Pusher, 2) as cluster:
+        connect(cluster, 0, 1)
+        cluster[0].push(1)
+        assert "already reached" not in final_report(cluster).story.sentence
+        cluster.link(bandwidth=Bandwidth(10_000))
+        cluster[0].push(20, "x" * 10_000)
+        cluster.advance(5.5)
+
+        assert "4 of 20 Token messages went to a node" in story_now(cluster).sentence
