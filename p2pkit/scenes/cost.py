@@ -38,6 +38,9 @@ MAX_POLL_S = 0.25
 LONG_WAIT_S = 5.0
 """Seconds without a new message after which a measurement says why it waits."""
 
+_MAINTENANCE_S = 240.0
+"""A timer this far ahead gets no note: it is taken for an expiry or a republication."""
+
 PAUSE_PER_MESSAGE_S = 1e-4
 """Each look reads all their messages, so many of them make the pause longer still."""
 
@@ -166,7 +169,7 @@ def measure_cost(
     cost.is_lower_bound = bool(gaps)
     cost.notes = [
         *gaps,
-        *_not_awaited(memberships),
+        *_not_awaited(memberships, cluster.now()),
         *gap_notes((), log.class_error),
         *selection.remarks(),
     ]
@@ -200,7 +203,7 @@ def _gaps(
         yield STORM
 
 
-def _not_awaited(memberships: list[Membership]) -> Iterator[str]:
+def _not_awaited(memberships: list[Membership], now_s: float) -> Iterator[str]:
     """Yield what the calls have left for later."""
     held = {
         wait.node: 0
@@ -213,6 +216,13 @@ def _not_awaited(memberships: list[Membership]) -> Iterator[str]:
             held[node] += count
     if held:
         yield f"{_paused_text(held)}; what follows a resume is not counted."
+    timers = filter(None, (members.deferred for members in memberships))
+    timer = min(timers, key=lambda due: due.at_s, default=None)
+    if timer and (left_s := timer.at_s - now_s) < _MAINTENANCE_S:
+        yield (
+            f"Not awaited: a timer at {timer.node} that is due in {left_s:.0f} s; "
+            "raise timeout_s to count what it sends."
+        )
 
 
 def _explain_wait(unfinished: list[Membership], now_s: float) -> None:

@@ -33,6 +33,7 @@ class _Copy(NamedTuple):
     at_s: float
     part: str
     message: LoggedMessage
+    is_lost: bool
 
 
 class Selection:
@@ -72,13 +73,22 @@ class Selection:
             if key in wanted:
                 equal[key].append((at_s, index))
         for key, copies in wanted.items():
-            candidates = sorted(equal[key])
             copies.sort(key=lambda copy: (copy.at_s, copy.part))
-            self._rebuild_injected(copies, len(copies) - len(candidates))
+            self._rebuild_injected(copies, len(copies) - len(equal[key]))
+        # If the capture shows all that arrived, what else it lacks was never sent,
+        # as when a stream closes. Otherwise it may be there, but encrypted.
+        is_readable = all(
+            sum(not copy.is_lost for copy in copies) <= len(equal[key])
+            for key, copies in wanted.items()
+        )
+        for key, copies in wanted.items():
+            candidates = sorted(equal[key])
+            if is_readable:
+                self._drop_unsent(copies, len(copies) - len(candidates))
             spare = len(candidates) - len(copies)
             self._missing += max(0, -spare)
             place = 0
-            for at_s, part, _ in copies[: len(candidates)]:
+            for at_s, part, *_ in copies[: len(candidates)]:
                 while spare > 0 and _is_next_nearer(candidates, place, at_s):
                     place += 1
                     spare -= 1
@@ -96,6 +106,13 @@ class Selection:
             copies.remove(copy)
             self._rebuilt.append(copy)
 
+    def _drop_unsent(self, copies: list[_Copy], missing: int) -> None:
+        """Take out the last lost ones among equal copies that the capture lacks."""
+        lost = [copy for copy in reversed(copies) if copy.is_lost]
+        for copy in lost[: max(0, missing)]:
+            copies.remove(copy)
+            self._dropped += 1
+
     def _wanted(self, stories: Iterable[StoryBuilder]) -> dict[Any, list[_Copy]]:
         """Return the copies on the wire, by link and payload."""
         # A round of gossip may serve several calls.
@@ -110,7 +127,8 @@ class Selection:
             key = carried.source, carried.target, message.sent.what
             seen_s = message.arrived_s if message.receipts else message.due_s
             for copy in range(copies):
-                wanted[key].append(_Copy(seen_s, WASTE if copy else told.part, message))
+                part = WASTE if copy else told.part
+                wanted[key].append(_Copy(seen_s, part, message, told.role == "lost"))
         return wanted
 
     def _data_segments(self, segments: list[TcpPacket]) -> Iterator[int]:
@@ -157,8 +175,8 @@ class Selection:
             yield f"Incomplete: the capture lost {lost:,} packets."
         if self._missing:
             yield (
-                f"Incomplete: {self._missing:,} messages were not found in the "
-                "capture; they may be encrypted, or may not have left their sender."
+                f"Incomplete: the capture lacks {counted(self._missing, 'message')}, "
+                "which may be encrypted or still queued at the sender."
             )
 
     def remarks(self) -> Iterator[str]:

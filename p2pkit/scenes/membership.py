@@ -79,6 +79,8 @@ class Membership:
         Whether work with other causes has sent copies of its broadcasts.
     waits : list
         Its messages in flight, and its timers and tasks within the time limit.
+    deferred : Due or None
+        Its first timer beyond that limit.
     paused : set
         The nodes that are paused.
     held : Counter
@@ -234,6 +236,8 @@ class Membership:
         background = Background(self._run, self._log, operation, self, others)
         quiet_s = background.quiet_s(last_s)
         self.waits = list(self._waits(own, returned_s, quiet_s))
+        later = (due for due in own if due.at_s > operation.deadline_s)
+        self.deferred = min(later, key=lambda due: due.at_s, default=None)
         self.held = Counter(
             wait.node
             for wait in self.waits

@@ -11,6 +11,7 @@ from p2pkit.scenes.director import director
 from p2pkit.textbook import Kademlia, Rumor
 from p2pkit.view import packet_plots
 from tests.scenes.stories import final_report
+from tests.scenes.test_membership import Pusher, connect
 from tests.support.private_network import needs_private_network
 from tests.support.wireshark import needs_tshark, tshark
 
@@ -41,8 +42,8 @@ class Rally(Protocol):
     def is_logged(self):
         return self.ctx._node._driver.tap is not None
 
-    def lease(self):
-        self.ctx.after(45, lambda: None)
+    def lease(self, lasts_s=45):
+        self.ctx.after(lasts_s, lambda: None)
 
     def start_worker(self):
         self._work()
@@ -219,3 +220,25 @@ def test_the_hosts_stop_logging_with_the_block():
 
         # Not `cluster[0].is_logged()`, which would itself end the log.
         assert not cluster.run.call(0, "is_logged", (), {}).result(10)
+
+
+@pytest.mark.parametrize(("lasts_s", "notes"), [(90, 1), (3600, 0)])
+def test_notes_a_timer_beyond_the_time_limit_unless_it_is_far_off(lasts_s, notes):
+    with started(Rally) as cluster, measure_cost(cluster, source="tap") as cost:
+        cluster[0].serve(cluster[1].address, 1)
+        cluster[0].lease(lasts_s)
+
+    assert not cost.is_lower_bound
+    assert len(cost.notes) == str(cost).count("Not awaited: a timer at n00") == notes
+
+
+def test_a_message_that_its_stream_never_sent_is_not_missing_from_the_capture():
+    with started(Pusher) as cluster:
+        connect(cluster, 0, 1)
+        cluster.cut_link(0, 1)
+        with measure_cost(cluster, source="tap") as cost:
+            cluster[0].push(1)
+            cluster.kill(0)
+
+    assert not cost.is_lower_bound
+    assert cost.notes == ["Not counted: 1 message dropped before the wire."]
