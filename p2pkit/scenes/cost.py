@@ -159,7 +159,7 @@ def measure_cost(
         own = stories[calls.index(shown)]
         is_alone = not any(built.told for built in stories if built is not own)
         of_shown = selection if is_alone else Selection(run, everything, [own])
-        shown.captured[len(own.told)] = of_shown.account()
+        shown.captured = len(own.told), of_shown.account()
     gaps = [*selection.gaps(), *_gaps(memberships, stories, timeout_s, is_timed_out)]
     if unmeasured:
         gaps.append(

@@ -74,8 +74,9 @@ class Follower:
             if self._last is None or not self._last.is_complete:
                 self._last = self._update()
             story = self._last.story
-            cost = self.operation.captured.get(len(story.messages), story.cost)
-            if story.is_complete and cost is not story.cost:
+            count, cost = self.operation.captured or (0, story.cost)
+            is_same = story.is_complete and count == len(story.messages)
+            if is_same and cost is not story.cost:
                 self._last = self._last._replace(story=replace(story, cost=cost))
             return self._last
 

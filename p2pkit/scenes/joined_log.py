@@ -269,7 +269,7 @@ class JoinedLog:
                     self.end = entry
             case "no more looks":
                 self.looks_until_s = min(self.looks_until_s, entry.at_s)
-            case "unclassified":
+            case "class error":
                 self.class_error = entry.kind
             case "look":
                 self.states.append(entry)

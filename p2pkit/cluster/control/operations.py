@@ -82,8 +82,8 @@ class FollowedOperation:
     streams: dict[str, _Streams] = field(default_factory=dict)  # open then, by host
     logged_until_s: float = -inf  # all hosts have reported up to this time
     time_limit_s: float = TIME_LIMIT_S
-    # The `Account` that `measure_cost` has made, by the number of messages in it
-    captured: dict[int, Any] = field(default_factory=dict)
+    # How many of its messages `measure_cost` has captured, and their `Account`
+    captured: tuple[int, Any] | None = None
 
     def frozen(self, taken: int) -> "FollowedOperation":
         """Return a copy that stays as it is, with the entries after those `taken`."""

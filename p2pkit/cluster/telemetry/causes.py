@@ -58,7 +58,7 @@ Way = Literal[
     "event",
     "look",
     "no more looks",
-    "unclassified",  # the class's `Description.useful` has raised
+    "class error",  # its `Description.useful` has raised
     "ended",  # the log is ``full``, or its time is up
 ]
 
@@ -267,7 +267,7 @@ class CauseLog:
         try:
             return bool(useful(message))
         except Exception as error:  # noqa: BLE001  # a tap must not raise
-            self._log(node.name, "unclassified", Crashed.of(error).error, None)
+            self._log(node.name, "class error", Crashed.of(error).error, None)
             return None
 
     def _log_receipt(self, name: str, sender: Address, data: bytes) -> None:
