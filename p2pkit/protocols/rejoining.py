@@ -19,6 +19,7 @@ To use it, an overlay adds the setting ``rejoin: bool = True`` and:
 from collections.abc import Callable, Collection, Iterable
 
 from p2pkit.core import Address, Context, Timer
+from p2pkit.core.causes import as_maintenance
 
 INTERVAL_S = 30.0
 """The default for the longest pause between two attempts; serf's reconnect interval."""
@@ -158,7 +159,7 @@ class Rejoiner:
         """Schedule the next attempt, up to 25 % early to desynchronize nodes."""
         self._pause_s = pause_s
         delay_s = pause_s * (1.0 - 0.25 * self.ctx.rng.random())
-        self._timer = self.ctx.after(delay_s, self._on_timer)
+        self._timer = as_maintenance(self.ctx.after(delay_s, self._on_timer))
 
     def _on_timer(self) -> None:
         self._losses = 0

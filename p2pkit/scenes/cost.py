@@ -216,7 +216,8 @@ def _not_awaited(memberships: list[Membership], now_s: float) -> Iterator[str]:
             held[node] += count
     if held:
         yield f"{_paused_text(held)}; what follows a resume is not counted."
-    timers = filter(None, (members.deferred for members in memberships))
+    in_time = (members for members in memberships if "late" not in members.gaps)
+    timers = filter(None, (members.deferred for members in in_time))
     timer = min(timers, key=lambda due: due.at_s, default=None)
     if timer and (left_s := timer.at_s - now_s) < _MAINTENANCE_S:
         yield (

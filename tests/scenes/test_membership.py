@@ -132,6 +132,17 @@ def test_a_paused_node_holds_its_messages_until_it_resumes():
     )
 
 
+def test_a_call_does_not_wait_for_the_retries_of_a_peer_that_it_found_dead():
+    with watched(Kademlia, 8) as cluster:
+        cluster.kill(3)
+        began_s = cluster.now()
+        cluster[0].put(b"value")
+        story = final_report(cluster).story
+
+        assert cluster.now() < began_s + 10
+    assert (story.down, story.notes) == (["n03"], [])
+
+
 def test_a_sleep_that_has_lost_its_race_is_not_awaited():
     with watched(RandomWalk, 4) as cluster:
         cluster[2].share("song")
