@@ -10,8 +10,7 @@ from p2pkit.faults import Link
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Kademlia, Rumor
 from p2pkit.view import packet_plots
-from tests.scenes.stories import final_report
-from tests.scenes.test_membership import Pusher, connect
+from tests.scenes.stories import Pusher, connect, final_report
 from tests.support.private_network import needs_private_network
 from tests.support.wireshark import needs_tshark, tshark
 

@@ -25,7 +25,7 @@ from p2pkit.protocols import BitTorrent, Ipfs, Kademlia
 from p2pkit.scenes import following
 from p2pkit.scenes.director import director
 from p2pkit.textbook import RandomWalk
-from tests.scenes.stories import final_report, watched
+from tests.scenes.stories import Pusher, connect, final_report, watched
 
 
 class Token(Message, frozen=True):
@@ -385,34 +385,6 @@ def test_a_stuck_node_delays_only_the_first_picture(monkeypatch):
         monkeypatch.setattr(operations, "REPLY_TIMEOUT_S", 600)
 
         assert "n00's now reached 1 of 1" in repr(view.still())
-
-
-class Pusher(Protocol):
-    carrier = "stream"
-    codec = MsgpackCodec(Token, max_bytes=20_000)
-
-    def dial(self, peer):
-        self._peer = tuple(peer)
-        self.ctx.connect(self._peer)
-
-    def on_connected(self, peer):
-        self._is_connected = True
-
-    def is_connected(self):
-        return hasattr(self, "_is_connected")
-
-    def push(self, count, text="ping"):
-        for _ in range(count):
-            self.ctx.send(self._peer, Token(text))
-
-    def receive(self, sender, message):
-        if message.text == "ping":
-            self.ctx.send(sender, Token("pong"))
-
-
-def connect(cluster, client, server):
-    cluster[client].dial(cluster[server].address)
-    cluster.wait_until(lambda _: cluster[client].is_connected())
 
 
 def test_a_message_is_in_flight_while_its_stream_is_open():
