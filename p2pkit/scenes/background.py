@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cached_property
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.telemetry.causes import Due, LogEntry
 from p2pkit.core import P2PError
 from p2pkit.core.driver import VIA_TIMER
-from p2pkit.scenes.joined_log import JoinedLog, LoggedMessage, cause_at, cause_of
+from p2pkit.scenes.broadcasts import Broadcasts
+from p2pkit.scenes.joined_log import Cause, JoinedLog, LoggedMessage, cause_at, cause_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
-    from p2pkit.scenes.membership import Membership
 
 QUIET_S = 1.5
 """Seconds without a message after which no periodic round is expected to carry it."""
@@ -34,6 +34,16 @@ FIRST_ROUND_S = 15.0
 """Maximum seconds that a broadcast waits for the round that sends its first copy."""
 
 
+class _Members(Protocol):
+    """What is known of an operation before its end; see `membership.Membership`."""
+
+    parents: dict[LoggedMessage, LoggedMessage | None]
+    causes: dict[Cause, LoggedMessage | None]
+    broadcasts: Broadcasts
+    lost: set[LoggedMessage]
+    is_carried: bool
+
+
 class Background:
     """The work beside an operation's `members`; `others` are that work's timers."""
 
@@ -42,7 +52,7 @@ class Background:
         run: ClusterRun,
         log: JoinedLog,
         operation: FollowedOperation,
-        members: Membership,
+        members: _Members,
         others: list[Due],
     ) -> None:
         self._run = run
