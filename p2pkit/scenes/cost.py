@@ -26,7 +26,7 @@ from p2pkit.scenes.cost_packets import Selection
 from p2pkit.scenes.joined_log import JoinedLog
 from p2pkit.scenes.membership import Membership, dead_nodes
 from p2pkit.scenes.story_builder import StoryBuilder
-from p2pkit.scenes.story_text import STORM, _paused_text, _some, gap_notes
+from p2pkit.scenes.story_text import STORM, _paused_text, gap_notes, some_names
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
@@ -232,7 +232,7 @@ def _explain_wait(unfinished: list[Membership], now_s: float) -> None:
     for wait in waits:
         nodes[wait.what].add(wait.node)
     awaited = [
-        f"{what} ({_some(sorted(names))})" if all(names) else what
+        f"{what} ({some_names(sorted(names))})" if all(names) else what
         for what, names in nodes.items()
     ]
     left_s = min(wait.due_s for wait in waits) - now_s

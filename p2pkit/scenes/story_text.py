@@ -116,7 +116,7 @@ def _paused_text(held: Mapping[str, int]) -> str:
     if not held:
         return ""
     is_single = len(held) == 1
-    clause = f"{_some(sorted(held))} {'is' if is_single else 'are'} paused"
+    clause = f"{some_names(sorted(held))} {'is' if is_single else 'are'} paused"
     if count := sum(held.values()):
         clause += f" and {'holds' if is_single else 'hold'} {counted(count, 'message')}"
     return clause
