@@ -209,14 +209,9 @@ def picture(
     has_trails = not (lines and scene and scene.legend.is_of_operation)
 
     viewer = _viewer_of(scene, lines)
-    if has_all_links and lines and name not in ID_LAYOUTS and scene and viewer:
-        viewer = viewer if scene.looks[viewer].sees is not None else None
-    local = _local_kinds(scene) if scene and kinds is None else []
-    # In a row, the colors of the nodes show which of them the viewer knows.
-    owner = None if name == "id-tree" else viewer
-    edge_groups = _edge_groups(graph, kinds, local, owner)
-    if has_all_links and name != "id-tree":
-        edge_groups = _faint_links(graph, local, edge_groups) + edge_groups
+    if has_all_links and lines and name not in ID_LAYOUTS:
+        viewer = _viewer_beside_route(scene, viewer)
+    edge_groups = _drawn_edges(graph, kinds, name, viewer, has_all_links=has_all_links)
     edges = tuple(pair for group in edge_groups for pair in group.pairs)
     links, link_count = _links(graph, kinds)
 
@@ -245,6 +240,29 @@ def picture(
         cross = Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}")
         drawn = drawn._replace(legend=(*drawn.legend, cross))
     return _with_own_colors(drawn, scene) if scene and color_by == "state" else drawn
+
+
+def _viewer_beside_route(scene: Scene | None, viewer: str | None) -> str | None:
+    """Return the viewer only if it colors its peers; its edges would hide a route."""
+    if scene and viewer and scene.looks[viewer].sees is not None:
+        return viewer
+    return None
+
+
+def _drawn_edges(
+    graph: Overlay,
+    kinds: Sequence[str] | None,
+    layout: str,
+    viewer: str | None,
+    *,
+    has_all_links: bool,
+) -> tuple[EdgeGroup, ...]:
+    scene: Scene | None = graph.graph.get("scene")
+    local = _local_kinds(scene) if scene and kinds is None else []
+    if layout == "id-tree":  # in a row, colors show which nodes the viewer knows
+        return _edge_groups(graph, kinds, local, None)
+    groups = _edge_groups(graph, kinds, local, viewer)
+    return _faint_links(graph, local, groups) + groups if has_all_links else groups
 
 
 def _links(

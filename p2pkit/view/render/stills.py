@@ -140,12 +140,7 @@ def _draw(
     if isinstance(overlay, Cluster):
         scene = _scene_of_path(overlay, graph, path, events, source)
     if layout is None and not any(look.position for look in scene.looks.values()):
-        layout = (call.description if call else _description_of(overlay)).layout
-        layout = default_layout(overlay, layout)
-        if isinstance(layout, Mapping):  # outside peers need a place too
-            layout = Layouter(layout).update(graph)
-        elif call and call.story.forward:
-            layout = layout_beside_figure(layout, graph)
+        layout = _usual_layout(overlay, graph, call)
     if scene.looks or scene.holdings or scene.blocks:
         graph = graph.copy()
         graph.graph.update(scene=scene, looks=scene.looks)
@@ -170,6 +165,19 @@ def _draw(
     shown._figure = call.figure or draw_figure(story, graph, hints, drawn.layout, scene)
     shown._sentence = f"{story.sentence} {call.since}".strip()
     return shown
+
+
+def _usual_layout(
+    overlay: Any, graph: Any, call: Call | None
+) -> str | Mapping[str, Position] | None:
+    """Return the layout of an overlay for which the user has chosen none."""
+    described = (call.description if call else _description_of(overlay)).layout
+    layout = default_layout(overlay, described)
+    if isinstance(layout, Mapping):  # outside peers need a place too
+        return Layouter(layout).update(graph)
+    if call and call.story.forward:
+        return layout_beside_figure(layout, graph)
+    return layout
 
 
 def _scene_of_path(
