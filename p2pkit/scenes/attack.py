@@ -58,7 +58,7 @@ def attack_of(stories: Iterable[Story]) -> Attack | None:
     clauses += _drops(messages)
     if reflected:
         victims = _names(answer.target for answer in reflected)
-        factor = f"an amplification of {reflected_bytes / sent_bytes:.2f}"
+        factor = f"an amplification of {reflected_bytes / sent_bytes:,.2f}"
         clauses.append(f"{victims} received {_answers(reflected, about)}, {factor}")
     if returned:
         clauses.append(f"{_answers(returned, about)} went back to the {sender}")

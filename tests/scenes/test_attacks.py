@@ -17,6 +17,7 @@ from p2pkit.core import (
     RemoteProtocolError,
 )
 from p2pkit.core.driver import framing_of
+from p2pkit.observe.frames import Scene
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Rumor
 from p2pkit.view.model.route import route_of
@@ -104,6 +105,10 @@ def forge(cluster, attack):
     cluster.forge([Forged(a.address, b.address, ask) for a, b, ask in attack])
 
 
+def drawn_route(cluster, story):
+    return draw_figure(story, cluster.graph(), [], None, Scene()).wide_route
+
+
 def expected_answers(attack):
     """Return the sender, the receiver and the size of each answer."""
     return [
@@ -136,12 +141,12 @@ def test_story_of_a_random_attack_has_its_claims_answers_drops_and_bytes(options
             reflected_bytes = sum(size for *_, size in answers)
             assert story.cost.wire_bytes == sent_bytes + reflected_bytes
             assert f"({sent_bytes:,} bytes)" in story.sentence
-            factor = f"an amplification of {reflected_bytes / sent_bytes:.2f}"
+            factor = f"an amplification of {reflected_bytes / sent_bytes:,.2f}"
             assert (factor in story.sentence) == bool(answers)
             is_dropped = not all(ask.is_valid for *_, ask in attack)
             assert ("dropped" in story.sentence) == is_dropped
             assert not story.is_lower_bound
-            route = draw_figure(story, cluster.graph(), []).route
+            route = drawn_route(cluster, story)
             for name in "attacker", *(victim for _, victim, _ in answers):
                 assert f'data-node="{name}"' in route
 
@@ -226,7 +231,7 @@ def test_a_forged_rumor_is_followed_through_its_rounds():
     with watched(Rumor, 12) as cluster:
         cluster.forge(crafted(*cluster.addresses[:2], window.flights[0].data))
         story = final_report(cluster).story
-        assert draw_figure(story, cluster.graph(), []) is not None
+        assert 'data-node="attacker"' in drawn_route(cluster, story)
         cluster.advance(60)
         sent = sum(tally.messages for tally in cluster.counters.sent.values())
 

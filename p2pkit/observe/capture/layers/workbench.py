@@ -131,7 +131,7 @@ class Workbench:
                 "stream" if isinstance(peer, StreamSocket) else "datagram"
             )
             outgoing = [Outgoing(here, address, data, carrier) for data in payloads]
-            self._follow(outgoing, partial(_write_all, peer.outs, payloads))
+            self._follow(outgoing, partial(_write_all, peer.ins, payloads))
             return sum(map(bool, payloads))
 
     def ask_crafted(
