@@ -94,8 +94,8 @@ def test_refuses_a_message_that_the_latest_action_does_not_have():
 
 MIDDLE_OF_ARROW = """(view) => {
     const { player, pulses } = view, hop = player.arrows[0];
-    const at = player.curveOf(pulses, hop, pulses.ends(hop.source, hop.target));
-    const { left, top } = view.holder.getBoundingClientRect(), [x, y] = at(0.5);
+    const [x, y] = player.along(pulses, pulses.ends(hop.source, hop.target), 0.5);
+    const { left, top } = view.holder.getBoundingClientRect();
     return [left + x * view.scale, top + y * view.scale];
 }"""
 

@@ -10,6 +10,7 @@ from p2pkit.protocols import Kademlia
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
 from p2pkit.textbook import Flooding
+from p2pkit.view.render.operation.sheet import WIDTH
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
@@ -31,6 +32,9 @@ PAINTED = """(view) => {
     const disc = (name) => [name, ...labels.at(name), labels.radius(name)];
     return [texts, [...stage.shown.nodes.keys()].map(disc)];
 }"""
+
+
+HAS_MARKS = "(view) => view.film.frames.some((frame) => frame.marks.length)"
 
 
 def overlaps(texts, discs):
@@ -110,8 +114,7 @@ def test_a_path_has_no_other_traffic_and_no_covered_label(visitor, layout):
             visitor.until("(view) => view.player.isAtRest")
             cluster.restart(5)  # other traffic, which is no call
             cluster.advance(0.1)
-            now_s = cluster.now()
-            visitor.until(f"(view) => view.film.latest.at_s > {now_s - 0.1}")
+            visitor.until(HAS_MARKS)
             assert overlaps(*visitor.evaluate(PAINTED)) == []
             assert visitor.evaluate("(view) => view.pulses.dots.length") == 0
 
@@ -139,8 +142,9 @@ def test_the_overlay_stays_live_beside_the_figure(visitor, width, is_stacked):
         tab.locator('[data-node="n03"]').hover()
         visitor.until("(view) => view.pointed.includes('n03')")
 
-        visitor.click("Enlarge the figure")
-        tab.wait_for_selector(".p2p-canvas", state="hidden")
+        visitor.click("Figure")
+        tab.wait_for_selector(f'.p2p-figure svg[width="{WIDTH}"]')
+        assert tab.locator(".p2p-canvas").is_visible()
         assert visitor.errors == []
 
 
@@ -171,7 +175,7 @@ def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
         finder.click()
         visitor.wait_for(".p2p-panel h2", "n09")
 
-        visitor.click("Enlarge the overlay")
+        visitor.click("Overlay")
         tab.wait_for_selector(".p2p-figure", state="hidden")
         visitor.wait_for(".p2p-caption", "16 nodes")
         assert visitor.errors == []

@@ -65,7 +65,7 @@ def test_saved_picture_renders_without_network_requests(visitor, cluster, tmp_pa
     assert visitor.errors == []
     assert {url.split(":")[0] for url in visitor.requests[1:]} == {"blob"}  # embedded
     assert "32 nodes" in visitor.tab.inner_text("#caption")
-    assert "request or first copy" in visitor.tab.inner_text("#legend")
+    assert "unneeded request" in visitor.tab.inner_text("#legend")
     assert visitor.tab.evaluate("document.compatMode") == "CSS1Compat"
 
 

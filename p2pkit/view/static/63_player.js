@@ -126,6 +126,7 @@ class Player {
   openDiagram(isOpen) {
     this.diagram.element.hidden = !isOpen;
     this.opener.setAttribute("aria-pressed", isOpen);
+    this.view.figure.update();
     this.diagram.draw();
   }
 

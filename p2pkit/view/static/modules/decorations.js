@@ -246,6 +246,7 @@ export function paintNodeParts(tools) {
   if (drawing.living.length > MAX_DECORATED) return;
   const ringPx = drawing.ringPx(layer);
   const { hasRoomForBadges } = drawing;
+  const wouldHideRoute = drawing.view.player.route && drawing.shown.legend.is_of_operation;
   const badges = drawing.living.map(([name]) => drawing.badgeOf(name));
   // The legend explains a color once for all the nodes that have it.
   const isInLegend = (badge) =>
@@ -274,7 +275,7 @@ export function paintNodeParts(tools) {
     if (!badge || inside.length > 1) continue;
     Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
     if (inside.length || Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
-      if (!hasRoomForBadges || isInLegend(badge)) continue;
+      if (!hasRoomForBadges || isInLegend(badge) || wouldHideRoute) continue;
       const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
       const spots = [-1, 1].map((down) => [x + side * 0.5 * reach, y + down * (0.9 * reach + 0.5 * px + 3)]);
       placePill({ ...tools, px: px - 1 }, badge, [...spots, [x + side * (reach + 2), y]], inks.edge, side);

@@ -36,7 +36,9 @@ export class Figure {
   // Which picture is enlarged: "overlay", "figure", or "both" for neither.
   get size() {
     if (!this.parts?.route) return "overlay";
-    return this.chosenSize ?? (this.parts.is_beside ? "both" : "overlay");
+    const size = this.chosenSize ?? (this.parts.is_beside ? "both" : "overlay");
+    const hasRoom = this.view.player.diagram.element.hidden; // three pictures would all be too small
+    return size === "both" && !hasRoom ? "overlay" : size;
   }
 
   // `parts` is null for a path without a figure.
