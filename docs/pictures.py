@@ -29,7 +29,7 @@ THUMBNAILS = DOCS / "thumbnails"
 
 CALL_IS_DRAWN = """() => {
   const root = document.querySelector(".p2pkit");
-  return root?.innerText.includes("get returned") && root.view.player.cost &&
+  return root?.innerText.includes("get reached") && root.view.player.cost &&
     !root.view.player.isGrowing && !root.view.player.isBusy;
 }"""
 ONLY_CELL_AND_VIEW = """

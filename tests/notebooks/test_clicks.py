@@ -53,7 +53,7 @@ def _(reader):
     reader.click_node("n12")
     reader.sees(".p2p-body", "k-buckets")
     reader.cluster[3].put(b"hello")
-    reader.sees(".p2p-told", "put returned")
+    reader.sees(".p2p-told", "put reached")
     reader.press("Replay")
 
 

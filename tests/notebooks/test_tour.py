@@ -30,7 +30,7 @@ def test_each_picture_is_in_sight_after_shift_enter(browser, tmp_path):
         Notebook(lab, tab, "tour.ipynb").open()
         tab.locator(".jp-Cell .jp-InputPrompt").first.click()
 
-        for text in ("32 nodes", "put returned", "get returned"):
+        for text in ("32 nodes", "put reached", "get reached"):
             tab.keyboard.press("Shift+Enter")
             assert tab.wait_for_function(
                 IS_IN_SIGHT, arg=text, polling=200, timeout=START_MS
