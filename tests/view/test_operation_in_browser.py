@@ -135,6 +135,7 @@ def test_the_overlay_stays_live_beside_the_figure(visitor, width, is_stacked):
         assert overlay[size] > 200
         assert overlay[start] + overlay[size] <= figure[start] + 1
 
+        visitor.click("Previous step of the path")  # news end the stepping
         cluster.kill(5)
         cluster.add()
         visitor.wait_for(".p2p-told", "n05 went down, and n16 joined")

@@ -4,6 +4,7 @@ The live view, a still and a pyvis page all draw these same arrows and marks.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import cycle
 from typing import Any, NamedTuple
 
 from p2pkit.observe.frames import HUES, Note
@@ -38,6 +39,8 @@ MAX_LISTED = 3
 CALLER_COLOR = HUES["orange"]
 IDLE_COLOR = "#c5ccd6"
 RIM_COLOR = "#1b2230"
+SIDE_COLORS = "#e69f00", "#a05fb8", "#1b2230", "#d55e00"
+OUTSIDER_PLACE = -1.0, -1.0
 NODE_COLORS = ROLE_COLORS | {"useful": HUES["blue"], "lost": IDLE_COLOR}
 """The color of a node, by the role of the message that reached it."""
 
@@ -64,7 +67,8 @@ class Route(NamedTuple):
     """What is drawn of a story on the overlay.
 
     `fills` has the color of each node that took part. Those in `ends`, the caller and
-    the finders, stand out. `note` says what is left out.
+    the finders, stand out. `note` says what is left out. `outsider` names an origin
+    that is no node, which is drawn in a corner.
     """
 
     arrows: list[Arrow]
@@ -73,6 +77,7 @@ class Route(NamedTuple):
     named: list[str]
     legend: list[Swatch]
     note: str
+    outsider: str
 
 
 def layout_beside_figure(layout: str | None, graph: Any) -> str | Positions | None:
@@ -119,9 +124,9 @@ def route_of(story: Story) -> Route:
     if len(arrows) < len(links):
         note = f"{len(arrows):,} of the route's {len(links):,} arrows are drawn"
     legend = list(_legend(story))
-    return Route(
-        arrows, fills | ends, list(ends), list(dict.fromkeys(named)), legend, note
-    )
+    named = list(dict.fromkeys(named))
+    outsider = story.origin if story.is_attack else ""
+    return Route(arrows, fills | ends, list(ends), named, legend, note, outsider)
 
 
 def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
@@ -137,6 +142,7 @@ def _legend(story: Story) -> Iterator[Swatch]:
     # A trace does not know whether a request or its reply was lost.
     meanings["lost"] = "lost" if story.cost.parts else "no answer"
     if story.is_attack:
+        meanings["useful"] = "forged, or caused by it"
         meanings["result"] = "answer to the claimed address"
         failed = (sent for sent in story.forward if sent.role == "lost")
         fates = {"dropped" if sent.refusal else "lost" for sent in failed}
@@ -156,6 +162,8 @@ def _legend(story: Story) -> Iterator[Swatch]:
 
 def with_route(picture: Picture, route: Route) -> Picture:
     """Return a picture of the overlay with a route in place of its path."""
+    if route.outsider:
+        picture = _with_outsider(picture, route.outsider)
     names = {dot.name for dot in picture.dots}
     arrows = [arrow for arrow in route.arrows if {*arrow[:2]} <= names]
     titles = {line.number: line.title for line in picture.path}
@@ -186,6 +194,38 @@ def with_route(picture: Picture, route: Route) -> Picture:
         hop_legend=tuple(route.legend),
         caption="; ".join(filter(None, [picture.caption, route.note])),
     )
+
+
+def _with_outsider(picture: Picture, name: str) -> Picture:
+    dot = NodeMarker(name, OUTSIDER_PLACE, STATE_COLORS["alive"], "dot", name)
+    parts = picture.caption.split("; ")
+    caption = "; ".join(part for part in parts if not part.endswith("steps are drawn"))
+    return picture._replace(dots=(*picture.dots, dot), caption=caption)
+
+
+def with_sides(picture: Picture, notes: Iterable[Note]) -> Picture:
+    """Return a picture in which each node has a ring for its side of the partitions."""
+    partitions = [
+        note.groups
+        for note in notes
+        if note.until_s is None and any(len(group) > 1 for group in note.groups)
+    ]
+    sides: dict[tuple[tuple[bool, ...], ...], list[str]] = {}
+    for name in (dot.name for dot in picture.dots):
+        side = tuple(tuple(name in group for group in groups) for groups in partitions)
+        if any(map(any, side)):
+            sides.setdefault(side, []).append(name)
+    rings: dict[str, str] = {}
+    legend = list(picture.legend)
+    for color, names in zip(cycle(SIDE_COLORS), sides.values()):
+        rings |= dict.fromkeys(names, color)
+        size = counted(len(names), "node")
+        legend.append(Swatch("side", color, f"one side of the partition: {size}"))
+    dots = tuple(
+        dot._replace(ring=rings[dot.name], ring_width=4.0) if dot.name in rings else dot
+        for dot in picture.dots
+    )
+    return picture._replace(dots=dots, legend=tuple(legend))
 
 
 def _marked(dot: NodeMarker, route: Route, *, keeps_color: bool) -> NodeMarker:

@@ -18,7 +18,7 @@ from p2pkit.core.description import Description
 from p2pkit.core.trace import Trace, check_kinds, kept
 from p2pkit.observe.blocks import EVENTS as BLOCK_EVENTS
 from p2pkit.observe.blocks import BlockTree
-from p2pkit.observe.frames import Scene
+from p2pkit.observe.frames import Note, Scene
 from p2pkit.observe.meters import Meter
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.registry import find_description
@@ -34,7 +34,12 @@ from p2pkit.view.model.picture import (
     path_hops,
     picture,
 )
-from p2pkit.view.model.route import layout_beside_figure, route_of, with_route
+from p2pkit.view.model.route import (
+    layout_beside_figure,
+    route_of,
+    with_route,
+    with_sides,
+)
 from p2pkit.view.render.network import network_of, vis_model
 from p2pkit.view.render.operation.figure import (
     Figure,
@@ -121,7 +126,15 @@ def still_of_view(
 ) -> Still:
     """Return the still that shows what a view shows, with all of its links."""
     graph = _graph_with_tips(overlay, events)
-    return _draw(overlay, graph, path, layout, style, None, events, call, is_view=True)
+    shown = _draw(overlay, graph, path, layout, style, None, events, call, is_view=True)
+    shown.picture = with_sides(shown.picture, _notes_of(overlay))
+    return shown
+
+
+def _notes_of(overlay: Any) -> Iterable[Note]:
+    if isinstance(overlay, Cluster):
+        return overlay.run.frame_builder.active_notes()
+    return overlay.notes.values() if isinstance(overlay, Scene) else ()
 
 
 def _draw(

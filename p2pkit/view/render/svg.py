@@ -688,7 +688,7 @@ def _legend_symbol(spot: LegendSlot) -> str:
         return _legend_line(at, color, 1.5, dashes)
     if mark == "cross":
         return _cross_svg(at, 5, color, 3)
-    if mark == "ring":
+    if mark in ("ring", "side"):
         return shape("dot", at, 5, f'fill="none" stroke="{color}" stroke-width="2.5"')
     if mark in ("ramp", "wave"):
         return "".join(

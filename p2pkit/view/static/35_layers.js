@@ -6,6 +6,7 @@ import { curve } from "./modules/shapes.js";
 
 const THE_KEY = "the key"; // its name among the places
 const NAME_HEIGHT_PX = 12; // the height of a node's name
+const OUTSIDER_AT = [36, 36]; // where a route begins that comes from no node
 const MAX_NEEDED = 40; // names that take their room before all other labels
 const MAX_TURNED = 64; // nodes up to which any name may stand on any side
 
@@ -45,6 +46,7 @@ class Layer {
 
   // Where a node is, or the key, in pixels; null if it has no place.
   at(name) {
+    if (name && name === this.view.player?.route?.outsider) return OUTSIDER_AT;
     const at = this.stage.at(name);
     return at ? this.toPage(at) : null;
   }
@@ -74,6 +76,7 @@ class Layer {
   }
 
   radius(name) {
+    if (name && name === this.view.player?.route?.outsider) return 10;
     return (this.stage.network.body.nodes[name]?.options.size ?? 5) * this.scale;
   }
 
@@ -118,6 +121,7 @@ class Labels extends Layer {
     if (link) this.paintLines(context, [link], `${inks.accent}88`, 7);
     for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
     if (node) this.paintLines(context, pointed.map((name) => [node, name]), inks.accent, 2.5);
+    if (route?.outsider) this.paintOutsider(context, route);
     for (const name of route?.ends ?? []) this.ring(context, name, route.fills[name], 3);
     for (const name of joined) this.ring(context, name, this.looks.colors.roles.result, 3, [4, 3]);
     for (const name of dead) if (stage.shown.nodes.has(name)) this.paintCrash(context, name);
@@ -133,12 +137,24 @@ class Labels extends Layer {
     view.guide?.placeTargets();
   }
 
+  paintOutsider(context, { outsider, fills }) {
+    const [x, y] = OUTSIDER_AT;
+    context.fillStyle = fills[outsider];
+    context.beginPath();
+    context.arc(x, y, this.radius(outsider), 0, 7);
+    context.fill();
+    Object.assign(context, { fillStyle: this.looks.inks.ink, font: `bold 12px ${FONT}`, textAlign: "center", textBaseline: "middle" });
+    context.fillText(outsider, x, y - 24);
+  }
+
   // A cross on a dead node; a large one says it in words.
   paintCrash(context, name) {
     if (this.view.drawing.linesInside(this, name).length > 1) return;
-    const [x, y] = this.at(name), arm = Math.max(4, 0.7 * this.radius(name));
-    Object.assign(context, { strokeStyle: this.looks.inks.danger, lineWidth: 2.5 });
-    for (const way of [arm, -arm]) line(context, [x - arm, y - way, x + arm, y + way]);
+    const [x, y] = this.at(name), arm = Math.max(5.5, 0.7 * this.radius(name));
+    for (const [strokeStyle, lineWidth] of [[this.looks.inks.paper, 7], [this.looks.inks.ink, 3]]) {
+      Object.assign(context, { strokeStyle, lineWidth });
+      for (const way of [arm, -arm]) line(context, [x - arm, y - way, x + arm, y + way]);
+    }
   }
 
   paintNeighbors(context, name) {

@@ -19,7 +19,7 @@ class Timeline {
     this.ticks = make("div", { className: "p2p-ticks", "aria-hidden": "true" });
     this.said = make("span", { className: "p2p-now" });
     this.rewind = button("Rewind here", "Take the cluster back to this moment, and go on from there", () => view.rewind(view.moment));
-    this.live = button("Live", "Return to the present", () => view.toPresent(), { className: "p2p-live" });
+    this.live = button("Live", "Return to the present", () => { view.player.rest(); view.toPresent(); }, { className: "p2p-live" });
     const track = make("div", { className: "p2p-track" }, this.input, this.ticks);
     this.element = make("div", { className: "p2p-bar p2p-time", role: "group", "aria-label": "Time" },
       this.play, this.back, step, this.speeds, track, this.said, this.rewind, this.live);

@@ -142,6 +142,7 @@ class View {
     if (changes.error) this.say(changes.error, true);
     if (changes.speed) this.timeline.speed = changes.speed;
     if ("flights" in changes || "now_s" in changes) this.pulses.setFlights(this.about);
+    if (changes.since) this.player?.rest(); // a step shows the past, which would hide the news
     if ("is_running" in changes || "since" in changes) this.chrome();
     this.wake();
   }

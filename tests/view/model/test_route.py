@@ -24,6 +24,24 @@ def test_each_node_that_was_asked_has_an_arrow_in_any_layout(protocol, layout):
 
 
 @pytest.mark.parametrize("where", ["still", "browser"])
+def test_a_picture_shows_the_sides_of_a_partition_until_it_heals(where):
+    cluster = start(Flooding)
+    with cluster, watch(cluster, where=where, show=False) as view:
+        cluster.partition([range(4), range(4, 12)])
+        split = view.still()
+        cluster.heal()
+        healed = view.still()
+
+    rings = {dot.name: dot.ring for dot in split.picture.dots}
+    assert {name for name in rings if rings[name] == rings["n00"]} == {
+        f"n0{index}" for index in range(4)
+    }
+    assert "partition: 8 nodes" in split.svg()
+    assert "partition: 8 nodes" in split.to_pyvis().generate_html()
+    assert "partition" not in healed.svg()
+
+
+@pytest.mark.parametrize("where", ["still", "browser"])
 @pytest.mark.parametrize(
     ("change", "words"),
     [

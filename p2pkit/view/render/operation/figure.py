@@ -7,6 +7,7 @@ from p2pkit.core import short
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.wording import counted
+from p2pkit.scenes.attack import attack_of
 from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import id_bits, id_fraction
 from p2pkit.view.model.picture import PART_COLORS
@@ -33,6 +34,12 @@ BAR_HEIGHT = 42
 
 MAX_ASKED = 64
 """Maximum nodes of a lookup that is drawn in its id space, rather than by hop."""
+
+ATTACK_COLORS = {
+    "sent by the attacker": "#f0959b",
+    "answers to the claimed address": PART_COLORS["useful"],
+    "other": PART_COLORS["headers"],
+}
 
 RING_LAYOUTS = "id-ring", "id-circle"
 
@@ -191,20 +198,31 @@ def _cost_bar(story: Story) -> str:
         packets = "an estimate, without TCP's ACKs"
     elements = [heading(14, 13, total, 15), note(14, 33, packets, anchor="start")]
     x = key_x = left = 24 + max(text_width(total, 15), text_width(packets, 10.5))
-    for part, size_bytes in cost.parts.items():
+    colors = PART_COLORS | ATTACK_COLORS
+    for part, size_bytes in _bar_parts(story).items():
         if not size_bytes:
             continue
         share = size_bytes / cost.wire_bytes
         width = share * (WIDTH - 14 - left)
-        elements.append(box(x, 3, max(width - 1, 1), 20, PART_COLORS[part]))
+        elements.append(box(x, 3, max(width - 1, 1), 20, colors[part]))
         if width > 32:
             elements.append(text(x + width / 2, 13, f"{share:.0%}", 13, ON_LIGHT))
         x += width
         label = f"{part} {size_bytes:,}"
-        elements.append(box(key_x, 28, 10, 10, PART_COLORS[part]))
+        elements.append(box(key_x, 28, 10, 10, colors[part]))
         elements.append(text(key_x + 14, 33, label, 12, INK, "start"))
         key_x += 24 + text_width(label, 10.5)
     return "".join(elements)
+
+
+def _bar_parts(story: Story) -> Mapping[str, int]:
+    """Return the parts of a cost; for an attack, of which none is useful, its ways."""
+    attack = attack_of([story])
+    if attack is None:
+        return story.cost.parts
+    rest_bytes = story.cost.wire_bytes - attack.sent_bytes - attack.reflected_bytes
+    sizes = attack.sent_bytes, attack.reflected_bytes, max(rest_bytes, 0)
+    return dict(zip(ATTACK_COLORS, sizes, strict=True))
 
 
 def _qualified(story: Story, amount: str) -> str:

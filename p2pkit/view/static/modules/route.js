@@ -6,8 +6,8 @@ const HOP_ROLES = { useful: "", wasted: "duplicate", other: "again", lost: "lost
 const IDLE_COLOR = { light: "#c5ccd6", dark: "#4a5566" };
 
 export class Route {
-  constructor({ arrows, fills, ends, named, legend, note }) {
-    Object.assign(this, { ends, named, legend, note });
+  constructor({ arrows, fills, ends, named, legend, note, outsider }) {
+    Object.assign(this, { ends, named, legend, note, outsider });
     this.fills = Object.assign(Object.create(null), fills); // a node may be called "constructor"
     this.arrows = arrows
       .map(([source, target, role, number, label, leads]) => (
