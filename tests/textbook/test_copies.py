@@ -71,7 +71,7 @@ def test_a_flood_without_duplicate_detection_is_not_said_to_drop_queries(paste):
     told = " ".join(sentences(kind))
 
     assert "drops" not in told
-    assert "search returned no results" in told
+    assert "it returned no results" in told
     assert 'FAILED: cluster[0].search("birch") != []' in told
     assert "of 380 Query messages were wasted" in told
     assert "as published" not in describe(kind).title
@@ -91,7 +91,7 @@ def test_an_edited_class_has_no_action_that_gives_reasons():
     run.cluster.close()
 
     assert run.slides[0].text.startswith("Changed does not behave as the listing")
-    assert "get returned “hello”" in run.slides[1].text
+    assert "it returned “hello”" in run.slides[1].text
     assert run.message["action"] is None
 
 
