@@ -191,7 +191,7 @@ def test_sentences_of_a_reflection_and_of_its_defense():
     )
     assert [row.text for row in route_of(reflection.story).legend] == [
         "attacker",
-        "route",
+        "forged, or caused by it",
         "answer to the claimed address",
     ]
     assert route_of(defense.story).legend[-1].text == "dropped"
