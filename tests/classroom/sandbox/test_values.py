@@ -134,3 +134,35 @@ def test_a_returned_value_keeps_its_types_and_passes_for_lists(is_sent: bool) ->
     assert (seen[0], seen + [4], [0] + seen) == (1, [1, 3, 4], [0, 1, 3])  # noqa: RUF005
     assert peer != ["127.0.0.1", 8]
     assert seen != [3, 1]
+
+
+@pytest.mark.parametrize("kind", [set, frozenset])
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "s.index(2)", "s.count(1)", "s.copy()", "t.copy()", "t.index(1)", "s + s",
+        "t + t", "t + s", "s + t", "[0] + t", "t * 2", "2 * t", "s * 2", "t[1:] == s",
+        "s != t[1:]", "t < s", "list(reversed(s))", "[1, 2] in pairs", "[2] in pairs",
+    ],
+)  # fmt: skip
+def test_reading_a_returned_value_gives_what_a_list_gives(
+    kind: type, expression: str
+) -> None:
+    returned = as_returned({"t": (3, 1, 2), "s": kind({2, 1}), "pairs": kind({(1, 2)})})
+    lists = {"t": [3, 1, 2], "s": [1, 2], "pairs": [[1, 2]]}
+
+    assert eval(expression, returned) == eval(expression, lists)
+
+
+def test_a_sum_of_tuples_equals_the_tuple_and_the_list() -> None:
+    returned = as_returned((1,))
+
+    for total in returned + (1,), (1,) + returned, returned * 2:  # noqa: RUF005
+        assert total == (1, 1)
+        assert total == [1, 1]
+
+
+@pytest.mark.parametrize("kind", [tuple, set, frozenset])
+def test_an_error_names_the_type_that_was_returned(kind: type) -> None:
+    with pytest.raises(AttributeError, match=f"^'{kind.__name__}' object"):
+        as_returned(kind()).sort()
