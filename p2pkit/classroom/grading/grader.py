@@ -265,6 +265,7 @@ class Examiner:
         self, check: Check, case: Case, within: Within, at_once: bool
     ) -> CaseResult:
         account = self.sandbox.open_account(self._next_allowance())
+        self.sandbox._parameters_ticket = case._parameters_ticket
         judge = self._judge_in_process if at_once else self._judge_isolated
         skipped = self.lab._skipped(check, self._visible, case.seed)
         verdict = skipped or judge(check, case, within)

@@ -47,6 +47,7 @@ from p2pkit.classroom.lab_files.release import (
     run_in_process,
 )
 from p2pkit.classroom.lab_files.tables import text_of
+from p2pkit.classroom.labs._case_parameters import parameters_from
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.classroom.labs.lab import (
@@ -346,7 +347,9 @@ def _weakest(
     results = []
     with watched():
         for case in _cases(lab, check, student, hidden):
-            verdict = check.examine(load(check), case)
+            with parameters_from(case._parameters_ticket):
+                subject = load(check)
+            verdict = check.examine(subject, case)
             results.append((case, verdict))
             if verdict.share == 0:
                 break

@@ -10,6 +10,7 @@ from typing import Any, Literal
 
 from msgspec.structs import replace
 
+from p2pkit.classroom.labs._case_parameters import parameters_from
 from p2pkit.classroom.labs.evidence import with_evidence, witnessed
 from p2pkit.core import LabError, Settings
 from p2pkit.harness import Finding, StudentError, Subject, Verdict, ask
@@ -47,6 +48,8 @@ class Case:
     hidden: bool = False  # whether the student sees it only in the feedback
     # Whose case it is; that may change the names in a verdict on code, not its points
     _ticket: str = field(default=GENERIC_TICKET, compare=False, repr=False)
+    # The ticket from which `parameters` are drawn; empty if they are the student's own
+    _parameters_ticket: str = field(default="", compare=False, repr=False)
 
     def __getitem__(self, name: str) -> Any:
         """Return a value of this case, or else its parameter."""
@@ -116,7 +119,8 @@ class Check:
         try:
             if self.names and self.kind != "question":  # questions are about runs
                 subject.require_own(self.names)
-            return with_evidence(told_once(self(subject, case)))
+            with parameters_from(case._parameters_ticket):
+                return with_evidence(told_once(self(subject, case)))
         except StudentError as error:
             lines = error.own_lines
             return Verdict(seed=case.seed, stopped=str(error), own_lines=lines)

@@ -17,6 +17,7 @@ from pkgutil import iter_modules
 from typing import TYPE_CHECKING, Any
 
 from p2pkit._aliases import with_moved_modules
+from p2pkit.classroom.labs._case_parameters import case_ticket
 from p2pkit.classroom.labs._extremes import CANDIDATES, extremes
 from p2pkit.classroom.labs.challenge import Challenge, Score
 from p2pkit.classroom.labs.check import GENERIC_TICKET as GENERIC_TICKET
@@ -151,11 +152,11 @@ class Lab:
             return self.draw(seeded(self.slug, ticket, "parameters"))
 
     @cached_property
-    def _extremes(self) -> tuple[Settings, Settings]:
-        """The lowest and the highest parameters that students get."""
-        drawn = [self.parameters(f"candidate {n}") for n in range(CANDIDATES)]
-        lowest, highest = extremes(drawn)
-        return drawn[lowest], drawn[highest]
+    def _extremes(self) -> tuple[str, str]:
+        """The tickets of the lowest and the highest parameters that students get."""
+        tickets = [f"candidate {n}" for n in range(CANDIDATES)]
+        lowest, highest = extremes([self.parameters(ticket) for ticket in tickets])
+        return tickets[lowest], tickets[highest]
 
     def case(
         self,
@@ -176,15 +177,17 @@ class Lab:
         check = self[check_id]
         hidden = hidden_ticket is not None
         if check._is_personal:
-            parameters = self.parameters(ticket)
+            common_ticket = ""
             visible_ticket = ticket
         else:
             lowest, highest = self._extremes
-            parameters = highest if hidden else lowest
+            common_ticket = highest if hidden else lowest
             visible_ticket = GENERIC_TICKET
         words = (hidden_ticket, "hidden") if hidden else (visible_ticket,)
         seed = seed_of(self.slug, check_id, *words)
-        return Case(parameters, seed, {**check.given, **(given or {})}, hidden, ticket)
+        parameters = self.parameters(common_ticket or ticket)
+        sizes = {**check.given, **(given or {})}
+        return Case(parameters, seed, sizes, hidden, ticket, common_ticket)
 
     def examine(self, check_id: str, subject: Subject, case: Case) -> Verdict:
         """Run one check, unless the visible case of a prerequisite earns nothing."""
@@ -334,8 +337,11 @@ class LabSession:
 
     @property
     def parameters(self) -> Settings:
-        """Your parameters, which differ from student to student."""
-        return self._lab.parameters(self._ticket)
+        """Your parameters, which differ from student to student.
+
+        While a check loads or runs your code, they are those of its case.
+        """
+        return self._lab.parameters(case_ticket() or self._ticket)
 
     def run(self) -> Run:
         """Perform your own run, which the questions are about.

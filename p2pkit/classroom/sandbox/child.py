@@ -21,6 +21,7 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.labs._case_parameters import parameters_from
 from p2pkit.classroom.labs.lab import LOADED_MODULE
 from p2pkit.classroom.sandbox import guards, wire
 from p2pkit.classroom.sandbox.wire import truncate
@@ -54,6 +55,7 @@ class ChildArgs(msgspec.Struct, frozen=True):
     cells: Sequence[tuple[Cell, Sequence[CodeType]]]  # with their code, once compiled
     number: int  # seeds its fake clocks and generators
     is_trial: bool = False  # whether to test the cells and report on each
+    parameters_ticket: str = ""  # of the case that it serves, see `parameters_from`
 
 
 class BoundedOutput(io.TextIOBase):
@@ -295,8 +297,9 @@ def run_child(
     """Run the child process until the other end closes; does not return."""
     try:
         child = Child(channel, shared, fakes, args)
-        child.run_cells()
-        child.serve()
+        with parameters_from(args.parameters_ticket):
+            child.run_cells()
+            child.serve()
     except wire.ChannelClosed:
         os._exit(0)
     finally:

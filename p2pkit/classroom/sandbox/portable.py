@@ -24,6 +24,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
+from p2pkit.classroom.labs._case_parameters import parameters_from
 from p2pkit.classroom.labs.check import NOT_UNDERSTOOD, Case
 from p2pkit.classroom.sandbox import guards, zygote
 from p2pkit.classroom.sandbox.child import (
@@ -164,7 +165,7 @@ class CheckProcess:
         self._restrict()
         seed = self._request.case.seed
         try:
-            with watched():
+            with watched(), parameters_from(self._request.case._parameters_ticket):
                 load_s = self._load()
                 if self._check.answers:  # their cells run in no node
                     load_s = 0.0

@@ -115,6 +115,7 @@ class Sandbox:
         self.open_account()
         self.run: object = None  # identifies the current run in virtual time
         self.hosts = HostPool(lambda cells: self._spawn(self._node_zygote, cells))
+        self._parameters_ticket = ""  # decides `lab.parameters` in new children
         self._process: subprocess.Popen[bytes] | None = None
         self._last_child = 0
         self._numbers: list[int] = []  # of the loaded cells
@@ -268,6 +269,7 @@ class Sandbox:
             cpu_s=limits.cpu_s,
             memory_bytes=limits.memory_bytes,
             is_trial=bool(trial),
+            parameters_ticket=self._parameters_ticket,
         )
         sock = ChildSocket(
             client.fork(order),
@@ -568,7 +570,10 @@ class Sandboxed(Examined):
         self.places.add(ctx.me.address)
         self.sandbox.account.on_child()
         run = self.sandbox.run
-        self._slot = self.sandbox.hosts.allocate(self.cells, ctx.me.address, run)
+        ticket = self.sandbox._parameters_ticket
+        self._slot = self.sandbox.hosts.allocate(
+            self.cells, ctx.me.address, run, ticket
+        )
         weakref.finalize(self, self._slot.release)
         self._request("make", self.name, self.known, ctx.me, ctx.rng, config)
 
@@ -774,18 +779,25 @@ class HostPool:
 
     def __init__(self, make: Callable[[Sequence[int] | None], ChildConnection]) -> None:
         self._make = make
-        self._hosts: dict[tuple[tuple[int, ...] | None, Address], Host] = {}
+        self._hosts: dict[tuple[tuple[int, ...] | None, Address, str], Host] = {}
 
     def allocate(
-        self, cells: Sequence[int] | None, address: Address, run: object
+        self,
+        cells: Sequence[int] | None,
+        address: Address,
+        run: object,
+        ticket: str = "",
     ) -> NodeSlot:
-        """Allocate a slot for a node; one outside any run gets a dedicated process."""
+        """Allocate a slot for a node; one outside any run gets a dedicated process.
+
+        A process serves only the `ticket` with whose parameters it has run its cells.
+        """
         if run is None:
             host = Host(self._make(cells))
             slot = NodeSlot(host, run)
             host.retire()
             return slot
-        key = (None if cells is None else tuple(cells), address)
+        key = (None if cells is None else tuple(cells), address, ticket)
         kept = self._hosts.get(key)
         if kept is None or not kept.can_serve(run):
             if kept is not None:

@@ -72,6 +72,7 @@ class ZygoteCommand(msgspec.Struct, kw_only=True):
     cpu_s: int = 1
     memory_bytes: int = 0
     is_trial: bool = False
+    parameters_ticket: str = ""
 
 
 class ExitStatus(msgspec.Struct):
@@ -204,7 +205,9 @@ class Zygote:
             cells: list[tuple[Cell, Sequence[CodeType]]]
             cells = [(one, ()) for one in order.cells]
             cells += [pair for pair in self.cells if pair[0].number in order.only]
-            args = ChildArgs(cells, order.child, order.is_trial)
+            args = ChildArgs(
+                cells, order.child, order.is_trial, order.parameters_ticket
+            )
             run_child(self.channel, self.shared, self.fakes, args)
         finally:
             os._exit(1)

@@ -15,8 +15,11 @@ from p2pkit.classroom.lab_files.fairness import extreme_students
 from p2pkit.classroom.lab_files.release import personalized
 from p2pkit.classroom.lab_files.verify import Trial, run_trial
 from p2pkit.classroom.labs import Case, Lab, find
-from p2pkit.classroom.labs.lab import ticket_of
+from p2pkit.classroom.labs.lab import LabSession, ticket_of
+from p2pkit.classroom.sandbox.child import Cell
+from p2pkit.classroom.sandbox.portable import Request, run_check
 from p2pkit.core import Rng, Settings
+from p2pkit.harness import LocalSubject, Subject, Verdict
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
@@ -143,3 +146,55 @@ def test_a_prerequisite_counts_as_it_is_graded(tmp_path: Path) -> None:
     assert (first.earned, second.earned, second.is_skipped) == (0, 0, True)
     verified = run_trial(Trial(tmp_path, slug, "small")).points
     assert verified == {check.id: check.earned for check in result.checks}
+
+
+@pytest.mark.slow
+@needs_sandbox
+@pytest.mark.parametrize("is_read_on_loading", [False, True])
+def test_graded_code_reads_the_parameters_of_its_case(is_read_on_loading: bool) -> None:
+    slug = "lab3_chord"
+    grader = Grader(COURSE, slug, Policy("a secret", personal=True), only=["2.1"])
+    source = "BITS" if is_read_on_loading else "lab.parameters.bits"
+    text = json.dumps(personalized(grader.source, "ada", "a secret"))
+    assert "self.config.bits" in text
+    text = text.replace("self.config.bits", source)
+    start = f"class {grader.lab['2.1'].names[0]}("
+    text = text.replace(start, f"BITS = lab.parameters.bits\\n{start}")
+
+    result = grader.grade(Submission(Path("ada.ipynb"), "ada", slug), text.encode())
+
+    [check] = result.checks
+    assert [case.verdict.share for case in check.cases] == [1, 1]
+
+
+def test_own_parameters_return_after_a_check_of_code() -> None:
+    lab = replace(find("lab0_wire"), draw=draw)
+    session = LabSession(lab, {}, "ada", "ada")
+    seen = []
+
+    def judge(_subject: Subject, _case: Case) -> Verdict:
+        seen.append(session.parameters)
+        return Verdict()
+
+    case = lab.case("1.1", "ada", "secret")
+    replace(lab["1.1"], judge=judge, names=()).examine(LocalSubject({}), case)
+
+    assert seen == [case.parameters]
+    assert session.parameters == lab.parameters("ada") != case.parameters
+
+
+@pytest.mark.slow
+def test_a_notebook_check_loads_cells_with_the_parameters_of_its_case() -> None:
+    lab = find("lab1_gossip")
+    case = lab.case("2.2", "ada")
+    source = (
+        "from p2pkit.classroom.labs import lab1_gossip\n"
+        "lab = lab1_gossip.open(globals(), 'ada', 'ada')\n"
+        "raise ValueError(lab.parameters.seed)"
+    )
+    package = f"p2pkit.classroom.labs.{lab.slug}"
+    request = Request(package, "2.2", case, [Cell(1, "cell 1", source)], {(1, 2)})
+
+    [error] = run_check(request, [package], lab.all_closed).load_errors
+
+    assert str(case["seed"]) in error
