@@ -120,6 +120,40 @@ def test_advice_names_the_mistake_and_no_other(
     assert words in hint
 
 
+@pytest.mark.parametrize(
+    ("slug", "check_id", "old", "new", "words"),
+    [
+        (
+            "lab2_search",
+            "1.3",
+            "self.seen[query.id] = True",
+            "if query.asker in self.seen: return\n"
+            "        self.seen[query.id] = self.seen[query.asker] = True",
+            ["taken for a duplicate", "one asker"],
+        ),
+        (
+            "lab5_failure_detection",
+            "3.2",
+            "self.ctx.after(wait_s, partial(self.on_suspicion_end, news))",
+            "self.last = news; "
+            "self.ctx.after(wait_s, lambda: self.on_suspicion_end(self.last))",
+            ["its own suspect", "its own suspect"],
+        ),
+    ],
+)
+def test_advice_allows_for_shared_state_where_the_cause_is_open(
+    slug: str, check_id: str, old: str, new: str, words: list[str]
+) -> None:
+    lab = find(slug)
+    [cell] = [x.grade_id for code, x in marked(source_of(slug)) if old in code.source]
+    subject = edited(slug, (CellEdit(cell, new, old),))
+
+    verdict = lab[check_id].examine(subject, lab.case(check_id, "generic"))
+
+    hints = [finding.hint for finding in verdict.findings if not finding.holds]
+    assert all(word in hint for word, hint in zip(words, hints, strict=True))
+
+
 def test_forgotten_hop_is_reported_as_that_and_nothing_else() -> None:
     lab = find("lab1_gossip")
     subject = edited(lab.slug, variants_of(lab.slug)["monger_adds_no_hop"].edits)

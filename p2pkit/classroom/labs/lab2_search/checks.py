@@ -73,6 +73,10 @@ ORIGIN: Address = ("127.9.9.9", 7000)
 ID = b"question"
 OTHER_ID = b"another!"
 
+_NO_HIT_HINT = (
+    "this query has a new id and a TTL of 1: is it taken for a duplicate, or does the "
+    "TTL stop the hit as well as the forwarding?"
+)
 FORWARD_HINT = "send to every neighbor, and leave out the sender"
 
 
@@ -206,7 +210,7 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
             [one.message for one in near] == [Hit(TITLE, 7)],
             "a hit alone",
             listed(near, node),
-            _hit_advice(near, 7) if near else "the TTL stops forwarding, not the hit",
+            _hit_advice(near, 7) if near else _NO_HIT_HINT,
         ),
         _check_later_hits(_new_flood_node(subject, case), _query_for),
     )
@@ -327,7 +331,8 @@ def _check_later_hits(node: OneNode, request: Callable[[str, int], Any]) -> Find
         answers == right or answers[0] != right[0],
         f"hits for {right}",
         answers,
-        "look at the shelf each time, whatever earlier searches have found",
+        "these searches have one asker and different ids: does anything that an "
+        "earlier one left behind decide whether this one gets a hit?",
     )
     return seen_in(node, deduction(finding))
 

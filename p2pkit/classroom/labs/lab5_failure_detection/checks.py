@@ -536,7 +536,8 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
             ping is not None and ping.to in harness.down and not early,
             "Down",
             f"{len(harness.down)} declared dead",
-            "set a timer when you accept a suspicion",
+            "does each suspicion get a timer of suspicion_s, and does that timer "
+            "still know its own suspect when it fires?",
             2.0,
         ),
         *_check_refutation(swim, case),
@@ -675,7 +676,8 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
                 lost in harness.down and {saved, twice}.isdisjoint(harness.down),
                 "only the unrefuted suspect is dead; a new suspicion gets its time",
                 f"{[node.name_of(one) for one in harness.down]}",
-                "when the time is over, look whether the belief is still the same",
+                "several suspicions overlap here: does each timer look at its own "
+                "suspect, and at whether that belief is still the same?",
                 2.0,
             ),
         ),
