@@ -11,7 +11,7 @@ from p2pkit.classroom.lab_files import Course, export
 from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.lab_files.verify import points_of, valid_cases
 from p2pkit.classroom.labs.lab12_break_it import LAB, run_plan
-from p2pkit.classroom.labs.lab12_break_it.systems import lineup, systems_of
+from p2pkit.classroom.labs.lab12_break_it.systems import BUGS, lineup, systems_of
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
 
@@ -38,17 +38,45 @@ def test_solution_of_another_design_earns_every_point() -> None:
     assert earned == {one.id: one.points for one in LAB}
 
 
-def test_students_miss_the_same_bug_under_their_own_names() -> None:
-    subject = solved("store_plans = lambda plans=store_plans(): plans[:2]")
+def test_students_miss_the_same_bugs_under_their_own_names() -> None:
+    subject = solved("store_plans = lambda plans=store_plans(): plans[1:]")
     missed = {}
     for ticket in "abcd":
         verdict = LAB["1.2"].examine(subject, LAB.case("1.2", ticket))
-        [claim] = [finding.claim for finding in verdict.findings if not finding.holds]
+        claims = " ".join(x.claim for x in verdict.findings if not x.holds)
         systems = lineup("store", LAB.parameters(ticket).seed)
-        [missed[claim]] = [systems[name].bug for name in systems if name in claim]
+        missed[claims] = frozenset(systems[x].bug for x in systems if x in claims)
 
-    assert set(missed.values()) == {"no disk"}
+    assert set(missed.values()) == {frozenset({"recounts", "gives up"})}
     assert len(missed) > 1
+
+
+@pytest.mark.parametrize(
+    ("family", "check", "chosen", "share"),
+    [
+        ("store", "1.2", ":0", 0),
+        ("store", "1.2", "1:", 0.75),
+        ("store", "1.2", ":2", 1),  # without a restart
+        ("broadcast", "2.2", ":1", 0.5),
+        ("broadcast", "2.2", ":2", 0.75),
+        ("broadcast", "2.2", "1:", 1),  # without a backlog
+    ],
+)
+def test_any_four_bugs_earn_all_points(
+    family: str, check: str, chosen: str, share: float
+) -> None:
+    subject = solved(f"{family}_plans = lambda plans={family}_plans(): plans[{chosen}]")
+
+    verdict = LAB[check].examine(subject, LAB.case(check, "generic"))
+
+    assert verdict.share == pytest.approx(share)
+
+
+@pytest.mark.parametrize(("family", "check"), [("store", "1.2"), ("broadcast", "2.2")])
+def test_solution_catches_every_bug(family: str, check: str) -> None:
+    verdict = LAB[check].examine(solved(), LAB.case(check, "generic"))
+
+    assert [x.holds for x in verdict.findings] == [True] * len(BUGS[family])
 
 
 @pytest.mark.parametrize(
@@ -94,7 +122,7 @@ def test_rejects_an_invalid_step_and_names_it(step: Any) -> None:
 
 @pytest.mark.parametrize(
     ("system", "steps", "message"),
-    [("store G", 1, "no system 'store G'"), ("store A", 51, "at most 50 steps")],
+    [("store H", 1, "no system 'store H'"), ("store A", 51, "at most 50 steps")],
 )
 def test_rejects_an_unknown_system_and_a_long_plan(
     system: str, steps: int, message: str

@@ -126,9 +126,9 @@ def test_advice_names_the_mistake_and_no_other(
         (
             "lab2_search",
             "1.3",
-            "self.seen[query.id] = True",
-            "if query.asker in self.seen: return\n"
-            "        self.seen[query.id] = self.seen[query.asker] = True",
+            "if query.id in self.seen:\n            return",
+            "if query.id in self.seen or query.asker in self.seen: return\n"
+            "        self.seen[query.asker] = True",
             ["taken for a duplicate", "one asker"],
         ),
         (

@@ -23,11 +23,21 @@ from p2pkit.classroom.labs.lab12_break_it.wire import NODES, Reply
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Link
-from p2pkit.harness import Cut, Run, Subject, Verdict, ask, checkers, play_whole
+from p2pkit.harness import (
+    Cut,
+    Finding,
+    Run,
+    Subject,
+    Verdict,
+    ask,
+    checkers,
+    play_whole,
+)
 from p2pkit.harness.scenarios.scenario import Scenario
 from p2pkit.observe.calls import Call
 
 MAX_PLANS = 5
+_BUGS_TO_CATCH = 4  # any four: handouts of version 0.6 gave each student four of them
 REGISTER = checkers.Register(0)
 
 _Causes = Mapping[int, Collection[int]]
@@ -156,7 +166,19 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
             claim = f"the bug in {name} is caught"
             findings.append(ask(claim, bool(caught), "an alarm", caught or missed))
     findings.sort(key=lambda finding: finding.claim)  # the order would reveal the bugs
-    return Verdict(tuple(findings), case.seed)
+    return Verdict(_weighted_bugs(findings), case.seed)
+
+
+def _weighted_bugs(findings: list[Finding]) -> tuple[Finding, ...]:
+    """Give each caught bug an equal share of the points, up to `_BUGS_TO_CATCH`."""
+    caught = tuple(finding for finding in findings if finding.holds)
+    if len(caught) >= _BUGS_TO_CATCH:
+        return caught
+    weight = (_BUGS_TO_CATCH - len(caught)) / (len(findings) - len(caught))
+    return tuple(
+        finding if finding.holds else replace(finding, weight=weight)
+        for finding in findings
+    )
 
 
 def _hostile(seed: int, loss: float) -> Scenario:

@@ -55,7 +55,7 @@ def run_plan(parameters: Any, system: str, plan: Any, seed: int = 0) -> Run:
         if config := lineup(family, parameters.seed).get(system):
             scenario = scenario_of(plan, family, seed)
             return play_whole(protocol, scenario.but(config=config))
-    reason = f"there is no system {system!r}: use store A to F, or broadcast A to F"
+    reason = f"there is no system {system!r}: use store A to G, or broadcast A to H"
     raise LabError(reason)
 
 

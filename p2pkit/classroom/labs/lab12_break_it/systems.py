@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from functools import partial
 from statistics import mode
+from string import ascii_uppercase
 from typing import Any
 
 from p2pkit.classroom.labs.lab12_break_it import wire
@@ -14,8 +15,8 @@ from p2pkit.harness.scenarios.student_protocol import examined
 
 REPAIR_S = 0.3
 BUGS = {
-    "store": ("small quorum", "recounts", "no disk", "votes"),
-    "broadcast": ("eager", "last cause", "window", "forgets"),
+    "store": ("small quorum", "recounts", "gives up", "no disk", "votes"),
+    "broadcast": ("eager", "last cause", "window", "forgets", "no buffer", "evicts"),
 }
 
 
@@ -32,6 +33,12 @@ class _FaultyStore(Store):
         recounts = self.config.bug == "recounts" and isinstance(message, Reply)
         voter: Any = (sender, self.ctx.now()) if recounts else sender
         super().receive(voter, message)
+
+    def _send(self, request: Any, retries: int) -> None:
+        is_late = retries * wire.RETRY_S == self.config.limit
+        if self.config.bug == "gives up" and is_late and request.number in self.pending:
+            self.pending.pop(request.number)[1]([self.version])
+        super()._send(request, retries)
 
 
 class Post(Message, frozen=True):
@@ -61,6 +68,7 @@ class _Broadcast:
 
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         self.peers = list(contacts)
+        self.heard_s = dict.fromkeys(contacts, 0.0)
         self.ctx.after(self.ctx.rng.random() * REPAIR_S, self._repair)
 
     def broadcast(self, value: int) -> None:
@@ -70,8 +78,13 @@ class _Broadcast:
 
     def restart(self) -> None:
         self.seen = [*self.log] if self.bug == "forgets" else self.seen
+        self.buffer = [] if self.bug == "no buffer" else self.buffer
 
     def receive(self, sender: Address, message: Any) -> None:
+        silent_s = self.ctx.now() - self.heard_s[sender]
+        if self.bug == "evicts" and silent_s > self.limit:
+            return
+        self.heard_s[sender] = self.ctx.now()
         if isinstance(message, Digest):
             kept = self.buffer[-self.limit if self.bug == "window" else 0 :]
             # Paced, or delays would reorder them and expose ordering bugs by chance.
@@ -111,7 +124,7 @@ PROTOCOLS = {
 
 
 def systems_of(family: str) -> list[Config]:
-    """Return the settings of a family's systems: two correct, and four faulty."""
+    """Return the settings of a family's systems: two correct, and one for each bug."""
     faulty = (
         Config(quorum=2 if x == "small quorum" else 3, bug=x) for x in BUGS[family]
     )
@@ -122,4 +135,5 @@ def lineup(family: str, seed: int) -> dict[str, Config]:
     """Return the systems by their names, which a student's seed deals out."""
     systems = systems_of(family)
     seeded(seed, family).shuffle(systems)
-    return {f"{family} {x}": one for x, one in zip("ABCDEF", systems, strict=True)}
+    names = [f"{family} {letter}" for letter in ascii_uppercase[: len(systems)]]
+    return dict(zip(names, systems, strict=True))

@@ -47,7 +47,7 @@ class Config(Settings, frozen=True, kw_only=True):
 
     quorum: int = 3
     bug: str = ""  # the planted bug, if any
-    limit: int = 7  # posts that a bounded buffer keeps
+    limit: int = 6  # its threshold, in seconds or in values
 
 
 class Store(LabProtocol):
