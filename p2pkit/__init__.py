@@ -15,6 +15,8 @@ from p2pkit._aliases import AliasFinder, getattr_for
 
 if TYPE_CHECKING:
     from p2pkit.cluster import Cluster, DaskLauncher
+    from p2pkit.cluster.room.guest import Guest
+    from p2pkit.cluster.room.room import Room
     from p2pkit.observe import check
     from p2pkit.observe.capture import Packets
     from p2pkit.scenes.cost import measure_cost
@@ -22,14 +24,16 @@ if TYPE_CHECKING:
 
 __version__ = "0.6.0"
 __all__ = [
-    "Cluster", "DaskLauncher", "Packets", "__version__", "check", "measure_cost",
-    "space_time", "still", "watch",
+    "Cluster", "DaskLauncher", "Guest", "Packets", "Room", "__version__", "check",
+    "measure_cost", "space_time", "still", "watch",
 ]  # fmt: skip
 
 _lazy, __dir__, _ = lazy_loader.attach(
     __name__,
     submod_attrs={
         "cluster": ["Cluster", "DaskLauncher"],
+        "cluster.room.guest": ["Guest"],
+        "cluster.room.room": ["Room"],
         "observe": ["check"],
         "observe.capture": ["Packets"],
         "scenes.cost": ["measure_cost"],

@@ -75,6 +75,7 @@ class Population:
     """
 
     telemetry: Telemetry | None = None
+    _extension: object = None
 
     def __init__(
         self,
@@ -92,6 +93,7 @@ class Population:
         self.max_concurrent = at_once
         self.sampler_class = sampler_class
         self.kinds = {HONEST_KIND: NodeKind(protocol_class, config)}
+        self.proxies: dict[str, type[Any]] = {}  # by name, in place of a node's class
         self.nodes: dict[str, Node] = {}
         self._earlier: dict[str, Counters] = {}  # up to each node's latest restart
         self._waiting: dict[str, dict[Operation[Any], None]] = {}
@@ -202,6 +204,19 @@ class Population:
             reason = f"{what} failed at {name}: {failed.error} {failed.where}"
             raise ClusterError(reason.strip()) from error
         return self._track(name, value) if isinstance(value, Operation) else value
+
+    def do_extend(self, make: Callable[..., object], *args: Any) -> None:
+        """Keep ``make(self, *args)`` in this process, as a room does its server."""
+        self._extension = make(self, *args)
+
+    def do_extension(self, method: str, *args: Any) -> Any:
+        """Call a method of the object that `do_extend` has made."""
+        return getattr(self._extension, method)(*args)
+
+    def forget(self, name: str) -> None:
+        """Discard a dead node's counters, if any, before another takes its name."""
+        self.nodes.pop(name, None)
+        self._earlier.pop(name, None)
 
     def do_tables(self, name: str) -> list[Any]:
         """Return a node's state tables, plus the table of its simulated NAT."""
@@ -356,7 +371,7 @@ class Population:
         try:
             node = self.driver.add(
                 name,
-                kind.protocol_class,
+                self.proxies.get(name, kind.protocol_class),
                 listen,
                 config=kind.config,
                 saved=saved,

@@ -303,8 +303,10 @@ class ClusterRun:
             raise ClusterError(reason)
         at_s = self.carrier.now()
         found = {}
-        contacts = {one.name: (one.id, one.address) for one in self.records}
-        for reply in self.hosts.request_all("snapshot", details, None, is_final):
+        replies = self.hosts.request_all("snapshot", details, None, is_final)
+        named = list(self.by_name.items())
+        contacts = {name: (node.id, node.address) for name, node in named}
+        for reply in replies:
             found.update(unpack_host(reply, contacts))
         self._store_counters({name: one.counters for name, one in found.items()})
         nodes = [found.get(one.name) or one.snapshot() for one in self.records]
@@ -358,7 +360,7 @@ class ClusterRun:
     # Node lifecycle. A node that is alone in its host process is killed with SIGKILL
     # and paused with SIGSTOP. Otherwise the driver acts on that node only.
 
-    def kill(self, node: NodeRecord) -> None:
+    def kill(self, node: NodeRecord, note: str = "killed") -> None:
         """Crash a node, keeping what its `save` returns as its persistent state."""
         node.require("alive", "paused")
         if self.hosts.stays_stuck([node]):
@@ -369,7 +371,7 @@ class ClusterRun:
             node.disk = self.hosts.request(node.host, "kill", node.name)
         elif node.state == "alive":
             node.disk = self.hosts.request(node.host, "save", node.name, True)
-        self.frame_builder.begin_note(node.name, f"{node.name} killed")
+        self.frame_builder.begin_note(node.name, f"{node.name} {note}")
         if is_alone:
             node.is_exit_expected = True
             self._signal(node, "kill")
@@ -485,6 +487,13 @@ class ClusterRun:
         if self.rules:
             self.apply_fault_plan()
 
+    def rename(self, node: NodeRecord, name: str) -> None:
+        """Give a dead node another name; the earlier one still refers to it."""
+        self.watching.operations.forget()  # its log has the earlier name
+        self.frame_builder.rename(node.name, name)
+        self.by_name[name] = node
+        node.name = name
+
     def rejoin(self, node: NodeRecord, rng: Rng, keep_state: bool = True) -> None:
         """Restart a node and start its bootstrap, without waiting for it."""
         self.restart(node, keep_state)
@@ -587,13 +596,23 @@ class ClusterRun:
         is_batch: bool = False,
     ) -> Future[Any]:
         """Start a `call` that the run's views may show."""
+        start = partial(self.call, index, verb, args, kwargs)
+        return self.start_for_user(start, index, verb, is_batch)
+
+    def start_for_user(
+        self,
+        start: Callable[[int], Future[Any]],
+        index: int,
+        verb: str,
+        is_batch: bool = False,
+    ) -> Future[Any]:
+        """Return ``start(cause)``, which begins a call, and let the views follow it."""
         operations = self.watching.operations
         if verb in READ_ONLY_METHODS:
-            return self.call(index, verb, args, kwargs)
+            return start(0)
         if not self.frame_builder.feeds and not operations.viewers:
             operations.forget()
-            return self.call(index, verb, args, kwargs)
-        start = partial(self.call, index, verb, args, kwargs)
+            return start(0)
         return operations.call(start, self.record_of(index).name, verb, is_batch)
 
     def bind(

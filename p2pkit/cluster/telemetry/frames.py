@@ -77,6 +77,12 @@ class FrameBuilder:
                 self.meters.attackers.add(node_id)
                 self.meters.is_on = True
 
+    def rename(self, old: str, new: str) -> None:
+        """Show a dead node under another name."""
+        with self._lock:
+            self._end_note(old)
+            self._graph.rename(old, new)
+
     def measure(self, verb: str, call: Future[Any]) -> None:
         """Count an honest node's finished call in the attack metrics, if tracked."""
 

@@ -93,6 +93,21 @@ class OverlayTracker:
         member.is_attacker = is_attacker
         self._changed[name] = None
 
+    def rename(self, old: str, new: str) -> None:
+        """Replace a dead node with one of another name, which inherits its in-edges."""
+        former = self.members.pop(old)
+        assert former.address is not None
+        self._changed.pop(old, None)
+        self._removed[old] = None
+        self._removed.pop(new, None)
+        self.add_node(new, former.id, former.address)
+        for member in self.members.values():
+            for edge in [edge for edge in member.edge_counts if edge[1] == old]:
+                renamed = member.name, new, edge[2]
+                member.edge_counts[renamed] = member.edge_counts[edge]
+                self._record_edge(renamed, is_there=True)
+                self._drop(member, edge)
+
     def set_state(self, name: str, state: str) -> bool:
         """Set a node's state; return whether it changed. Death removes its edges."""
         member = self.members.get(name)

@@ -1,0 +1,183 @@
+"""The room's end of one guest's connection: a window of inputs, and a budget.
+
+Nothing here waits for a guest. Its inputs queue up, and its messages are dropped when
+that queue is full, as in a socket's buffer. A guest that says much is read more slowly.
+"""
+
+import asyncio
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from p2pkit.cluster.room import frames
+from p2pkit.cluster.room.frames import Answer, Deliver, Input, Report, Request
+from p2pkit.core import Address, P2PError
+from p2pkit.core._effects import Emitted, Sent
+from p2pkit.core._plain_values import truncate
+
+WINDOW = 32
+"""Maximum inputs that were sent and are not answered."""
+
+MAX_QUEUED = 1_000
+MAX_QUEUED_PER_SENDER = 128
+"""Maximum messages that wait for one guest, in all and from one node."""
+
+MAX_UNREAD_BYTES = 4 << 20
+"""Maximum bytes that a guest may leave unread."""
+
+OUTPUTS_HZ = 500
+BURST_S = 4.0
+"""The rate of messages and events at which a guest is read, and what it may save up."""
+
+# The cost of everything else, as a number of messages
+_FRAME_COST = 0.25
+_EFFECT_COST = 0.125
+_REQUEST_COST = 5
+_BYTES_PER_MESSAGE = 4_000
+
+_SLOWED = (
+    f"your node exceeds the room's rate of {OUTPUTS_HZ} messages a second, so it is "
+    "slowed down, and may miss messages"
+)
+
+
+class LimitExceeded(P2PError):
+    """A guest has broken a bound or a rule of the room; the text is for her."""
+
+
+class _Pending(NamedTuple):
+    input: Input
+    on_answer: Callable[[Answer], None] | None
+
+
+class Connection:
+    """One admitted guest's connection; `number` tells it from her earlier ones."""
+
+    def __init__(self, writer: asyncio.StreamWriter, number: int) -> None:
+        self.number = number
+        self.is_open = True
+        self._writer = writer
+        self._queued: deque[_Pending] = deque()
+        self._queued_from = Counter[Address]()
+        self._unanswered: deque[_Pending] = deque()
+        self._silent_heartbeats = 0
+        self._paid_until_s = 0.0
+        self._is_slowed = False
+        self._notices: set[str] = set()
+
+    def has_room_for(self, sender: Address) -> bool:
+        """Return whether a message from this node may be queued."""
+        has_share = self._queued_from[sender] < MAX_QUEUED_PER_SENDER
+        return has_share and len(self._queued) < MAX_QUEUED
+
+    def send(
+        self, given: Input, on_answer: Callable[[Answer], None] | None = None
+    ) -> None:
+        """Queue an input, and send it as soon as the window allows."""
+        if self.is_open:
+            if isinstance(given.task, Deliver):
+                self._queued_from[given.task.sender] += 1
+            self._queued.append(_Pending(given, on_answer))
+            self._fill_window()
+
+    def notify(self, text: str) -> None:
+        """Show the student a warning, unless she has had it."""
+        if text not in self._notices:
+            self._notices.add(text)
+            self.send(Input(frames.Notice(text)))
+
+    def pending_causes(self) -> Iterator[int]:
+        """Yield the causes of the inputs that have no answer yet."""
+        for pending in (*self._unanswered, *self._queued):
+            yield pending.input.cause
+
+    def beat(self, roster: bytes) -> None:
+        """Send a heartbeat if it is needed; raise `LimitExceeded` if she is silent."""
+        if self._writer.transport.get_write_buffer_size() > MAX_UNREAD_BYTES:
+            reason = "your laptop does not read what the room sends"
+            raise LimitExceeded(reason)
+        if not self._is_slowed:
+            self._silent_heartbeats += 1
+        if self._silent_heartbeats > frames.SILENT_HEARTBEATS:
+            silent_s = frames.SILENT_HEARTBEATS * frames.HEARTBEAT_S
+            reason = f"your node has not answered for {silent_s:g} s"
+            raise LimitExceeded(reason)
+        if roster or not self._unanswered:
+            self.send(Input(frames.Heartbeat(roster)))
+
+    def dismiss(self, reason: str, *, is_expected: bool = False) -> None:
+        """Send the last frame; the guest then closes the connection."""
+        if self.is_open:
+            self.is_open = False
+            self._queued.clear()
+            self._unanswered.clear()
+            dismissed = frames.Dismissed(truncate(reason, 1000), is_expected)
+            self._write(dismissed)
+
+    async def serve(
+        self,
+        reader: asyncio.StreamReader,
+        on_report: Callable[[Report], None],
+        on_request: Callable[[Request], None],
+    ) -> None:
+        """Read the guest's frames; raise what `read_frame` and the handlers raise."""
+        while True:
+            frame, size_bytes = await frames.read_frame(
+                reader, frames.decode_from_guest
+            )
+            if not self.is_open:
+                return
+            if isinstance(frame, Answer):
+                self._on_answer(frame)
+            elif isinstance(frame, Report):
+                on_report(frame)
+            else:
+                on_request(frame)
+            await self._pay(_cost_of(frame) + size_bytes / _BYTES_PER_MESSAGE)
+
+    def _on_answer(self, answer: Answer) -> None:
+        if not self._unanswered:
+            reason = "your laptop has answered an input that the room did not send"
+            raise LimitExceeded(reason)
+        if _count_outputs(answer) > frames.MAX_OUTPUTS:
+            reason = f"your node sends over {frames.MAX_OUTPUTS:,} messages at once"
+            raise LimitExceeded(reason)
+        self._silent_heartbeats = 0
+        on_answer = self._unanswered.popleft().on_answer
+        if on_answer is not None:
+            on_answer(answer)
+        self._fill_window()
+
+    async def _pay(self, messages: float) -> None:
+        """Wait until the budget covers a frame, and at least for the others' turn."""
+        now_s = time.monotonic()
+        start_s = max(self._paid_until_s, now_s - BURST_S)
+        self._paid_until_s = start_s + messages / OUTPUTS_HZ
+        self._is_slowed = self._paid_until_s > now_s
+        if self._is_slowed and len(self._unanswered) == WINDOW:
+            self.notify(_SLOWED)
+        await asyncio.sleep(max(0.0, self._paid_until_s - now_s))
+        self._is_slowed = False
+
+    def _fill_window(self) -> None:
+        while self._queued and len(self._unanswered) < WINDOW:
+            pending = self._queued.popleft()
+            if isinstance(task := pending.input.task, Deliver):
+                self._queued_from[task.sender] -= 1
+            self._unanswered.append(pending)
+            self._write(pending.input)
+
+    def _write(self, frame: frames.Frame) -> None:
+        if not self._writer.is_closing():
+            self._writer.write(frames.pack(frame))
+
+
+def _count_outputs(answer: Answer) -> int:
+    return sum(isinstance(effect, Sent | Emitted) for effect in answer.effects)
+
+
+def _cost_of(frame: Answer | Report | Request) -> float:
+    if isinstance(frame, Answer):
+        return _FRAME_COST + _count_outputs(frame) + _EFFECT_COST * len(frame.effects)
+    return _REQUEST_COST if isinstance(frame, Request) else _FRAME_COST

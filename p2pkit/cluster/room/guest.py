@@ -1,0 +1,176 @@
+"""`Guest`, a student's end of a room: the handle of her own node."""
+
+import logging
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, InvalidStateError
+from contextlib import suppress
+from itertools import count
+from typing import Any
+
+from p2pkit import __version__
+from p2pkit.cluster.class_warnings import warn_of_mistakes
+from p2pkit.cluster.control.calls import method_of, require_method
+from p2pkit.cluster.options import DEFAULT_TIMEOUT_S, require_seconds
+from p2pkit.cluster.room import admission, frames, tls
+from p2pkit.cluster.room.client import Client
+from p2pkit.cluster.room.values import dump_or_describe
+from p2pkit.cluster.room.worker import OwnCall, Worker
+from p2pkit.core import Address, ClusterError, Id, RequestTimeout, parse_address
+from p2pkit.core._waits import wait_for_all
+from p2pkit.core.async_methods import wrap_async_methods
+from p2pkit.core.context import public_methods
+from p2pkit.core.errors import Closing, close_on_error
+
+_TIMEOUT_S = DEFAULT_TIMEOUT_S["real"]
+
+
+class Guest(Closing):
+    """Your own node in a `Room`: your class runs here, and its messages are relayed.
+
+    It returns once the node has joined the overlay, and runs until `close`. Every
+    public method of your class is available here, as on ``cluster[3]``, and the
+    projector draws its calls. After an edit or a lost connection, make a new `Guest`
+    with the same name on the same laptop: it gets your seat back, with a new node.
+
+    Parameters
+    ----------
+    address : str
+        The room's ``HOST:PORT``, from the projector.
+    code : str
+        The room's code, from the projector.
+    name : str
+        What the projector calls your node: at most 16 characters.
+    protocol_class : type
+        Your class. It must have the same messages as the room's, and gets its settings.
+
+    Raises
+    ------
+    ClusterError
+        If you cannot join; the message says why.
+
+    Examples
+    --------
+    ::
+
+        me = Guest("192.168.1.10:7070", "7K2M-Q9XD-4TWA", "Mia", textbook.Kademlia)
+        key = me.put("a song")
+    """
+
+    def __init__(
+        self, address: str, code: str, name: str, protocol_class: type[Any]
+    ) -> None:
+        admission.require_datagram_class(protocol_class)
+        self._protocol_class: Any = protocol_class
+        self._name = admission.clean_name(name)
+        room = parse_address(str(address))
+        messages = admission.messages_of(protocol_class)
+        hello = frames.Hello(
+            tls.parse_code(code), __version__, self._name, b"", messages
+        )
+        wrap_async_methods(protocol_class)
+        warn_of_mistakes(protocol_class, is_virtual=False)
+        self._requests = count(1)
+        self._lock = threading.Lock()
+        self._error: ClusterError | None = None  # why it has ended
+        self._client = Client(room, hello, self._on_input, self._end)
+        self._worker = Worker(self._name, protocol_class, self._client.send, self._end)
+        with close_on_error(self):
+            self._client.start()
+            _result(self._worker.joined, "the bootstrap of your node", _TIMEOUT_S)
+
+    @property
+    def name(self) -> str:
+        """Your name, which is also your node's."""
+        return self._name
+
+    @property
+    def id(self) -> Id:
+        """Your node's id."""
+        return Id(self._worker.me.id)
+
+    @property
+    def address(self) -> Address:
+        """The address of your seat, on the lecturer's machine."""
+        return self._worker.me.address
+
+    @property
+    def state(self) -> str:
+        """``alive``; or ``dead`` if your node has crashed, or has lost its seat."""
+        return "alive" if self._worker.is_alive and self._error is None else "dead"
+
+    def close(self) -> None:
+        """Leave the room, as if your node had crashed; the seat stays yours."""
+        self._end(ClusterError("you have left the room"), is_expected=True)
+
+    def __getattr__(self, verb: str) -> Callable[..., Any]:
+        if verb.startswith("_"):
+            raise AttributeError(verb)
+        require_method(self._protocol_class, verb)
+
+        def call(*args: Any, timeout_s: float | None = None, **kwargs: Any) -> Any:
+            __tracebackhide__ = True
+            limit_s = _TIMEOUT_S if timeout_s is None else timeout_s
+            limit_s = require_seconds("timeout_s", limit_s)
+            return _result(self._begin(verb, args, kwargs), verb, limit_s)
+
+        call.__name__ = call.__qualname__ = verb
+        call.__doc__ = getattr(self._protocol_class, verb).__doc__
+        return call
+
+    def __dir__(self) -> list[str]:
+        return [*super().__dir__(), *public_methods(self._protocol_class)]
+
+    def __repr__(self) -> str:
+        return (
+            f"<Guest {self._name} runs {self._protocol_class.__name__}, {self.state}>"
+        )
+
+    def _begin(self, verb: str, args: Any, kwargs: Any) -> Future[Any]:
+        method = method_of(self._protocol_class, verb)
+        args, kwargs, mismatches = method.bind(args, kwargs, self._worker.find_node)
+        shown = dump_or_describe(
+            method.positional(args, kwargs), frames.MAX_VALUE_BYTES
+        )
+        call = OwnCall(verb, args, kwargs, mismatches, Future())
+        with self._lock:
+            if self._error is not None:
+                reason = f"cannot call {verb}: {_with_remedy(self._error)}"
+                raise ClusterError(reason)
+            request = next(self._requests)
+            self._worker.own_calls[request] = call
+        self._client.send(frames.Request(request, verb, shown))
+        return call.future
+
+    def _on_input(self, given: frames.Input) -> None:
+        self._worker.put(given)
+
+    def _end(self, error: ClusterError, is_expected: bool = False) -> None:
+        """Stop the node and the connection, and tell the student why."""
+        with self._lock:
+            if self._error is not None:
+                return
+            if where := self._worker.stop():
+                error = ClusterError(f"{error}; it was {where}")
+            self._error = error
+        self._client.close()
+        calls = list(self._worker.own_calls.values())
+        futures = [self._worker.joined, *(call.future for call in calls)]
+        waiting = [future for future in futures if not future.done()]
+        for future in waiting:
+            with suppress(InvalidStateError):  # it has just ended
+                future.set_exception(error)
+        if not is_expected and not waiting:
+            lines = [_with_remedy(error), *getattr(error, "__notes__", ())]
+            logging.getLogger("p2pkit").warning("%s", "\n".join(lines))
+
+
+def _with_remedy(error: ClusterError) -> str:
+    return f"{error}\nYour node counts as crashed until you join again."
+
+
+def _result(future: Future[Any], what: str, timeout_s: float) -> Any:
+    if not wait_for_all([future], timeout_s):
+        reason = f"{what} has not ended after {timeout_s:g} s"
+        raise RequestTimeout(reason)
+    return future.result()

@@ -1,0 +1,143 @@
+"""`Room`, the lecturer's end: a cluster that admits guests."""
+
+from ipaddress import ip_address
+from typing import Any
+
+from p2pkit.cluster.cluster import Cluster, Node
+from p2pkit.cluster.room.admission import require_datagram_class
+from p2pkit.cluster.room.seating import Seating
+from p2pkit.core import Address, ClusterError, parse_address
+from p2pkit.core.errors import close_on_error
+
+_REFUSED_OPTIONS = (
+    "bootstrap",
+    "carrier",
+    "converged",
+    "launcher",
+    "network",
+    "peer_sampling",
+    "processes",
+    "routers",
+)
+
+
+class Room(Cluster):
+    """A `Cluster` whose nodes students take over from their laptops, as a `Guest`.
+
+    It starts at once. Its nodes run `protocol_class` until a student takes their seat,
+    and then have her name: ``room.kill("Mia")``. All traffic passes through this
+    machine, so views, faults, captures and oracles work as for any cluster.
+
+    Parameters
+    ----------
+    protocol_class : type
+        The class of the free seats, which must use datagrams.
+    nodes : int, optional
+        The number of seats, as for `Cluster`.
+    listen : str, optional
+        ``HOST:PORT`` at which guests connect, where ``HOST`` is this machine's address
+        in their network. Default: a free port on loopback, for this machine alone.
+    **options
+        Settings of the protocol, and options of `Cluster` such as ``topology``.
+
+    Raises
+    ------
+    ClusterError
+        If the class uses streams, an option does not fit, or the address is in use.
+
+    Examples
+    --------
+    ::
+
+        room = Room(textbook.Kademlia, nodes=40, listen="192.168.1.10:7070")
+        watch(room)
+    """
+
+    _seating: Seating | None = None
+
+    def __init__(
+        self,
+        protocol_class: type[Any],
+        nodes: int | None = None,
+        *,
+        listen: str = "127.0.0.1:0",
+        **options: Any,
+    ) -> None:
+        require_datagram_class(protocol_class)
+        address = _parse_listen(listen)
+        if refused := [name for name in _REFUSED_OPTIONS if name in options]:
+            reason = (
+                "a room runs on this machine's sockets, in one process and apart from "
+                f"other peers: leave out {refused[0]}="
+            )
+            raise ClusterError(reason)
+        super().__init__(protocol_class, nodes, 1, **options)
+        with close_on_error(self):
+            if len(self) < 2:
+                reason = f"a room needs at least 2 nodes, not {len(self)}"
+                raise ClusterError(reason)
+            self._seating = Seating(self.run, address)
+
+    @property
+    def address(self) -> str:
+        """The ``HOST:PORT`` at which guests connect."""
+        return self._seats.address
+
+    @property
+    def code(self) -> str:
+        """The code that admits a guest, and by which her laptop recognizes the room."""
+        code: str = self._seats.code
+        return code
+
+    @property
+    def students(self) -> list[Node]:
+        """The students' nodes, in the order in which they came."""
+        return [self[name] for name in list(self._seats.former_names)]
+
+    def remove(self, name: str) -> None:
+        """Disconnect a student, and give her seat back to the room's own class.
+
+        She can join again as a newcomer, unless the room is locked.
+        """
+        self._seats.remove(name.name if isinstance(name, Node) else name)
+
+    def lock(self) -> None:
+        """Close the room to newcomers; a student who has a seat can still rejoin."""
+        self._seats.lock(is_locked=True)
+
+    def unlock(self) -> None:
+        """Admit newcomers again."""
+        self._seats.lock(is_locked=False)
+
+    def close(self) -> None:
+        """Tell the guests that the room closes, and stop every node and process."""
+        try:
+            if self._seating is not None and self._state == "running":
+                self._seating.close()
+        finally:
+            super().close()
+
+    def __repr__(self) -> str:
+        if self._seating is None or self._state != "running":
+            return f"<Room of {len(self)} {self.protocol_class.__name__} nodes, closed>"
+        return (
+            f"<Room at {self.address}, code {self.code}: {len(self.students)} of "
+            f"{len(self)} {self.protocol_class.__name__} nodes are students'>"
+        )
+
+    @property
+    def _seats(self) -> Seating:
+        assert self.run is not None  # raises if closed
+        assert self._seating is not None
+        return self._seating
+
+
+def _parse_listen(listen: str) -> Address:
+    address = parse_address(str(listen))
+    if ip_address(address[0]).is_unspecified:
+        reason = (
+            f"students cannot connect to {listen}: give this machine's address in "
+            'their network, as in listen="192.168.1.10:7070"'
+        )
+        raise ClusterError(reason)
+    return address

@@ -1,0 +1,183 @@
+"""Assigns a room's seats, and makes the students' calls, in the lecturer's process."""
+
+import logging
+import threading
+from concurrent.futures import Future
+from functools import partial
+from typing import Any
+
+from p2pkit.cluster.control.calls import READ_ONLY_METHODS
+from p2pkit.cluster.control.members import NodeRecord
+from p2pkit.cluster.control.run import ClusterRun
+from p2pkit.cluster.room.server import Arrived, Left, News, Requested, RoomServer
+from p2pkit.cluster.room.values import classes_of
+from p2pkit.core import Address, ClusterError, Contact, P2PError, brief, format_address
+
+HOST = 0
+"""The one host process, which has the server and all nodes."""
+
+
+class Seating:
+    """Opens the server of a running cluster, and acts on its news in a thread.
+
+    `address` and `code` are what a guest needs. `former_names` has the name that each
+    student's node had before, by her name.
+    """
+
+    def __init__(self, run: ClusterRun, listen: Address) -> None:
+        self._run = run
+        self._lock = threading.RLock()
+        self._is_locked = False
+        self._is_closed = False
+        self.former_names: dict[str, str] = {}
+        run.is_confined = True  # or a guest could have nodes send to local services
+        classes = classes_of(run.task.protocol_class)
+        run.hosts.request(HOST, "extend", RoomServer, listen, classes)
+        address, self.code = self._command("describe")
+        self.address = format_address(address)
+        self.publish()
+        threading.Thread(target=self._work, name="p2pkit-room", daemon=True).start()
+
+    def remove(self, name: str) -> None:
+        """Dismiss a student, and start the room's own class at her seat."""
+        run = self._run
+        with self._lock:
+            node = self._node_of(name)
+            reason = "the lecturer has removed you from the room"
+            former_name = self.former_names.pop(node.name)
+            self._command("release", node.name, reason, former_name)
+            if node.state != "dead":
+                run.kill(node, "removed")
+            run.rename(node, former_name)
+            self._restart(node)
+
+    def lock(self, is_locked: bool) -> None:
+        """Refuse newcomers, or admit them again."""
+        with self._lock:
+            self._is_locked = is_locked
+            self._command("lock", is_locked)
+            self.publish()
+
+    def close(self) -> None:
+        """Tell the guests that the room closes."""
+        with self._lock:
+            if not self._is_closed and self._run.carrier.is_up(HOST):
+                self._is_closed = True
+                self._command("dismiss_all")
+
+    def publish(self) -> None:
+        """Let the hosts, the guests and the view know the present nodes."""
+        run = self._run
+        with self._lock:
+            nodes = list(run.records)
+            run.external_peers = [node.address for node in nodes]  # also once dead
+            run.update_targets()
+            roster = [(node.name, Contact(node.id, node.address)) for node in nodes]
+            self._command("announce", roster)
+            entry = "closed to newcomers" if self._is_locked else f"code {self.code}"
+            run.frame_builder.set_status("Room", f"{self.address}, {entry}")
+            names = sorted(self.former_names, key=str.casefold)
+            run.frame_builder.set_status("Students", ", ".join(names) or "none yet")
+
+    def _node_of(self, name: str) -> NodeRecord:
+        for student in self.former_names:
+            if student.casefold() == str(name).casefold():
+                return self._run.by_name[student]
+        students = ", ".join(self.former_names) or "none"
+        reason = f"no student is called {brief(name)}: the room has {students}"
+        raise ClusterError(reason)
+
+    def _command(self, method: str, *args: Any) -> Any:
+        return self._run.hosts.request(HOST, "extension", method, *args)
+
+    def _work(self) -> None:
+        while True:
+            try:
+                batch = self._run.carrier.begin(HOST, "extension", "take_news").result()
+            except ClusterError:  # the room is closed, or the cluster reports its host
+                return
+            for news in batch:
+                with self._lock:
+                    if not self._is_closed:
+                        self._handle(news)
+
+    def _handle(self, news: News) -> None:
+        try:
+            match news:
+                case Arrived():
+                    self._seat(news)
+                case Left(name) if name in self.former_names:
+                    if (node := self._run.by_name[name]).state != "dead":
+                        self._run.kill(node, "disconnected")
+                case Left():
+                    self._command("abandon", news)
+                case Requested():
+                    self._call(news)
+        except P2PError as error:
+            if self._run.carrier.is_up(HOST):
+                text = "the room failed to serve %s: %s"
+                logging.getLogger("p2pkit").warning(text, news.name, error)
+
+    def _seat(self, news: Arrived) -> None:
+        run = self._run
+        name = news.name
+        is_new = name not in self.former_names
+        node = self._free_seat(name) if is_new else run.by_name[name]
+        if node is None or not self._command("prepare", *news):
+            return
+        if node.state == "alive":
+            run.stop(node)
+        elif node.state == "paused":
+            run.kill(node)
+        if is_new:
+            self.former_names[name] = node.name
+            run.rename(node, name)
+        self._restart(node)
+
+    def _free_seat(self, name: str) -> NodeRecord | None:
+        """Return a node for a newcomer, if possible a live one; else refuse her."""
+        nodes = [node for node in self._run.records if not node.is_attacker]
+        free = [node for node in nodes if node.name not in self.former_names]
+        if any(node.name.casefold() == name.casefold() for node in free):
+            reason = f"the name {name} is taken by a node of the room: choose another"
+        elif name in self.former_names.values():
+            reason = f"the name {name} is taken by a seat of the room: choose another"
+        elif not free:
+            reason = (
+                f"all {len(nodes)} seats are taken: ask the lecturer for more nodes"
+            )
+        else:
+            return min(free, key=lambda node: node.state != "alive")
+        self._command("release", name, reason)
+        return None
+
+    def _restart(self, node: NodeRecord) -> None:
+        run = self._run
+        run.set_joined(node, False)
+        self.publish()
+        run.restart(node, keep_state=False)
+        run.begin_join(node, run.rng)
+
+    def _call(self, news: Requested) -> None:
+        """Call a student's node for her, as `ClusterRun.call_for_user` would."""
+        run = self._run
+        node = run.by_name[news.name] if news.name in self.former_names else None
+        if node is None or node.state != "alive":
+            state = "dead" if node is None else node.state
+            self._command("end_request", news, f"your node is {state}")
+            return
+
+        def start(cause: int) -> Future[Any]:
+            began_s = run.carrier.now()
+            command: tuple[Any, ...] = node.name, "_grant", (news.request,), {}, (), cause
+            reply = run.carrier.begin(HOST, "call", *command)
+            if news.verb not in READ_ONLY_METHODS:
+                run.history.begin(node.index, news.verb, news.args, reply, began_s)
+            return reply
+
+        reply = run.start_for_user(start, node.index, news.verb)
+        reply.add_done_callback(partial(self._on_call_end, news))
+
+    def _on_call_end(self, news: Requested, _: Future[Any]) -> None:
+        if not self._is_closed and self._run.carrier.is_up(HOST):
+            self._run.carrier.begin(HOST, "extension", "end_request", news)

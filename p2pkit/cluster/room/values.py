@@ -1,0 +1,132 @@
+"""Arguments, results, events and state as they cross a room's connection.
+
+A value names its classes, and the reader looks those names up among the frozen structs
+and named tuples of its own protocol. So a student's copy of a listing meets the
+lecturer's original, and nothing that a frame names is imported or run.
+"""
+
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum
+from typing import Any
+
+import msgspec
+
+from p2pkit.cluster.telemetry import default_drawing
+from p2pkit.core import Id, addresses, description, events
+from p2pkit.core._attributes import unpack
+from p2pkit.core._plain_values import (
+    Instance,
+    NotSerializable,
+    dump,
+    load_with,
+    truncate,
+)
+from p2pkit.core.value_text import value_text
+
+Classes = Mapping[str, type[Any]]
+
+_COMMON_MODULES = (addresses, events, description, default_drawing)
+_KEPT_TYPES = (int, float, str, bytes, bytearray, tuple, list, set, frozenset, dict)
+_MAX_TEXT_CHARS = 200
+
+
+def classes_of(protocol_class: type[Any]) -> Classes:
+    """Return the classes of data that a protocol may use, by name."""
+    classes: dict[str, type[Any]] = {}
+    for module in (*_COMMON_MODULES, *_modules_of(protocol_class)):
+        for value in list(vars(module).values()):
+            if _is_data_class(value):
+                classes.setdefault(value.__name__, value)
+    return classes
+
+
+def _modules_of(protocol_class: type[Any]) -> Iterator[Any]:
+    """Yield the modules of a class and its bases, then the others of their packages."""
+    modules = dict(sys.modules)
+    own = [base.__module__ for base in protocol_class.__mro__]
+    packages = {name.rpartition(".")[0] for name in own} - {"", "p2pkit.core"}
+    siblings = [name for name in modules if name.rpartition(".")[0] in packages]
+    yield from filter(None, map(modules.get, (*own, *siblings)))
+
+
+def _is_data_class(value: Any) -> bool:
+    if not isinstance(value, type):
+        return False
+    if issubclass(value, msgspec.Struct):
+        return value.__struct_config__.frozen
+    return issubclass(value, tuple) and hasattr(value, "_fields")
+
+
+def dump_value(value: Any, max_bytes: int) -> bytes:
+    """Serialize a value; a part that is not plain data becomes its text.
+
+    Raises `NotSerializable` if the value is too large or too deep.
+    """
+    data = dump(value, _simplify)
+    if len(data) > max_bytes:
+        reason = f"it has {len(data):,} bytes, and the limit is {max_bytes:,}"
+        raise NotSerializable(reason)
+    return data
+
+
+def dump_or_describe(value: Any, max_bytes: int) -> bytes:
+    """Serialize a value that is only shown, or else the start of its text."""
+    try:
+        return dump_value(value, max_bytes)
+    except NotSerializable:
+        return dump(_text_of(value))
+
+
+def _simplify(value: Any) -> Any:
+    if isinstance(value, Id):
+        return Instance("Id", [int(value)])
+    if isinstance(value, tuple) and hasattr(value, "_fields"):
+        return Instance(type(value).__name__, value)
+    if isinstance(value, (*_KEPT_TYPES, msgspec.Struct)):
+        return value
+    if isinstance(value, Enum):
+        return value.name
+    form, content = unpack(value)
+    if form == "mapping":
+        return dict(content)
+    return list(content) if form in ("set", "sequence") else _text_of(value)
+
+
+def _text_of(value: Any) -> str:
+    return truncate(value_text(value, max_chars=_MAX_TEXT_CHARS))
+
+
+def load_value(data: bytes, classes: Classes) -> Any:
+    """Deserialize a value; an instance of an unknown class becomes a tuple.
+
+    Raises `NotSerializable` if `dump_value` could not have written it.
+    """
+
+    def build(name: str, fields: list[Any]) -> Any:
+        try:
+            return Id.parse(*fields) if name == "Id" else _build(classes[name], fields)
+        except Exception:  # noqa: BLE001  # a class may check its fields in any way
+            return tuple(fields)
+
+    return load_with(data, build)
+
+
+def _build(kind: Any, fields: Iterable[Any]) -> Any:
+    if issubclass(kind, tuple):
+        return kind(*fields)
+    named = dict(zip(kind.__struct_encode_fields__, fields, strict=True))
+    config = kind.__struct_config__
+    if not config.array_like:
+        return convert(named, kind)
+    tags = [] if config.tag is None else [config.tag]
+    return convert([*tags, *named.values()], kind)
+
+
+def convert(value: Any, kind: Any) -> Any:
+    """Return a value as the given type; raise `msgspec.ValidationError` if unfit."""
+    return msgspec.convert(value, kind, dec_hook=_as_id)
+
+
+def _as_id(kind: type, value: Any) -> Any:
+    return Id(value) if kind is Id and isinstance(value, int) else value

@@ -1,0 +1,346 @@
+"""The thread on a student's laptop that runs her node, one input after the other."""
+
+from __future__ import annotations
+
+import copy
+import ctypes
+import logging
+import queue
+import sys
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
+from typing import Any, NamedTuple
+
+import msgspec
+
+from p2pkit.cluster.backends.population import Population, crash_error
+from p2pkit.cluster.control.calls import method_of
+from p2pkit.cluster.room import frames
+from p2pkit.cluster.room.driver import GuestDriver
+from p2pkit.cluster.room.values import (
+    classes_of,
+    convert,
+    dump_or_describe,
+    dump_value,
+    load_value,
+)
+from p2pkit.cluster.telemetry.default_drawing import look_function
+from p2pkit.core import ClusterError, Contact, Crashed, Operation, P2PError, Record
+from p2pkit.core._plain_values import truncate
+from p2pkit.core.description import Look
+from p2pkit.core.driver import DropWarnings
+from p2pkit.core.error_reports import running_line
+from p2pkit.core.state import details_of
+from p2pkit.faults import Plan
+
+REPORT_S = 0.05
+"""Minimum time between two reports of the node's state, unless a call has ended."""
+
+REPORT_PAUSE_FACTOR = 10
+"""The time between two reports is also this multiple of what making one takes."""
+
+_log = logging.getLogger("p2pkit")
+
+
+class OwnCall(NamedTuple):
+    """A call that the student has made, and that waits for the room's consent."""
+
+    verb: str
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+    mismatches: tuple[Any, ...]
+    future: Future[Any]
+
+
+class _Interrupted(BaseException):
+    """Ends code that is still running when its node has lost its seat."""
+
+
+class Worker:
+    """Runs a student's class; `send` passes frames to the room from any thread.
+
+    `on_crash` gets the error of her class. `joined` completes with her first bootstrap,
+    `me` and `roster` are the latest that the room has sent, and `own_calls` has her
+    calls that have not ended, by the number of their request.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        protocol_class: type[Any],
+        send: Callable[[frames.Frame], None],
+        on_crash: Callable[[ClusterError], None],
+    ) -> None:
+        self.joined: Future[None] = Future()
+        self.me = Contact(0, ("", 0))
+        self.roster: list[tuple[str, Contact]] = []
+        self.own_calls: dict[int, OwnCall] = {}
+        self.is_alive = False
+        self._name = name
+        self._protocol_class: Any = protocol_class
+        self._classes = classes_of(protocol_class)
+        self._send = send
+        self._on_crash = on_crash
+        self._inputs: queue.SimpleQueue[frames.Input | None] = queue.SimpleQueue()
+        self._population: Population | None = None
+        self._drop_warnings = DropWarnings()
+        self._reporter: _Reporter | None = None
+        self._has_returned = False  # a call has ended since the last report
+        self._endings: list[Callable[[], object]] = []  # run once the answer is sent
+        self._began_s: float | None = None  # of the input that is being handled
+        self._is_stopped = False
+        self._thread = threading.Thread(target=self._work, name="p2pkit-guest")
+        self._thread.daemon = True
+        self._thread.start()
+
+    def put(self, given: frames.Input) -> None:
+        """Queue an input."""
+        self._inputs.put(given)
+
+    def stop(self) -> str:
+        """End the thread; return where her code was if it had to be interrupted."""
+        self._is_stopped = True
+        self.is_alive = False
+        self._inputs.put(None)
+        began_s = self._began_s
+        frame = sys._current_frames().get(self._thread.ident or 0)
+        if began_s is None or frame is None or time.monotonic() < began_s + 1:
+            return ""
+        if threading.current_thread() is not self._thread:
+            ident = ctypes.c_ulong(self._thread.ident or 0)
+            interrupt = ctypes.py_object(_Interrupted)
+            ctypes.pythonapi.PyThreadState_SetAsyncExc(ident, interrupt)
+        return running_line(frame)
+
+    def _work(self) -> None:
+        try:
+            while not self._is_stopped:
+                self._step()
+        except _Interrupted:
+            pass
+        except ClusterError as error:
+            self._on_crash(error)
+        except Exception as error:  # noqa: BLE001  # the room's data is not trusted
+            reason = f"cannot do what the room asks: {Crashed.of(error).error}"
+            self._on_crash(ClusterError(reason))
+        with suppress(_Interrupted):
+            self._halt()
+
+    def _step(self) -> None:
+        reporter = self._reporter
+        try:
+            given = self._inputs.get(timeout=reporter.wait_s() if reporter else None)
+        except queue.Empty:
+            given = None
+        self._began_s = time.monotonic()
+        answer = None if given is None or self._is_stopped else self._handle(given)
+        if self._reporter and (report := self._reporter.take(self._has_returned)):
+            self._send(report)
+        self._has_returned = False
+        self._began_s = None
+        if answer is not None and not self._is_stopped:
+            self._send(answer)
+        while self._endings and not self._is_stopped:
+            self._endings.pop(0)()
+
+    def _handle(self, given: frames.Input) -> frames.Answer:
+        match task := given.task:
+            case frames.Start():
+                self._start(given, task)
+            case frames.Heartbeat(roster) if roster:
+                loaded = load_value(roster, self._classes)
+                self.roster = convert(loaded, list[tuple[str, Contact]])
+            case frames.Notice(text):
+                _log.warning("%s", text)
+            case frames.Declined(request, reason):
+                self._fail(request, f"{reason}: wait for the lecturer, or join again")
+            case frames.Halt():
+                self._halt()
+                _log.warning("the lecturer has ended the node of %s", self._name)
+            case frames.Deliver() | frames.Fire() | frames.Call() | frames.Granted():
+                self._run(given)
+        return self._driver.finish() if self._population else frames.Answer()
+
+    def _start(self, given: frames.Input, start: frames.Start) -> None:
+        kind = self._protocol_class
+        self.me = convert(load_value(start.me, self._classes), Contact)
+        config = _config_of(kind, load_value(start.settings, self._classes))
+        self._driver = GuestDriver(start, self.me, self._on_event)
+        self._driver.begin(given)
+        driver: Any = self._driver
+        population = Population(driver, kind, config, Plan(), copy=_copy)
+        population.do_add([(self._name, self.me.address, None)])
+        self._population = population
+        protocol = population.nodes[self._name].protocol
+        self._reporter = _Reporter(protocol, start.nodes)
+        self.is_alive = True
+
+    def _run(self, given: frames.Input) -> None:
+        """Pass a message, a timer or a call to the node."""
+        driver = self._driver
+        driver.begin(given)
+        if self._reporter is not None:
+            self._reporter.is_stale = True
+        match given.task:
+            case frames.Deliver(sender, data):
+                driver.deliver(sender, data)
+            case frames.Fire(timer):
+                driver.fire(timer)
+            case frames.Call(number, verb, arguments):
+                args, kwargs = load_value(arguments, self._classes)
+                operation = self._call_for_room(verb, args, kwargs, given.cause)
+                operation.then(partial(self._on_end, number))
+                if verb == "bootstrap":
+                    operation.then(self._on_joined)
+            case frames.Granted(number, request):
+                call = self.own_calls[request]
+                operation = self._call(*call[:4], given.cause)
+                operation.then(partial(self._on_end, number))
+                operation.then(partial(self._on_own_end, request))
+
+    def _call_for_room(self, verb: str, args: Any, kwargs: Any, cause: int) -> Any:
+        try:
+            method = method_of(self._protocol_class, verb)  # only a public one
+            bound = method.bind(args, kwargs, self.find_node)
+        except (P2PError, TypeError) as error:
+            refused: Operation[None] = Operation(verb)
+            refused.fail(P2PError(f"the class of {self._name} differs: {error}"))
+            return refused
+        return self._call(verb, *bound, cause)
+
+    def _call(self, *command: Any) -> Operation[Any]:
+        assert self._population is not None
+        return self._population.do("call", self._name, *command)
+
+    def find_node(self, peer: Any) -> Contact | None:
+        """Return the node that a name, index, address or guest refers to, if any."""
+        peer = getattr(peer, "address", peer)
+        for index, (name, contact) in enumerate(self.roster):
+            is_index = type(peer) is int and peer in (index, index - len(self.roster))
+            if is_index or peer in (name, contact.address):
+                return contact
+        return None
+
+    def _on_end(self, number: int, operation: Operation[Any]) -> None:
+        if (error := operation.error) is None:
+            value = dump_or_describe(operation.result, frames.MAX_VALUE_BYTES)
+            self._driver.record(frames.Returned(number, value))
+        else:
+            described = type(error).__name__[:100], truncate(error, 300)
+            self._driver.record(frames.Returned(number, error=described))
+        self._has_returned = True
+
+    def _on_own_end(self, request: int, operation: Operation[Any]) -> None:
+        def complete() -> None:
+            if (call := self.own_calls.pop(request, None)) is None:
+                return
+            if operation.error is None:
+                call.future.set_result(operation.result)
+            else:
+                call.future.set_exception(operation.error)
+
+        self._endings.append(complete)
+
+    def _on_joined(self, operation: Operation[Any]) -> None:
+        def complete() -> None:
+            if operation.error is not None:
+                _log.warning("your node may be cut off: %s", operation.error)
+            if not self.joined.done():
+                self.joined.set_result(None)
+
+        self._endings.append(complete)
+
+    def _on_event(self, record: Record) -> None:
+        self._drop_warnings.on_record(record)
+        if isinstance(record.event, Crashed) and not self._is_stopped:
+            self._on_crash(crash_error(self._name, record.event))
+
+    def _halt(self) -> None:
+        self.is_alive = False
+        self._reporter = None
+        if (population := self._population) is not None:
+            self._population = None
+            population.nodes[self._name].kill()
+        if not self._is_stopped:
+            for request in list(self.own_calls):
+                self._fail(request, "the lecturer has ended your node: join again")
+
+    def _fail(self, request: int, reason: str) -> None:
+        if (call := self.own_calls.pop(request, None)) is not None:
+            call.future.set_exception(ClusterError(reason))
+
+
+def _copy(value: Any) -> Any:
+    """Copy an argument or a result, which two threads must not share."""
+    try:
+        return copy.deepcopy(value)
+    except Exception as error:
+        reason = f"cannot copy a {type(value).__name__} to or from a node: {error}"
+        raise ClusterError(reason) from error
+
+
+def _config_of(protocol_class: type[Any], settings: Any) -> Any:
+    """Return the room's settings as the class's own; it may add some with defaults."""
+    try:
+        return convert(settings, protocol_class.Config)
+    except msgspec.ValidationError as error:
+        reason = (
+            f"the room's settings do not fit {protocol_class.__name__}.Config: {error}"
+            "; give each setting that you have added a default"
+        )
+        raise ClusterError(reason) from None
+
+
+class _Reporter:
+    """Reads a node's state for the room, as often as that costs little."""
+
+    def __init__(self, protocol: Any, nodes: int) -> None:
+        look = look_function(type(protocol), nodes) or (lambda _: Look())
+        self.is_stale = True
+        self._readers: dict[str, tuple[Callable[[], Any], int]] = {
+            "edges": (lambda: list(protocol.neighbors()), frames.MAX_STATE_BYTES),
+            "details": (partial(details_of, protocol), frames.MAX_STATE_BYTES),
+            "look": (partial(look, protocol), frames.MAX_VALUE_BYTES),
+        }
+        self._reported: dict[str, bytes] = {}
+        self._warned: set[str] = set()
+        self._due_s = 0.0
+
+    def wait_s(self) -> float | None:
+        """Return the time until the next report; None if nothing can have changed."""
+        return max(0.0, self._due_s - time.monotonic()) if self.is_stale else None
+
+    def take(self, is_urgent: bool) -> frames.Report | None:
+        """Return what has changed, if a report is due or urgent."""
+        began_s = time.monotonic()
+        if not self.is_stale or (began_s < self._due_s and not is_urgent):
+            return None
+        parts = {part: self._read(part) for part in self._readers}
+        changed = {
+            part: data
+            for part, data in parts.items()
+            if data != self._reported.get(part)
+        }
+        self._reported = parts
+        self.is_stale = False
+        took_s = time.monotonic() - began_s
+        self._due_s = began_s + max(REPORT_S, REPORT_PAUSE_FACTOR * took_s)
+        return frames.Report(**changed) if changed else None
+
+    def _read(self, part: str) -> bytes:
+        read, max_bytes = self._readers[part]
+        try:
+            return dump_value(read(), max_bytes)
+        except Exception as error:  # noqa: BLE001  # her node works without its picture
+            if part not in self._warned:
+                self._warned.add(part)
+                text = "the room cannot show the %s of your node: %s"
+                _log.warning(text, _PART_NAMES[part], Crashed.of(error).error)
+            return b""
+
+
+_PART_NAMES = {"edges": "neighbors", "details": "state", "look": "picture"}
