@@ -251,6 +251,8 @@ def test_demo_shows_real_processes_and_exits_cleanly(visitor):
         visitor.wait_for(".p2p-history", "n03 looked up")
         visitor.wait_for(".p2p-told", "n03 looked up")
         visitor.wait_for(".p2p-cost", "Cost: ")
+        # During the replay, the next step would be any, and might be a reply.
+        visitor.until("({ player }) => !player.isGrowing && !player.isBusy")
         visitor.click("Next step of the path")
         visitor.wait_for(".p2p-path", "n03 asks")
         visitor.tab.get_by_role("button", name="Kill").click()
