@@ -8,6 +8,8 @@ sends and receives. None of this uses the cause log.
 import random
 from contextlib import suppress
 
+import pytest
+
 from p2pkit.core import (
     Lock,
     Message,
@@ -18,6 +20,7 @@ from p2pkit.core import (
     RequestTimeout,
     Settings,
 )
+from p2pkit.faults import Link, Uniform
 
 KINDS = "send", "ask", "ask", "gather", "sleep", "timer", "spawn", "lock"
 
@@ -199,3 +202,27 @@ def truth(cluster, call):
         for owner, number, source, target, hop in sent
         if owner == call
     )
+
+
+def disturb(cluster, seed, pace):
+    rng = random.Random(f"{seed}/link")
+    latency = Uniform(0, rng.choice([0.001, 0.05, 0.2]) * pace)
+    cluster.link(Link(latency=latency, loss=rng.choice([0, 0, 0.1])))
+    cluster.advance(rng.uniform(0, 2) * pace)
+
+
+def told(story):
+    messages = story.messages
+    return sorted((x.source, x.target, x.hop, x.role == "lost") for x in messages)
+
+
+def seeds(small, large, per_test):
+    """Return ranges of seeds; those beyond `small` run only in `make thorough`."""
+    return [
+        pytest.param(
+            range(start, start + per_test),
+            id=str(start),
+            marks=[pytest.mark.thorough] if start >= small else [],
+        )
+        for start in range(0, large, per_test)
+    ]

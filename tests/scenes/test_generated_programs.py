@@ -1,26 +1,11 @@
 """The story and the cost of a call equal what a random program knows about itself."""
 
-import random
-
 import pytest
 
 from p2pkit import Cluster, measure_cost
-from p2pkit.faults import Link, Uniform
 from p2pkit.scenes.director import director
-from tests.scenes.generated_programs import Witness, load, truth
+from tests.scenes.generated_programs import Witness, disturb, load, seeds, told, truth
 from tests.scenes.stories import watched
-
-
-def disturb(cluster, seed, pace):
-    rng = random.Random(f"{seed}/link")
-    latency = Uniform(0, rng.choice([0.001, 0.05, 0.2]) * pace)
-    cluster.link(Link(latency=latency, loss=rng.choice([0, 0, 0.1])))
-    cluster.advance(rng.uniform(0, 2) * pace)
-
-
-def told(story):
-    messages = story.messages
-    return sorted((x.source, x.target, x.hop, x.role == "lost") for x in messages)
 
 
 def story_when_complete(cluster):
@@ -31,18 +16,6 @@ def story_when_complete(cluster):
             return report.story
         cluster.advance(0.5)
     return None
-
-
-def seeds(small, large, per_test):
-    """Return ranges of seeds; those beyond `small` run only in `make thorough`."""
-    return [
-        pytest.param(
-            range(start, start + per_test),
-            id=str(start),
-            marks=[pytest.mark.thorough] if start >= small else [],
-        )
-        for start in range(0, large, per_test)
-    ]
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from p2pkit.core._effects import (
+from p2pkit.core._proxies.effects import (
     Closed,
     Data,
     Effect,
@@ -28,7 +28,7 @@ from p2pkit.core._effects import (
     TimerCanceled,
     TimerSet,
 )
-from p2pkit.core._plain_values import (
+from p2pkit.core._proxies.values import (
     MAX_DEPTH,
     NotSerializable,
     dump,

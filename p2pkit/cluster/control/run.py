@@ -490,6 +490,7 @@ class ClusterRun:
     def rename(self, node: NodeRecord, name: str) -> None:
         """Give a dead node another name; the earlier one still refers to it."""
         self.watching.operations.forget()  # its log has the earlier name
+        self.counters_of(node)  # from which it goes on counting
         self.frame_builder.rename(node.name, name)
         self.by_name[name] = node
         node.name = name

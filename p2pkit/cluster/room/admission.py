@@ -1,13 +1,25 @@
 """What a guest needs for a seat: a fit name, and a class that speaks the protocol."""
 
 import re
+import sys
 import unicodedata
 from collections.abc import Mapping
 from typing import Any
 
 from p2pkit.core import ClusterError, brief
 
+VERSION = sys.modules["p2pkit"].__version__  # a subpackage must not import its parent
 MAX_NAME_CHARS = 16
+
+
+def require_same_version(theirs: str) -> None:
+    """Raise `ClusterError` unless a guest has the room's version of p2pkit."""
+    if theirs != VERSION:
+        reason = (
+            f"this room runs p2pkit {VERSION}, and you have {theirs}: install the "
+            "room's version"
+        )
+        raise ClusterError(reason)
 
 
 def require_datagram_class(protocol_class: Any) -> None:

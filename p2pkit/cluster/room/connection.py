@@ -13,8 +13,8 @@ from typing import NamedTuple
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.frames import Answer, Deliver, Input, Report, Request
 from p2pkit.core import Address, P2PError
-from p2pkit.core._effects import Emitted, Sent
-from p2pkit.core._plain_values import truncate
+from p2pkit.core._proxies.effects import Emitted, Sent
+from p2pkit.core._proxies.values import truncate
 
 WINDOW = 32
 """Maximum inputs that were sent and are not answered."""
@@ -92,7 +92,7 @@ class Connection:
         for pending in (*self._unanswered, *self._queued):
             yield pending.input.cause
 
-    def beat(self, roster: bytes) -> None:
+    def beat(self) -> None:
         """Send a heartbeat if it is needed; raise `LimitExceeded` if she is silent."""
         if self._writer.transport.get_write_buffer_size() > MAX_UNREAD_BYTES:
             reason = "your laptop does not read what the room sends"
@@ -103,8 +103,8 @@ class Connection:
             silent_s = frames.SILENT_HEARTBEATS * frames.HEARTBEAT_S
             reason = f"your node has not answered for {silent_s:g} s"
             raise LimitExceeded(reason)
-        if roster or not self._unanswered:
-            self.send(Input(frames.Heartbeat(roster)))
+        if not self._unanswered:
+            self.send(Input(frames.Heartbeat()))
 
     def dismiss(self, reason: str, *, is_expected: bool = False) -> None:
         """Send the last frame; the guest then closes the connection."""
@@ -155,7 +155,8 @@ class Connection:
         start_s = max(self._paid_until_s, now_s - BURST_S)
         self._paid_until_s = start_s + messages / OUTPUTS_HZ
         self._is_slowed = self._paid_until_s > now_s
-        if self._is_slowed and len(self._unanswered) == WINDOW:
+        is_behind = len(self._unanswered) == WINDOW or self._paid_until_s > now_s + 0.5
+        if self._is_slowed and is_behind:
             self.notify(_SLOWED)
         await asyncio.sleep(max(0.0, self._paid_until_s - now_s))
         self._is_slowed = False

@@ -26,8 +26,8 @@ from p2pkit.core import (
     RemoteProtocolError,
 )
 from p2pkit.core._attributes import note_initial_attributes
-from p2pkit.core._effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.core._plain_values import NotSerializable
+from p2pkit.core._proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.core._proxies.values import NotSerializable
 from p2pkit.core.driver import VIA_TIMER, NodeTimer
 from p2pkit.core.value_text import is_address
 

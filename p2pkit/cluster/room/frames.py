@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Meta
 
 from p2pkit.core import FrameTooLarge
-from p2pkit.core._effects import (
+from p2pkit.core._proxies.effects import (
     Data,
     Effect,
     Emitted,
@@ -146,13 +146,18 @@ class Notice(Frame, frozen=True):
     text: Text
 
 
+class Roster(Frame, frozen=True):
+    """The name and contact of each node that has changed, by its index."""
+
+    nodes: Data
+
+
 class Heartbeat(Frame, frozen=True):
-    """Asks for a sign of life; has each node's name and contact if they changed."""
-
-    roster: Data = b""
+    """Asks for a sign of life."""
 
 
-Task = Start | Deliver | Fire | Call | Granted | Declined | Halt | Notice | Heartbeat
+NodeTask = Deliver | Fire | Call | Granted
+Task = NodeTask | Start | Declined | Halt | Notice | Roster | Heartbeat
 
 
 class Input(Frame, frozen=True):

@@ -8,7 +8,6 @@ from contextlib import suppress
 from itertools import count
 from typing import Any
 
-from p2pkit import __version__
 from p2pkit.cluster.class_warnings import warn_of_mistakes
 from p2pkit.cluster.control.calls import method_of, require_method
 from p2pkit.cluster.options import DEFAULT_TIMEOUT_S, require_seconds
@@ -66,7 +65,7 @@ class Guest(Closing):
         room = parse_address(str(address))
         messages = admission.messages_of(protocol_class)
         hello = frames.Hello(
-            tls.parse_code(code), __version__, self._name, b"", messages
+            tls.parse_code(code), admission.VERSION, self._name, b"", messages
         )
         wrap_async_methods(protocol_class)
         warn_of_mistakes(protocol_class, is_virtual=False)

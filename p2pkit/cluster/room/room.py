@@ -94,6 +94,12 @@ class Room(Cluster):
         """The students' nodes, in the order in which they came."""
         return [self[name] for name in list(self._seats.former_names)]
 
+    def add(self, nodes: int = 1) -> list[Node]:
+        """Add free seats, and return their nodes; see `Cluster.add`."""
+        added: list[Node] = super().add(nodes)
+        self._seats.publish()
+        return added
+
     def remove(self, name: str) -> None:
         """Disconnect a student, and give her seat back to the room's own class.
 

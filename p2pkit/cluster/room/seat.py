@@ -18,6 +18,7 @@ import msgspec
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.connection import Connection, LimitExceeded
 from p2pkit.cluster.room.values import Classes, convert, dump_value, load_value
+from p2pkit.cluster.telemetry.causes import CauseLog
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -34,8 +35,8 @@ from p2pkit.core import (
     RequestTimeout,
     Targets,
 )
-from p2pkit.core._effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.core._plain_values import NotSerializable
+from p2pkit.core._proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.core._proxies.values import NotSerializable
 from p2pkit.core.causes import node_of, share_timer
 from p2pkit.core.complete_graph import as_tuple, without
 from p2pkit.core.context import edges_to, public_methods
@@ -214,6 +215,8 @@ class Seat:
             return
         self._answer = answer
         self._node.cause = self._cause_of(given.cause)
+        if isinstance(tap := self._node._driver.tap, CauseLog):
+            tap.on_late_reaction(self._node)
         if isinstance(given.task, frames.Fire):
             self._timers.pop(given.task.timer, None)
         if answer.is_rejected:

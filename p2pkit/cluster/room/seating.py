@@ -13,6 +13,9 @@ from p2pkit.cluster.room.server import Arrived, Left, News, Requested, RoomServe
 from p2pkit.cluster.room.values import classes_of
 from p2pkit.core import Address, ClusterError, Contact, P2PError, brief, format_address
 
+MAX_LISTED = 8
+"""Maximum names above the overlay, which has them all."""
+
 HOST = 0
 """The one host process, which has the server and all nodes."""
 
@@ -72,12 +75,14 @@ class Seating:
             nodes = list(run.records)
             run.external_peers = [node.address for node in nodes]  # also once dead
             run.update_targets()
-            roster = [(node.name, Contact(node.id, node.address)) for node in nodes]
+            roster = {
+                node.index: (node.name, Contact(node.id, node.address))
+                for node in nodes
+            }
             self._command("announce", roster)
             entry = "closed to newcomers" if self._is_locked else f"code {self.code}"
             run.frame_builder.set_status("Room", f"{self.address}, {entry}")
-            names = sorted(self.former_names, key=str.casefold)
-            run.frame_builder.set_status("Students", ", ".join(names) or "none yet")
+            run.frame_builder.set_status("Students", _list_latest([*self.former_names]))
 
     def _node_of(self, name: str) -> NodeRecord:
         for student in self.former_names:
@@ -169,7 +174,14 @@ class Seating:
 
         def start(cause: int) -> Future[Any]:
             began_s = run.carrier.now()
-            command: tuple[Any, ...] = node.name, "_grant", (news.request,), {}, (), cause
+            command: tuple[Any, ...] = (
+                node.name,
+                "_grant",
+                (news.request,),
+                {},
+                (),
+                cause,
+            )
             reply = run.carrier.begin(HOST, "call", *command)
             if news.verb not in READ_ONLY_METHODS:
                 run.history.begin(node.index, news.verb, news.args, reply, began_s)
@@ -181,3 +193,9 @@ class Seating:
     def _on_call_end(self, news: Requested, _: Future[Any]) -> None:
         if not self._is_closed and self._run.carrier.is_up(HOST):
             self._run.carrier.begin(HOST, "extension", "end_request", news)
+
+
+def _list_latest(names: list[str]) -> str:
+    latest = ", ".join(reversed(names[-MAX_LISTED:])) or "none yet"
+    earlier = len(names) - MAX_LISTED
+    return f"{latest} and {earlier} more" if earlier > 0 else latest

@@ -18,7 +18,6 @@ from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
-from p2pkit import __version__
 from p2pkit.cluster.backends.carrier import HONEST_KIND
 from p2pkit.cluster.backends.population import Population
 from p2pkit.cluster.room import admission, frames, tls
@@ -99,8 +98,7 @@ class RoomServer:
         self._readers: dict[Connection, asyncio.Timeout] = {}
         self._guesses = Counter[str]()
         self._numbers = count(1)
-        self._roster = b""
-        self._rosters: dict[Connection, bytes] = {}  # the latest that each was sent
+        self._roster: dict[int, tuple[str, Contact]] = {}
         self._requests = Counter[int]()  # that have not ended, by connection
         self._news: deque[News] = deque()
         self._waiting: Operation[list[News]] | None = None
@@ -152,9 +150,14 @@ class RoomServer:
                     frames.Input(frames.Declined(news.request, refusal))
                 )
 
-    def announce(self, roster: list[tuple[str, Contact]]) -> None:
-        """Let the guests know each node's name, with their next heartbeat."""
-        self._roster = dump_value(roster, frames.MAX_FRAME_BYTES // 2)
+    def announce(self, roster: dict[int, tuple[str, Contact]]) -> None:
+        """Let the guests know each node's name and contact, by its index."""
+        changes = dict(roster.items() - self._roster.items())
+        self._roster = roster
+        if changes:
+            changed = _roster_input(changes)
+            for student in self._students.values():
+                student.connection.send(changed)
 
     def lock(self, is_locked: bool) -> None:
         """Refuse newcomers, or admit them again."""
@@ -277,7 +280,6 @@ class RoomServer:
             connection.dismiss(f"the room cannot read your laptop's data: {error}")
         finally:
             del self._readers[connection]
-            self._rosters.pop(connection, None)
             self._requests.pop(connection.number, None)
         if student is not None and self._is_latest(student.name, connection.number):
             self._post(Left(student.name, connection.number))
@@ -295,12 +297,7 @@ class RoomServer:
     ) -> Student:
         """Return the student who says hello; raise `ClusterError` with a refusal."""
         self._require_code(hello.code, host)
-        if hello.version != __version__:
-            reason = (
-                f"this room runs p2pkit {__version__}, and you have {hello.version}: "
-                "install the room's version"
-            )
-            raise ClusterError(reason)
+        admission.require_same_version(hello.version)
         admission.require_same_messages(self._protocol_class, hello.messages)
         name = admission.clean_name(hello.name)
         key = name.casefold()
@@ -318,7 +315,7 @@ class RoomServer:
             student.seat = None
         self._arrived_s[key] = time.monotonic()
         self._post(Arrived(student.name, connection.number))
-        self._beat(connection)
+        connection.send(_roster_input(self._roster))
         return student
 
     def _require_code(self, code: str, host: str) -> None:
@@ -368,12 +365,14 @@ class RoomServer:
                     self._beat(student.connection)
 
     def _beat(self, connection: Connection) -> None:
-        is_current = self._rosters.get(connection) is self._roster
-        self._rosters[connection] = self._roster
         try:
-            connection.beat(b"" if is_current else self._roster)
+            connection.beat()
         except LimitExceeded as error:
             self._dismiss(connection, str(error))
+
+
+def _roster_input(nodes: dict[int, tuple[str, Contact]]) -> frames.Input:
+    return frames.Input(frames.Roster(dump_value(nodes, frames.MAX_FRAME_BYTES // 2)))
 
 
 def _on_report(student: Student, report: frames.Report) -> None:

@@ -15,7 +15,7 @@ import msgspec
 from p2pkit.cluster.telemetry import default_drawing
 from p2pkit.core import Id, addresses, description, events
 from p2pkit.core._attributes import unpack
-from p2pkit.core._plain_values import (
+from p2pkit.core._proxies.values import (
     Instance,
     NotSerializable,
     dump,

@@ -21,27 +21,18 @@ from p2pkit.cluster.backends.population import Population, crash_error
 from p2pkit.cluster.control.calls import method_of
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.driver import GuestDriver
+from p2pkit.cluster.room.reporter import Reporter
 from p2pkit.cluster.room.values import (
     classes_of,
     convert,
     dump_or_describe,
-    dump_value,
     load_value,
 )
-from p2pkit.cluster.telemetry.default_drawing import look_function
 from p2pkit.core import ClusterError, Contact, Crashed, Operation, P2PError, Record
-from p2pkit.core._plain_values import truncate
-from p2pkit.core.description import Look
+from p2pkit.core._proxies.values import truncate
 from p2pkit.core.driver import DropWarnings
 from p2pkit.core.error_reports import running_line
-from p2pkit.core.state import details_of
 from p2pkit.faults import Plan
-
-REPORT_S = 0.05
-"""Minimum time between two reports of the node's state, unless a call has ended."""
-
-REPORT_PAUSE_FACTOR = 10
-"""The time between two reports is also this multiple of what making one takes."""
 
 _log = logging.getLogger("p2pkit")
 
@@ -77,7 +68,7 @@ class Worker:
     ) -> None:
         self.joined: Future[None] = Future()
         self.me = Contact(0, ("", 0))
-        self.roster: list[tuple[str, Contact]] = []
+        self.roster: dict[int, tuple[str, Contact]] = {}
         self.own_calls: dict[int, OwnCall] = {}
         self.is_alive = False
         self._name = name
@@ -88,8 +79,7 @@ class Worker:
         self._inputs: queue.SimpleQueue[frames.Input | None] = queue.SimpleQueue()
         self._population: Population | None = None
         self._drop_warnings = DropWarnings()
-        self._reporter: _Reporter | None = None
-        self._has_returned = False  # a call has ended since the last report
+        self._reporter: Reporter | None = None
         self._endings: list[Callable[[], object]] = []  # run once the answer is sent
         self._began_s: float | None = None  # of the input that is being handled
         self._is_stopped = False
@@ -138,9 +128,8 @@ class Worker:
             given = None
         self._began_s = time.monotonic()
         answer = None if given is None or self._is_stopped else self._handle(given)
-        if self._reporter and (report := self._reporter.take(self._has_returned)):
+        if self._reporter and (report := self._reporter.take()):
             self._send(report)
-        self._has_returned = False
         self._began_s = None
         if answer is not None and not self._is_stopped:
             self._send(answer)
@@ -151,9 +140,10 @@ class Worker:
         match task := given.task:
             case frames.Start():
                 self._start(given, task)
-            case frames.Heartbeat(roster) if roster:
-                loaded = load_value(roster, self._classes)
-                self.roster = convert(loaded, list[tuple[str, Contact]])
+            case frames.Roster(nodes):
+                loaded = load_value(nodes, self._classes)
+                changes = convert(loaded, dict[int, tuple[str, Contact]])
+                self.roster = self.roster | changes  # a copy: her own thread reads it
             case frames.Notice(text):
                 _log.warning("%s", text)
             case frames.Declined(request, reason):
@@ -176,7 +166,7 @@ class Worker:
         population.do_add([(self._name, self.me.address, None)])
         self._population = population
         protocol = population.nodes[self._name].protocol
-        self._reporter = _Reporter(protocol, start.nodes)
+        self._reporter = Reporter(protocol, start.nodes)
         self.is_alive = True
 
     def _run(self, given: frames.Input) -> None:
@@ -184,7 +174,7 @@ class Worker:
         driver = self._driver
         driver.begin(given)
         if self._reporter is not None:
-            self._reporter.is_stale = True
+            self._reporter.on_reaction()
         match given.task:
             case frames.Deliver(sender, data):
                 driver.deliver(sender, data)
@@ -219,7 +209,7 @@ class Worker:
     def find_node(self, peer: Any) -> Contact | None:
         """Return the node that a name, index, address or guest refers to, if any."""
         peer = getattr(peer, "address", peer)
-        for index, (name, contact) in enumerate(self.roster):
+        for index, (name, contact) in self.roster.items():
             is_index = type(peer) is int and peer in (index, index - len(self.roster))
             if is_index or peer in (name, contact.address):
                 return contact
@@ -232,7 +222,8 @@ class Worker:
         else:
             described = type(error).__name__[:100], truncate(error, 300)
             self._driver.record(frames.Returned(number, error=described))
-        self._has_returned = True
+        if self._reporter is not None:
+            self._reporter.hurry()
 
     def _on_own_end(self, request: int, operation: Operation[Any]) -> None:
         def complete() -> None:
@@ -293,54 +284,3 @@ def _config_of(protocol_class: type[Any], settings: Any) -> Any:
             "; give each setting that you have added a default"
         )
         raise ClusterError(reason) from None
-
-
-class _Reporter:
-    """Reads a node's state for the room, as often as that costs little."""
-
-    def __init__(self, protocol: Any, nodes: int) -> None:
-        look = look_function(type(protocol), nodes) or (lambda _: Look())
-        self.is_stale = True
-        self._readers: dict[str, tuple[Callable[[], Any], int]] = {
-            "edges": (lambda: list(protocol.neighbors()), frames.MAX_STATE_BYTES),
-            "details": (partial(details_of, protocol), frames.MAX_STATE_BYTES),
-            "look": (partial(look, protocol), frames.MAX_VALUE_BYTES),
-        }
-        self._reported: dict[str, bytes] = {}
-        self._warned: set[str] = set()
-        self._due_s = 0.0
-
-    def wait_s(self) -> float | None:
-        """Return the time until the next report; None if nothing can have changed."""
-        return max(0.0, self._due_s - time.monotonic()) if self.is_stale else None
-
-    def take(self, is_urgent: bool) -> frames.Report | None:
-        """Return what has changed, if a report is due or urgent."""
-        began_s = time.monotonic()
-        if not self.is_stale or (began_s < self._due_s and not is_urgent):
-            return None
-        parts = {part: self._read(part) for part in self._readers}
-        changed = {
-            part: data
-            for part, data in parts.items()
-            if data != self._reported.get(part)
-        }
-        self._reported = parts
-        self.is_stale = False
-        took_s = time.monotonic() - began_s
-        self._due_s = began_s + max(REPORT_S, REPORT_PAUSE_FACTOR * took_s)
-        return frames.Report(**changed) if changed else None
-
-    def _read(self, part: str) -> bytes:
-        read, max_bytes = self._readers[part]
-        try:
-            return dump_value(read(), max_bytes)
-        except Exception as error:  # noqa: BLE001  # her node works without its picture
-            if part not in self._warned:
-                self._warned.add(part)
-                text = "the room cannot show the %s of your node: %s"
-                _log.warning(text, _PART_NAMES[part], Crashed.of(error).error)
-            return b""
-
-
-_PART_NAMES = {"edges": "neighbors", "details": "state", "look": "picture"}

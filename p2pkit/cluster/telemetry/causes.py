@@ -256,6 +256,11 @@ class CauseLog:
             return number
         return own
 
+    def on_late_reaction(self, node: Node) -> None:
+        """Read a node's look again: a proxy reacts some time after its input."""
+        self._log_looks()
+        self._reacting[node.name] = self._now(), node.cause
+
     def on_record(self, record: Record) -> None:
         sending = self._sending  # a drop emits its event before it is reported
         self._log(record.node, "event", type(record.event).__name__, record.event)

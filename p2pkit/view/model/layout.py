@@ -401,6 +401,7 @@ class Layouter:
         self._id_bits = id_bits
         self._last_layout_size = 0
         self._shown: Any = None
+        self._addresses: dict[str, Any] = {}  # of a scene's nodes at the last update
         self._lock = threading.Lock()
 
     def update(self, shown: Any) -> Positions:
@@ -414,18 +415,18 @@ class Layouter:
             if not isinstance(shown, (Scene, nx.Graph)):
                 shown = overlay_of(shown)
             self._shown = shown
-            for name in [name for name in self.places if name not in shown.nodes]:
-                del self.places[name]
+            inherited = self._hand_over(shown)
             newcomers = [name for name in shown.nodes if name not in self.places]
             looks = getattr(shown, "looks", {})
             ids = {name: look.at for name, look in looks.items()}
             has_moved = ids != self.ids
             self.ids = ids
             if self._requested in ID_LAYOUTS and (newcomers or has_moved):
-                return self._arrange(self._graph(shown, is_bare=True))
+                return inherited | self._arrange(self._graph(shown, is_bare=True))
             if self._has_first_edges(shown) or self._has_tree_to_lay_out(shown):
-                return self._arrange(self._graph(shown))
-            return self._place_newcomers(shown, newcomers) if newcomers else {}
+                return inherited | self._arrange(self._graph(shown))
+            placed = self._place_newcomers(shown, newcomers) if newcomers else {}
+            return inherited | placed
 
     @property
     def is_free(self) -> bool:
@@ -457,6 +458,21 @@ class Layouter:
                 return None
             graph = self._graph(self._shown, is_bare=True)
             return key_position(graph, key, self.layout, self.places)
+
+    def _hand_over(self, shown: Any) -> Positions:
+        """Drop the nodes that left; one that was only renamed keeps its position."""
+        gone = [name for name in self.places if name not in shown.nodes]
+        vacant = {self._addresses.get(name): self.places.pop(name) for name in gone}
+        if not isinstance(shown, Scene):
+            return {}
+        self._addresses = {name: node.address for name, node in shown.nodes.items()}
+        inherited = {
+            name: vacant[address]
+            for name, address in self._addresses.items()
+            if address in vacant and name not in self.places
+        }
+        self.places |= inherited
+        return inherited
 
     def _has_first_edges(self, shown: Any) -> bool:
         """Return whether no layout is chosen yet, and there are edges to choose by."""

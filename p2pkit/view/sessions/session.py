@@ -579,6 +579,17 @@ class Session:
             except P2PError:  # the cluster is closed, which `end` reports
                 return False
 
+    def _clear_if_renamed(self, frames: list[Frame]) -> None:
+        """Clear a call that was cut short, or lost a node, when nodes were renamed."""
+        if self._began is None or self._report is None:
+            return
+        story = self._report.story
+        renamed = {name for frame in frames for name in frame.gone}
+        renamed = renamed.intersection(self._began[1])
+        on_route = {story.origin, *(message.target for message in story.messages)}
+        if renamed & on_route or (renamed and not self._report.is_complete):
+            self._show_path(None, NO_PATH)
+
     def _store_frames(self, feed: Any, frames: list[Frame]) -> None:
         if not frames:
             return
@@ -589,5 +600,7 @@ class Session:
         with self._lock:
             if feed is self._feed:
                 self.broadcast(self.frame_store.append(frames, now_s))
+                if any(frame.gone for frame in frames):
+                    self._clear_if_renamed(frames)
                 if self.call and any(frame.notes or frame.nodes for frame in frames):
                     self._tell_changes()

@@ -1,13 +1,11 @@
 """The class that a student writes in a lab runs in a plain `Cluster`."""
 
-from functools import cache
 from typing import Any
 
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.lab_files import export, released
-from p2pkit.classroom.lab_files.release import run_in_process
+from p2pkit.classroom.lab_files import released
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.classroom.labs.lab0_wire import PingProtocol
@@ -19,23 +17,8 @@ from p2pkit.observe import check
 from p2pkit.protocols.registry import describe
 from p2pkit.scenes.actions import actions_of
 from tests.classroom.labs.solutions import COURSE
+from tests.classroom.labs.solved_classes import NODES, names_of, solved
 
-NODES = {
-    "lab0_wire": "Pinger",
-    "lab1_gossip": "Repair",
-    "lab2_search": "Flood",
-    "lab3_chord": "Lasting",
-    "lab4_kademlia": "Kademlia",
-    "lab5_failure_detection": "Swim",
-    "lab6_bandwidth": "Thrifty",
-    "lab7_sybil_eclipse": "Guarded",
-    "lab8_swarm": "Trader",
-    "lab9_volunteers": "Banker",
-    "lab10_chain": "Auditor",
-    "lab11_packets": "Guarded",
-    "lab12_break_it": "Repaired",
-    "lab13_project": "Hosted",
-}
 VIRTUAL = {"carrier": "virtual"}
 SHARED = {"processes": 2, "addresses": "shared"}
 on_both_backends = pytest.mark.parametrize(
@@ -43,18 +26,6 @@ on_both_backends = pytest.mark.parametrize(
     [VIRTUAL, pytest.param(SHARED, marks=pytest.mark.slow)],
     ids=["virtual", "sockets"],
 )
-
-
-def names_of(notebook: Any) -> dict[str, Any]:
-    names: dict[str, Any] = {"__name__": "__lab__"}
-    pieces = [piece for piece in export(notebook) if "answer" not in piece.grade_id]
-    assert run_in_process(pieces, names) == []
-    return names
-
-
-@cache
-def solved(slug: str) -> Any:
-    return names_of(COURSE.source(slug))[NODES[slug]]
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,11 @@ LETTER_WIDTH = 0.64
 
 MIN_FONT_PX = 9.0
 NAMED_RADIUS = 14.0
+
+# A long name, such as a student's, stands on a tag across its node.
+MAX_INSIDE_CHARS = 5
+MIN_TAGGED_RADIUS = 8.0
+TAG_FONT_PX = 12.0
 """The radius of the caller and of the first finder, however small other nodes are."""
 
 DASHES = {"wasted": "5 2", "lost": "4 4", "other": "1.5 3"}
@@ -90,7 +95,7 @@ class Sheet:
     def node(self, spot: Spot, look: Look | None = None, room: float = 0.0) -> None:
         """Draw a node, named inside, or else in the free `room` to its right."""
         radius = spot.radius
-        fits_beside = text_width(spot.name, 11) + 6 <= room
+        fits_beside = has_room = text_width(spot.name, 11) + 6 <= room
         if (
             look is None
             and self.is_prominent(spot)
@@ -101,7 +106,10 @@ class Sheet:
         look = look or self.look_of(spot)
         size = min(0.9 * radius, 1.85 * radius / text_width(spot.name or " ", 1))
         label = ""
-        if size >= MIN_FONT_PX:
+        is_long = len(spot.name) > MAX_INSIDE_CHARS and size < TAG_FONT_PX
+        if is_long and look != "idle" and radius >= MIN_TAGGED_RADIUS and not has_room:
+            label = _name_tag(spot, radius)
+        elif size >= MIN_FONT_PX and not (is_long and has_room):
             inks = {"useful": ON_DARK, "result": ON_DARK, "idle": MUTED}
             ink = INK if look in ("lost", "other") else inks.get(look, ON_LIGHT)
             label = text(spot.x, spot.y, spot.name, size, ink)
@@ -161,6 +169,13 @@ def arrow_tips() -> str:
         f'<path d="M0,-2 4.5,0 0,2" fill="{color}"/></marker>'
         for role, color in ROLE_COLORS.items()
     )
+
+
+def _name_tag(spot: Spot, radius: float) -> str:
+    width = text_width(spot.name, TAG_FONT_PX) + 6
+    y = spot.y + max(0.0, 14 - radius)  # so that it leaves a small node visible
+    tag = box(spot.x - width / 2, y - 7, width, 14, PAPER, 5)
+    return tag + text(spot.x, y, spot.name, TAG_FONT_PX, INK)
 
 
 def disc(x: float, y: float, radius: float, look: Look) -> str:

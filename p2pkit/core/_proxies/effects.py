@@ -43,7 +43,7 @@ class TimerCanceled(Effect, frozen=True, tag=2):
 
 
 class Emitted(Effect, frozen=True, tag=3):
-    """The node emitted an event; `data` is the struct, see `_plain_values`."""
+    """The node emitted an event; `data` is the struct, see ``values.py``."""
 
     data: Data
 

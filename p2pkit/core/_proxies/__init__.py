@@ -1,0 +1,1 @@
+"""The typed data that crosses to a proxy from code that is not trusted."""
