@@ -82,6 +82,7 @@ nav:
       - Syllabus: syllabus.md
       - Releasing labs: teachers.md
       - Learning platforms: platforms.md
+      - The room: room.md
       - Hosting on JupyterHub: hosting.md
       - Grading: grading.md
       - Writing a lab: writing_labs.md
