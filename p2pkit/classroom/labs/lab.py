@@ -388,6 +388,16 @@ class LabSession:
                 return False
         return True
 
+    def can_join(self, address: str, name: str) -> bool:
+        """Return whether to join the room at `address` with your class of this name.
+
+        It is False without an address, and under pytest. Otherwise `can_run` decides,
+        so a notebook that is graded never connects.
+        """
+        if not address or "PYTEST_CURRENT_TEST" in os.environ:
+            return False
+        return self.can_run(name)
+
     def check(self, check_id: str) -> float:
         """Run a check's visible case, show the verdict, and return the points.
 
