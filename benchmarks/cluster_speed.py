@@ -1,8 +1,10 @@
 """DHT gets a second through `Cluster`, beside our bare nodes and libtorrent.
 
-Each system lives in a process of its own. All stay up and take turns in short slices,
-so a ratio is the median over pairs of slices that met the same load. Every value is
-checked. Our nodes run in two processes, with 16 gets in flight, or one in ``loop``.
+Each row lives in a process of its own. All stay up and take turns in short slices, so
+a ratio is the median over pairs of slices that met the same load. Every value is
+checked. Our nodes run in two processes or in ``virtual`` time, with 16 gets in flight,
+or one in a ``loop``. The memory of a get is the growth of the caller's process after
+its first slice, divided by the gets.
 
 ``watched`` has a live view, whose messages this process reads in place of a browser.
 ``captured`` leaves out the time to start and end the capture. ``--beside`` adds the
@@ -49,16 +51,26 @@ ROWS = {
     "watched": ("watched", IN_FLIGHT),
     "captured": ("captured", IN_FLIGHT),
     "other call_many": ("other", IN_FLIGHT),
+    "libtorrent loop": ("libtorrent", 1),
     "loop": ("cluster", 1),
     "other loop": ("other", 1),
+    "watched loop": ("watched", 1),
+    "virtual loop": ("virtual", 1),
+    "watched virtual loop": ("watched virtual", 1),
 }
 """The system of each row, and its gets in flight."""
 
 TARGETS = (
-    ("call_many", "bare nodes", 0.7),
-    ("watched", "call_many", 0.8),
-    ("loop", "other loop", 1.5),
+    ("call_many", "other call_many", 1.35),
+    ("loop", "other loop", 1.35),
+    ("watched", "call_many", 0.85),
+    ("watched loop", "loop", 0.85),
+    ("watched virtual loop", "virtual loop", 0.6),
 )
+"""A row, its baseline, and the least ratio of their rates; ``other`` is 0.6.0."""
+
+MAX_MEMORY_RATIO = 2 / 3
+"""The target for the memory of a get, beside that in 0.6.0."""
 
 Slices = dict[str, list[dict[str, float]]]
 
@@ -66,9 +78,12 @@ Slices = dict[str, list[dict[str, float]]]
 class ClusterDht:
     """A `Cluster` with the methods of the adapters in `dht_systems`."""
 
+    def __init__(self, is_virtual: bool) -> None:
+        self._options: Any = {"carrier": "virtual"} if is_virtual else {"processes": 2}
+
     def up(self, nodes: int) -> None:
         """Start the nodes, and wait until their routing tables are complete."""
-        self.cluster = Cluster(Kademlia, nodes, processes=2, seed=1).wait_ready()
+        self.cluster = Cluster(Kademlia, nodes, seed=1, **self._options).wait_ready()
 
     def put(self, node: int, value: bytes) -> Any:
         """Store `value` from `node`; return its key."""
@@ -110,6 +125,8 @@ def measure(
         "gets_per_s": right / took_s,
         "wrong": len(work) - right,
         "processor_ms": 1000 * (processor_s() - spent_s) / len(work),
+        "gets": len(work),
+        "caller_bytes": psutil.Process().memory_info().rss,
         "mb": sum(process.memory_full_info().pss for process in family()) / 1e6,
     }
 
@@ -118,14 +135,14 @@ def serve(system: str, nodes: int) -> None:
     """Start a system; each line of input gives the gets in flight for one slice."""
     if system in SYSTEMS:
         enter_own_loopback()  # their ports are fixed
-    dht = SYSTEMS.get(system, ClusterDht)()
+    dht = SYSTEMS[system]() if system in SYSTEMS else ClusterDht("virtual" in system)
     dht.up(nodes)
     rng = random.Random(1)
     values = [rng.randbytes(64) for _ in range(VALUES)]
     stored = {dht.put(rng.randrange(nodes), value): value for value in values}
     keys = list(stored)
     url = ""
-    if system == "watched":
+    if "watched" in system:
         view = watch(dht.cluster, where="browser", show=False)
         url = view.url
     line({"url": url})
@@ -174,13 +191,14 @@ def compare(rows: list[str], nodes: int, rounds: int, other: Path) -> Slices:
     slices: Slices = {row: [] for row in rows}
     children = {}
     with ExitStack() as stack:
-        for system in dict.fromkeys(ROWS[row][0] for row in rows):
+        for row in rows:
+            system, _ = ROWS[row]
             checkout = other if system == "other" else Path(__file__).parents[1]
-            children[system] = stack.enter_context(started(system, nodes, checkout))
+            children[row] = stack.enter_context(started(system, nodes, checkout))
         for row in rows * rounds:
-            system, in_flight = ROWS[row]
-            print(in_flight, file=children[system].stdin, flush=True)
-            slices[row].append(read_result(children[system]))
+            _, in_flight = ROWS[row]
+            print(in_flight, file=children[row].stdin, flush=True)
+            slices[row].append(read_result(children[row]))
             time.sleep(PAUSE_S)
     return slices
 
@@ -191,28 +209,50 @@ def ratio(slices: Slices, row: str, baseline: str) -> float:
     return median(ours["gets_per_s"] / theirs["gets_per_s"] for ours, theirs in pairs)
 
 
+def bytes_per_get(parts: list[dict[str, float]]) -> float:
+    """Return the growth of the caller's process for each get after the first slice."""
+    grown_bytes = parts[-1]["caller_bytes"] - parts[0]["caller_bytes"]
+    return grown_bytes / sum(part["gets"] for part in parts[1:])
+
+
+def share(slices: Slices, row: str, system: str) -> str:
+    """Return a row's ratio to the row of `system` with as many gets in flight."""
+    _, in_flight = ROWS[row]
+    for baseline in slices:
+        if ROWS[baseline] == (system, in_flight):
+            return f"{ratio(slices, row, baseline):.2f}"
+    return ""
+
+
 def show(slices: Slices, nodes: int) -> None:
     """Print the table for one size, and whether the targets are met."""
-    baselines = [row for row in ("libtorrent", "bare nodes") if row in slices]
     cells = [
         [
             row,
             f"{median(part['gets_per_s'] for part in parts):,.0f}",
-            *(f"{ratio(slices, row, baseline):.2f}" for baseline in baselines),
+            share(slices, row, "libtorrent"),
+            share(slices, row, "ours_in_two"),
             f"{median(part['processor_ms'] for part in parts):.2f}",
+            f"{bytes_per_get(parts):,.0f}",
             f"{parts[-1]['mb']:.0f}",
             f"{sum(part['wrong'] for part in parts)}",
         ]
         for row, parts in slices.items()
     ]
-    shares = [f"of {baseline}" for baseline in baselines]
-    columns = ["", "gets/s", *shares, "processor ms a get", "MB at the end", "wrong"]
-    table(f"{nodes} nodes", columns, cells)
+    shares = ["of libtorrent", "of bare nodes"]
+    costs = ["processor ms a get", "bytes a get", "MB at the end"]
+    table(f"{nodes} nodes", ["", "gets/s", *shares, *costs, "wrong"], cells)
     for row, baseline, least in TARGETS:
         if row in slices and baseline in slices:
             reached = ratio(slices, row, baseline)
             name = f"{row} beside {baseline}, {nodes} nodes"
             figure(name, f"at least {least} x", f"{reached:.2f} x", ok=reached >= least)
+    for row in slices:
+        if baseline_parts := slices.get(f"other {row}"):
+            reached = bytes_per_get(slices[row]) / max(bytes_per_get(baseline_parts), 1)
+            name = f"memory a get of {row} beside other {row}, {nodes} nodes"
+            target = f"at most {MAX_MEMORY_RATIO:.2f} x"
+            figure(name, target, f"{reached:.2f} x", ok=reached <= MAX_MEMORY_RATIO)
 
 
 def main() -> None:
@@ -229,6 +269,8 @@ def main() -> None:
         return
     if given.beside and not (given.beside / "p2pkit").is_dir():
         parser.error(f"{given.beside} has no folder p2pkit: name a checkout's root")
+    if given.rounds < 2:
+        parser.error(f"memory is measured from 2 rounds on, not {given.rounds}")
     rows = [row for row in given.rows if given.beside or ROWS[row][0] != "other"]
     for nodes in given.nodes:
         show(compare(rows, nodes, given.rounds, given.beside), nodes)
