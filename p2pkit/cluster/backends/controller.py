@@ -5,7 +5,6 @@ through a queue and wait for a `Future`, so Ctrl-C interrupts only the wait.
 """
 
 import itertools
-import logging
 import selectors
 import socket
 import sys
@@ -19,6 +18,7 @@ from typing import Any
 
 import zmq
 
+from p2pkit.cluster.backends._replies import Reply, contain
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes import sockets
 from p2pkit.cluster.processes.launcher import HostExit, Launcher
@@ -128,7 +128,7 @@ class Controller:
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
         """Send a command to a host; the future completes on its reply or its exit."""
-        future: Future[Any] = Future()
+        future = Reply()
         item = command, next(self._calls), self._pack(args)
         self._post(lambda: self._submit(host, item, future))
         return future
@@ -153,6 +153,7 @@ class Controller:
     def _listen(self) -> str:
         if self.fleet is None and zmq.has("ipc") and sys.platform != "win32":
             self._needed_path = self._folder / "control"
+            self._router.plain_server = 1  # replaces CURVE: nobody can listen in here
             self._router.bind(endpoint := f"ipc://{self._needed_path}")
             return endpoint
         if self.fleet is None:
@@ -183,7 +184,7 @@ class Controller:
         # `zmq.Poller` makes several times as many system calls as a selector.
         handlers: dict[int, Callable[[], object]] = {
             self._router.fileno(): self._on_router,
-            self._authenticator.socket.fileno(): self._on_authentication,
+            self._authenticator.socket.fileno(): self._authenticator.answer,
             self._wake_recv.fileno(): lambda: self._wake_recv.recv(65536),
         }
         exits_fd = self.launcher.fileno()
@@ -193,7 +194,7 @@ class Controller:
             with selectors.DefaultSelector() as selector:
                 for fd, handler in handlers.items():
                     selector.register(fd, selectors.EVENT_READ, handler)
-                self._on_authentication()
+                self._authenticator.answer()
                 while not self._closing:
                     self._turn(selector, polls_exits=exits_fd is None)
         except BaseException as error:
@@ -214,22 +215,16 @@ class Controller:
         if polls_exits:
             self._on_deaths()
         while self._todo:
-            _contain(self._todo.popleft())
+            contain(self._todo.popleft())
         for link in list(self._backlogged):
             self._send(link)
-
-    def _on_authentication(self) -> None:
-        while sockets.has_message(self._authenticator.socket):
-            self._authenticator.answer()
 
     def _shut_down(self) -> None:
         self._closing = True
         self.launcher.close()
         for number in list(self._links):
             self._mark_dead(number, self._why_closed)
-        for one in (self._router, self._authenticator.socket):
-            one.close(0)
-        self._context.term()
+        self._context.destroy(0)
         self._wake_send.close()
         self._wake_recv.close()
 
@@ -275,7 +270,7 @@ class Controller:
             if not sockets.has_message(self._router):
                 return
             identity = self._router.recv()
-            _contain(self._on_message, identity, self._router.recv())
+            contain(self._on_message, identity, self._router.recv())
 
     def _on_message(self, identity: bytes, data: bytes) -> None:
         if self.fleet is not None and identity.startswith(b"agent"):
@@ -285,7 +280,7 @@ class Controller:
         link = self._links[int(number)]
         if link.generation == int(generation):
             for item in unpack(data):
-                _contain(self._on_item, link, *item)
+                contain(self._on_item, link, *item)
 
     def _on_item(self, link: HostLink, kind: str, number: int, inner: bytes) -> None:
         outcome, value = unpack_value(kind, inner)
@@ -334,9 +329,9 @@ class Controller:
             )
             reason = f"host {number} did not start: {why}{tail}"
             link.ready.set_exception(SpawnFailed(reason))
-        _contain(self._on_host_exit, number, why)
+        contain(self._on_host_exit, number, why)
         for future in link.pending.values():
-            _contain(future.set_exception, _lost_error(number, why))
+            future.set_exception(_lost_error(number, why))
         link.pending.clear()
 
     def _log_tail(self) -> list[str]:
@@ -344,15 +339,6 @@ class Controller:
             return self.log.read_text(errors="replace").splitlines()[-LOG_LINES:]
         except OSError:  # it was deleted, or no descriptor is left
             return []
-
-
-def _contain(call: Callable[..., object], *args: Any) -> None:
-    """Make a call in the control thread, and log its error in place of ending that."""
-    try:
-        call(*args)
-    except BaseException:  # a future passes on a callback's `SystemExit`
-        reason = "an error in the control thread is ignored, and the cluster goes on"
-        logging.getLogger("p2pkit").exception(reason)
 
 
 def _lost_error(host: int, why: str) -> ControlLost:

@@ -1,6 +1,5 @@
 """The real backend: host processes that each run some nodes on real sockets."""
 
-import concurrent.futures
 import logging
 import socket
 import sys
@@ -8,7 +7,7 @@ import threading
 import time
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import FIRST_EXCEPTION, Future
+from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +26,7 @@ from p2pkit.cluster.processes.programs import (
     ProgramManager,
     SpawnedProgram,
 )
+from p2pkit.cluster.processes.wire import unpack_record
 from p2pkit.cluster.telemetry import reporter as telemetry
 from p2pkit.core import ClusterError, P2PError, Record, SpawnFailed
 from p2pkit.core._waits import wait_for_all, wait_in_slices
@@ -123,6 +123,9 @@ class RealCarrier:
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         require_outside_callback(self)
         return wait_for_all(futures, timeout_s, self._log_stalls)
+
+    def publish_deferred(self, is_urgent: bool) -> None:
+        """Do nothing: hosts report on their own clocks."""
 
     def stuck_nodes(self) -> list[str]:
         return [stall.node for stall in self._stalls.copy().values()]
@@ -279,13 +282,13 @@ class RealCarrier:
 
     def _wait_all(self, futures: Sequence[Future[Any]], what: str) -> None:
         def has_ended(slice_s: float) -> bool:
-            done, late = concurrent.futures.wait(futures, slice_s, FIRST_EXCEPTION)
-            return not late or any(one.exception() for one in done)
+            has_failed = any(future.done() and future.exception() for future in futures)
+            return has_failed or wait_for_all(futures, slice_s)
 
         wait_in_slices(has_ended, START_TIMEOUT_S)
-        done, late = concurrent.futures.wait(futures, 0)
-        for future in done:
-            if isinstance(error := future.exception(), P2PError):
+        late = [future for future in futures if not future.done()]
+        for future in futures:
+            if future.done() and isinstance(error := future.exception(), P2PError):
                 raise error
         if late:
             reason = (
@@ -297,8 +300,8 @@ class RealCarrier:
 
     def _on_report(self, host: int, kind: str, value: Any) -> None:
         if kind == "records":
-            for record in value:
-                self._on_record(record)
+            for row in value:
+                self._on_record(unpack_record(row))
             self._on_update(None)
             if not self._activity.is_set():  # setting it takes a lock
                 self._activity.set()

@@ -47,24 +47,6 @@ def method_of(protocol_class: type[Any], verb: str) -> Method:
     return method
 
 
-def after_callbacks(reply: Future[Any]) -> Future[Any]:
-    """Return a future that completes after the callbacks that `reply` has so far.
-
-    A future wakes waiting threads before it runs its callbacks, so a caller could
-    otherwise begin its next call before the history has recorded this result.
-    """
-    later: Future[Any] = Future()
-
-    def complete(_: Future[Any]) -> None:
-        if (error := reply.exception()) is not None:
-            later.set_exception(error)
-        else:
-            later.set_result(reply.result())
-
-    reply.add_done_callback(complete)
-    return later
-
-
 def _require_triple(call: Sized) -> None:
     if len(call) != 3:
         reason = f"a call is (node, method, arguments), not {brief(call)}"

@@ -39,6 +39,9 @@ NON_BLOCKING = frozenset({"begin", "at", "follow"})
 ENTRY_BYTES = 800
 ITEM_BYTES = 100
 
+_NO_ITEMS: dict[Any, Any] = {}
+"""Stands for every empty dictionary in the entries; a replay gets a copy."""
+
 
 class State(NamedTuple):
     """A fingerprint of a run's state; on real sockets only the time."""
@@ -245,7 +248,8 @@ def _copy_argument(value: Any, size: list[int]) -> Any:
     elif kind in (list, tuple):
         return kind([_copy_argument(one, size) for one in value])
     elif kind is dict:
-        return {name: _copy_argument(one, size) for name, one in value.items()}
+        items = {name: _copy_argument(one, size) for name, one in value.items()}
+        return items or _NO_ITEMS
     elif kind.__name__ == "Node" and hasattr(value, "_cluster"):
         return NodeName(value.name)
     return value

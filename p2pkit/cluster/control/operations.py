@@ -21,7 +21,6 @@ from math import inf
 from sys import maxsize
 from typing import Any
 
-from p2pkit.cluster.control.calls import after_callbacks
 from p2pkit.cluster.control.hosts import Hosts
 from p2pkit.cluster.telemetry.causes import SKIPPED, Due, LogEntry, LogPart, _Streams
 from p2pkit.core import Address, CaptureError, Event
@@ -280,7 +279,7 @@ class FollowedOperations:
             raise
         reply.add_done_callback(partial(self._on_reply, operation))
         self.loops.note_busy()
-        return after_callbacks(reply) if self._hosts.carrier.epoch_s else reply
+        return reply
 
     def collect(self) -> None:
         """Bring the entries of the open operations up to date."""
@@ -362,7 +361,7 @@ class FollowedOperations:
         replies = self._hosts.broadcast(command, *args)
         for reply in replies:
             reply.add_done_callback(self._on_entries)
-        return list(map(after_callbacks, replies))
+        return replies
 
     def _fetch(self, command: str, *args: Any) -> None:
         """Wait for the entries that a command returns, and close what is over."""

@@ -585,7 +585,7 @@ class ClusterRun:
         self.history.record(call, reply)
         if self.frame_builder.meters.is_on and not node.is_attacker:
             self.frame_builder.measure(verb, reply)
-        return reply if self.is_virtual else calls.after_callbacks(reply)
+        return reply
 
     def call_for_user(
         self,

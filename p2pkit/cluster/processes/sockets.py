@@ -1,4 +1,4 @@
-"""The control plane's ZeroMQ sockets, encrypted and authenticated with CURVE."""
+"""The control plane's ZeroMQ sockets: all authenticated, and encrypted over TCP."""
 
 import pickle
 from typing import Any, cast
@@ -61,6 +61,8 @@ def connect_dealer(
     dealer.curve_serverkey = handover.server_key.encode()
     dealer.curve_publickey = handover.public_key.encode()
     dealer.curve_secretkey = handover.secret_key.encode()
+    if handover.endpoint.startswith("ipc://"):  # replaces CURVE, as the controller does
+        dealer.plain_username = dealer.plain_password = handover.public_key.encode()
     if handover.is_remote:
         dealer.heartbeat_ivl = HEARTBEAT_MS
         dealer.heartbeat_timeout = dealer.heartbeat_ttl = HEARTBEAT_TIMEOUT_MS
@@ -73,15 +75,17 @@ class Authenticator:
     """Authenticates connections: admits only peers with the cluster's key."""
 
     def __init__(self, context: zmq.Context[Any], public_key: str) -> None:
-        self._allowed = zmq.utils.z85.decode(public_key.encode())
+        key = public_key.encode()
+        self._allowed = [b"CURVE", zmq.utils.z85.decode(key)], [b"PLAIN", key, key]
         self.socket = context.socket(zmq.REP)
         self.socket.linger = 0
         # The address and the frames are those of RFC 27, "ZAP".
         self.socket.bind("inproc://zeromq.zap.01")
 
     def answer(self) -> None:
-        """Answer one pending authentication request."""
-        frames = self.socket.recv_multipart()
-        good = frames[5:] == [b"CURVE", self._allowed]
-        status = [b"200", b"OK"] if good else [b"400", b"this key is not ours"]
-        self.socket.send_multipart([b"1.0", frames[1], *status, b"", b""])
+        """Answer the pending authentication requests."""
+        while has_message(self.socket):
+            frames = self.socket.recv_multipart()
+            good = frames[5:] in self._allowed
+            status = [b"200", b"OK"] if good else [b"400", b"this key is not ours"]
+            self.socket.send_multipart([b"1.0", frames[1], *status, b"", b""])

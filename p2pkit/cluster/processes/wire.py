@@ -1,4 +1,4 @@
-"""The control plane's messages: pickles, sent over an encrypted channel.
+"""The control plane's messages: pickles, sent over an authenticated channel.
 
 Only the controller and its host processes hold the keys, which are made for one cluster
 and passed on an inherited channel, or by Dask on other machines. The data plane never
@@ -8,17 +8,22 @@ A message is a list of items, since sending one costs far more than its size doe
 item's value is pickled separately, so one that cannot be loaded fails alone.
 """
 
+from functools import lru_cache
 from types import WrapperDescriptorType
 from typing import Any, cast
 
 import msgspec
+from msgspec.structs import astuple
 
 from p2pkit.cluster.processes.pickling import Call, pack_for_parent, unpack
-from p2pkit.core import ClusterError, Event, Operation, Record
+from p2pkit.core import ClusterError, Event, Finished, Operation, Record, Step
 from p2pkit.core.driver import signal_name
 
 Item = tuple[str, int, bytes]
 """A command or a kind of reply, the call's number (0 in a report), and a pickle."""
+
+MAX_SHARED_VALUES = 16_384
+"""Maximum ids and names that records share: more than a cluster on sockets has."""
 
 
 class HostStartup(msgspec.Struct, frozen=True):
@@ -101,10 +106,41 @@ class NotSent(Event, frozen=True):
 def pack_records(records: list[Record]) -> Item:
     """Pack records; an event that cannot be pickled is replaced by `NotSent`."""
     try:
-        return pack_reply("records", 0, records)
+        return pack_reply("records", 0, [_as_row(record) for record in records])
     except Exception:  # noqa: BLE001  # pickling may raise anything
         sendable = [_picklable_record(one) for one in records]
         return pack_reply("records", 0, sendable)
+
+
+def _as_row(record: Record) -> Record | tuple[Any, ...]:
+    """Return a `Finished` record as tuples, which pickle several times as fast."""
+    event = record.event
+    if type(event) is not Finished or type(event.steps) is not tuple:
+        return record
+    if not all(type(x) is Step and type(x.returned) is tuple for x in event.steps):
+        return record
+    hash(event)  # raises unless `_shared` can take its values
+    *head, steps, error = astuple(event)
+    return record.at_s, record.node, head, list(map(astuple, steps)), error
+
+
+def unpack_record(row: Record | tuple[Any, ...]) -> Record:
+    """Return the record for an item of the list that `pack_records` has packed."""
+    if isinstance(row, Record):
+        return row
+    at_s, node, (number, verb, target, ok, began_s), step_rows, error = row
+    steps = []
+    for peer, hop, asked_s, ended_s, outcome, returned in step_rows:
+        ids = tuple(map(_shared, returned))
+        steps.append(Step(_shared(peer), hop, asked_s, ended_s, _shared(outcome), ids))
+    event = Finished(number, _shared(verb), target, ok, began_s, tuple(steps), error)
+    return Record(at_s, _shared(node), event)
+
+
+@lru_cache(maxsize=MAX_SHARED_VALUES, typed=True)
+def _shared(value: Any) -> Any:
+    """Return an earlier copy of a value, so that a trace holds each id only once."""
+    return value
 
 
 def _picklable_record(record: Record) -> Record:

@@ -5,7 +5,7 @@ import os
 import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -116,6 +116,49 @@ def test_a_host_that_dies_in_a_batch_fails_only_its_calls(cluster: Cluster) -> N
     assert all(isinstance(result, ClusterError) for result in results[101::2])
 
 
+def test_a_host_killed_in_a_batch_keeps_the_results_that_it_sent(
+    cluster: Cluster,
+) -> None:
+    calls = echoes(200)
+    calls[101] = (1, "idle", ())
+    history = cluster.run.history
+
+    def kill() -> None:
+        until(lambda: len(history) > 150, 30)
+        cluster.run.carrier.signal(1, "kill")
+
+    with ThreadPoolExecutor(1) as pool:
+        killing = pool.submit(kill)
+        results = cluster.call_many(calls, return_errors=True)
+        killing.result()
+
+    returned = {result for result in results if isinstance(result, int)}
+    assert isinstance(results[101], ControlLost)
+    assert "host process 1 is gone" in str(results[101])
+    assert returned > set(range(0, 200, 2))
+    assert returned == {call.result for call in history if call.outcome == "ok"}
+    assert returned <= {record.event.neighbors for record in cluster.trace.of(Joined)}
+
+
+@pytest.mark.parametrize("carrier", ["real", "virtual"])
+def test_eight_threads_find_their_results_in_the_trace_and_the_history(
+    carrier: str,
+) -> None:
+    def work(first: int) -> None:
+        for number in range(first, first + 40, 4):
+            batch = [(index, "echo", (number + index,)) for index in (1, 2, 3)]
+            results = [cluster[0].echo(number), *cluster.call_many(batch)]
+            recorded = {call.result for call in cluster.history}
+            traced = {record.event.neighbors for record in cluster.trace.of(Joined)}
+            assert results == list(range(number, number + 4))
+            assert set(results) <= recorded & traced
+
+    with Cluster(Echo, 4, 2, carrier=carrier) as cluster, ThreadPoolExecutor(8) as pool:
+        list(pool.map(work, range(1000, 1320, 40)))
+
+        assert len(cluster.history) == 320
+
+
 def test_an_interrupted_batch_starts_no_more_calls(cluster: Cluster) -> None:
     history = cluster.run.history
 
@@ -130,3 +173,4 @@ def test_an_interrupted_batch_starts_no_more_calls(cluster: Cluster) -> None:
 
     assert cluster.call_many(echoes(100)) == list(range(100))
     assert len(history) <= started + 101  # one call may have been starting
+    until(lambda: all(call.outcome == "ok" for call in history), 30)
