@@ -96,6 +96,12 @@ class HostRunner(Protocol):
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         """Wait until all futures are done; return False on timeout."""
 
+    def publish_deferred(self, is_urgent: bool) -> None:
+        """Report the changes that a long loop has left out of its frames.
+
+        Unless `is_urgent`, those of another thread's loop wait until a frame is due.
+        """
+
     def stuck_nodes(self) -> list[str]:
         """Return the names of the nodes that keep their hosts from answering."""
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import socket
+import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
+from functools import partial
 from threading import Lock, get_ident
 from typing import Any, Self
 
@@ -16,6 +18,7 @@ from p2pkit.cluster.backends.carrier import (
 )
 from p2pkit.cluster.backends.population import Population
 from p2pkit.cluster.processes.programs import SpawnedProgram
+from p2pkit.cluster.telemetry.pacing import MAX_DELAY_S
 from p2pkit.cluster.telemetry.reporter import ArrivalSampler
 from p2pkit.core import (
     Address,
@@ -46,6 +49,13 @@ two seconds show motion, and an hour takes about 400 frames."""
 
 IDLE_POLL_S = 1.0
 """Virtual time between two inspections of idle nodes."""
+
+_UNPACED_WAITS = 10
+"""Waits after a followed call that get all their frames. Later ones are in a long loop,
+which would take five times as long if each were drawn."""
+
+_LOOP_SHARE = 0.08
+"""The fraction of such a loop's wall-clock time that its frames may take."""
 
 MUTATING_COMMANDS = frozenset(
     {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "clock_rate"}
@@ -81,6 +91,9 @@ class VirtualCarrier:
         self._ticker: NodeTimer | None = None
         self._ticks = 0
         self._idle_polled_s = 0.0
+        self._waits = 0  # those that let time pass, since the last followed call
+        self._frame_due_s = 0.0  # in a long loop, on the wall clock
+        self._deferring_thread: int | None = None  # it has left changes unpublished
         # For the journal: whether the current action is recorded, the number of
         # changes, and the time of the first unrecorded change.
         self.is_recorded = True
@@ -130,6 +143,8 @@ class VirtualCarrier:
                 self._mark_changed()
             with _interrupts.NodeCode(self.simulation):
                 operation = self._population.do(command, *args)
+            if command in ("watch", "follow"):
+                self._waits = 0
             if command in ("watch", "flush"):
                 self._publish(rest=True)
         return OperationFuture(operation, self.lock)
@@ -140,13 +155,24 @@ class VirtualCarrier:
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         with _interrupts.deferred(self.simulation), self.lock:
-            self._restart_ticker()
-            deadline_s = self.now() + timeout_s
+            is_paced = self._waits >= _UNPACED_WAITS
+            publish = self._publish_if_due if is_paced else self._publish
+            self._restart_ticker(publish)
+            began_s = self.now()
+            deadline_s = began_s + timeout_s
             ended = all(
                 x.done() or self._run(x, deadline_s - self.now()) for x in futures
             )
-            self._publish(rest=False)
+            self._waits += self.now() > began_s
+            publish()
             return ended
+
+    def publish_deferred(self, is_urgent: bool) -> None:
+        if (thread := self._deferring_thread) is None:
+            return
+        if is_urgent or thread == get_ident() or time.monotonic() >= self._frame_due_s:
+            with _interrupts.deferred(self.simulation), self.lock:
+                self._publish()
 
     def now(self) -> float:
         return self.simulation.scheduler.now_s
@@ -179,7 +205,7 @@ class VirtualCarrier:
         require_outside_callback(self)
         # The lock is nested, so no other thread can interleave.
         with _interrupts.deferred(self.simulation), self.lock, self.lock:
-            self._restart_ticker()
+            self._restart_ticker(self._publish)
             driver = self.simulation
             count = DeliveryCounter(messages, driver.tap)
             next_tap = driver.tap
@@ -194,7 +220,7 @@ class VirtualCarrier:
                 raise RequestTimeout(reason) from error
             finally:
                 driver.tap = next_tap
-                self._publish(rest=False)
+                self._publish()
 
     def stuck_nodes(self) -> list[str]:
         return []
@@ -234,11 +260,11 @@ class VirtualCarrier:
 
     def _advance_clock(self, seconds: float) -> None:
         require_outside_callback(self)
-        self._restart_ticker()
+        self._restart_ticker(self._publish)
         self.simulation.advance(seconds)
-        self._publish(rest=False)
+        self._publish()
 
-    def _restart_ticker(self) -> None:
+    def _restart_ticker(self, publish: Callable[[], None]) -> None:
         """Reset the frame interval when a caller starts to advance the clock."""
         if self.simulation.is_running:
             # An invariant inspects nodes after each event, and so after each tick.
@@ -247,26 +273,39 @@ class VirtualCarrier:
         if self._ticker is not None:
             self._ticker.cancel()
             self._ticker = None
-        self._schedule_tick()
+        self._schedule_tick(publish)
 
-    def _schedule_tick(self) -> None:
+    def _schedule_tick(self, publish: Callable[[], None]) -> None:
         if self._population.telemetry is not None:
             at_s = self.now() + STEP_S * 2 ** (self._ticks // FRAMES_PER_DOUBLING)
-            self._ticker = self.simulation.scheduler.call_at(at_s, self._on_tick)
+            on_tick = partial(self._on_tick, publish)
+            self._ticker = self.simulation.scheduler.call_at(at_s, on_tick)
 
-    def _on_tick(self) -> None:
+    def _on_tick(self, publish: Callable[[], None]) -> None:
         self._ticks += 1
-        self._publish(rest=False)
-        self._schedule_tick()
+        publish()
+        self._schedule_tick(publish)
 
-    def _publish(self, *, rest: bool) -> None:
+    def _publish_if_due(self) -> None:
+        """Publish state changes, or leave them to a later frame or to a reader."""
+        if time.monotonic() >= self._frame_due_s:
+            self._publish()
+        else:
+            self._deferring_thread = get_ident()
+
+    def _publish(self, *, rest: bool = False) -> None:
         """Publish state changes; include idle nodes periodically or on request."""
+        self._deferring_thread = None
         if self._population.telemetry is None:
             return
+        began_s = time.monotonic()
         rest = rest or self.now() - self._idle_polled_s >= IDLE_POLL_S
         if rest:
             self._idle_polled_s = self.now()
         self._on_update(self._population.collect_update(rest=rest))
+        ended_s = time.monotonic()
+        delay_s = (ended_s - began_s) / _LOOP_SHARE
+        self._frame_due_s = ended_s + min(delay_s, MAX_DELAY_S)
 
     def _run(self, future: Future[Any], limit_s: float) -> bool:
         require_outside_callback(self)

@@ -46,6 +46,7 @@ class Watchers:
     def __init__(self, hosts: Hosts, builder: FrameBuilder) -> None:
         self._hosts = hosts
         self.frame_builder = builder
+        builder.publish_deferred = hosts.carrier.publish_deferred
         self.operations = FollowedOperations(hosts)
         self.is_closed = False
         self._lock = threading.RLock()
@@ -258,6 +259,7 @@ class MessageWindow:
     @property
     def flights(self) -> list[MessageTransit]:
         """The first `limit` messages so far, in time order."""
+        self._watching.frame_builder.catch_up()
         with self._lock:
             if self._flights is None:
                 names = self._watching.frame_builder.names

@@ -55,6 +55,7 @@ class FrameBuilder:
         self.meters = AttackMeters()
         self.feeds: list[Feed] = []
         self.windows: list[Callable[[list[Any]], None]] = []
+        self.publish_deferred: Callable[[bool], None] = lambda _: None  # the backend's
         self._now = now
         self._graph = OverlayTracker(self.names)
         self._lock = threading.RLock()
@@ -236,10 +237,12 @@ class FrameBuilder:
 
     def open(self, marks_hz: float, on_close: Callable[[Feed], None]) -> Feed:
         """Return a new feed whose first frame holds the cluster's full state."""
+        self.publish_deferred(True)
         with self._lock:
             self.flush()
             self.scene.at_s = self._now()
             feed = Feed(self.scene.frame(), marks_hz, on_close)
+            feed._publish_deferred = self.publish_deferred
             self.feeds.append(feed)
             return feed
 
@@ -270,6 +273,7 @@ class FrameBuilder:
 
     def catch_up(self) -> None:
         """Build the frame that was put off, if any."""
+        self.publish_deferred(True)
         with self._lock:
             if self._pacer.is_waiting:
                 self.flush()
@@ -358,6 +362,7 @@ class Feed(Closing):
     ) -> None:
         self.marks_hz = marks_hz
         self._wants_steps = False  # views draw none, so they spend no marks on them
+        self._publish_deferred: Callable[[bool], None] = lambda _: None
         self._on_close = on_close
         self._frames: deque[Frame] = deque([first])
         self._tail_began_s = first.at_s
@@ -373,7 +378,11 @@ class Feed(Closing):
         return bool(self._close_reason)
 
     def _wait_for_frame(self, timeout_s: float) -> object:
-        return self._changed.wait_for(lambda: self._frames or self.is_closed, timeout_s)
+        self._publish_deferred(False)  # it takes the backend's lock, so before ours
+        with self._changed:
+            return self._changed.wait_for(
+                lambda: self._frames or self.is_closed, timeout_s
+            )
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
         """Return the frames since the last call, oldest first.
@@ -388,8 +397,8 @@ class Feed(Closing):
         with self._changed:
             if (pause_s := min(deadline_s, self._due_s) - time.monotonic()) > 0:
                 self._changed.wait_for(lambda: self.is_closed, pause_s)
-            if (left_s := deadline_s - time.monotonic()) > 0:
-                wait_in_slices(self._wait_for_frame, left_s)
+        wait_in_slices(self._wait_for_frame, deadline_s - time.monotonic())
+        with self._changed:
             if self._close_reason and not self._frames:
                 raise ClusterError(self._close_reason)
             frames = list(self._frames)
@@ -416,6 +425,7 @@ class Feed(Closing):
 
     def close(self, why: str = "") -> None:
         """Close the feed; when the last watcher leaves, the hosts stop reporting."""
+        self._publish_deferred(True)  # its last frames can still be taken
         with self._changed:
             was_open = not self._close_reason
             default = "this feed is closed: open another with cluster.frames()"
