@@ -54,7 +54,7 @@ _UNPACED_WAITS = 10
 """Waits after a followed call that get all their frames. Later ones are in a long loop,
 which would take five times as long if each were drawn."""
 
-_LOOP_SHARE = 0.08
+_LOOP_SHARE = 0.05
 """The fraction of such a loop's wall-clock time that its frames may take."""
 
 MUTATING_COMMANDS = frozenset(

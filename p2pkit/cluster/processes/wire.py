@@ -23,7 +23,7 @@ Item = tuple[str, int, bytes]
 """A command or a kind of reply, the call's number (0 in a report), and a pickle."""
 
 MAX_SHARED_VALUES = 16_384
-"""Maximum ids and names that records share: more than a cluster on sockets has."""
+"""Maximum ids, keys and names that records share; the least recent are forgotten."""
 
 
 class HostStartup(msgspec.Struct, frozen=True):
@@ -130,10 +130,14 @@ def unpack_record(row: Record | tuple[Any, ...]) -> Record:
         return row
     at_s, node, (number, verb, target, ok, began_s), step_rows, error = row
     steps = []
+    times_s: dict[float, float] = {}  # requests that are sent together share theirs
     for peer, hop, asked_s, ended_s, outcome, returned in step_rows:
+        asked_s = times_s.setdefault(asked_s, asked_s)
+        ended_s = times_s.setdefault(ended_s, ended_s)
         ids = tuple(map(_shared, returned))
         steps.append(Step(_shared(peer), hop, asked_s, ended_s, _shared(outcome), ids))
-    event = Finished(number, _shared(verb), target, ok, began_s, tuple(steps), error)
+    call = number, _shared(verb), _shared(target)
+    event = Finished(*call, ok, began_s, tuple(steps), error)
     return Record(at_s, _shared(node), event)
 
 
