@@ -10,7 +10,7 @@ from typing import Any
 
 
 class Reply(Future[Any]):
-    """A future that is done for other threads only once its callbacks have run.
+    """A future that gives other threads its outcome only once its callbacks have run.
 
     So a caller cannot begin its next call before the history has this one's result.
     It is cheaper than a real future, and only for the kit's own use: it cannot be
@@ -22,16 +22,16 @@ class Reply(Future[Any]):
         self._error: BaseException | None = None
         self._callbacks: list[Callable[[Future[Any]], object]] = []
         self._ending_thread: int | None = None
-        self._is_done = False
-        self._lock = Lock()  # guards `_callbacks` and `_is_done`
-        self._gate = Lock()  # held until it is done
+        self._is_settled = False  # it is done, and its callbacks have run
+        self._lock = Lock()  # guards `_callbacks` and `_is_settled`
+        self._gate = Lock()  # held until `_is_settled`
         self._gate.acquire()
 
     def __repr__(self) -> str:
         return f"<Future, {'finished' if self.done() else 'pending'}>"
 
     def done(self) -> bool:
-        return self._is_done or self._ending_thread == get_ident()
+        return self._ending_thread is not None
 
     def result(self, timeout: float | None = None) -> Any:
         if (error := self.exception(timeout)) is not None:
@@ -39,16 +39,16 @@ class Reply(Future[Any]):
         return self._value
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
-        if not self.done():
+        if not self._is_settled and self._ending_thread != get_ident():
             if self._gate.acquire(timeout=-1 if timeout is None else max(timeout, 0)):
                 self._gate.release()  # for the next thread that waits
-            if not self._is_done:
+            if not self._is_settled:
                 raise TimeoutError
         return self._error
 
     def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
         with self._lock:
-            if not self._is_done:
+            if not self._is_settled:
                 self._callbacks.append(fn)
                 return
         fn(self)
@@ -63,11 +63,11 @@ class Reply(Future[Any]):
 
     def _end(self) -> None:
         self._ending_thread = get_ident()
-        while not self._is_done:
+        while not self._is_settled:
             while self._callbacks:
                 contain(self._callbacks.pop(0), self)
             with self._lock:
-                self._is_done = not self._callbacks
+                self._is_settled = not self._callbacks
         self._gate.release()
 
 

@@ -359,9 +359,10 @@ class FollowedOperations:
     def _request(self, command: str, *args: Any) -> list[Future[Any]]:
         """Send a command that returns entries; return futures of their storing."""
         replies = self._hosts.broadcast(command, *args)
-        for reply in replies:
-            reply.add_done_callback(self._on_entries)
-        return replies
+        stored = [Future[None]() for _ in replies]
+        for reply, storing in zip(replies, stored, strict=True):
+            reply.add_done_callback(partial(self._on_entries, storing))
+        return stored
 
     def _fetch(self, command: str, *args: Any) -> None:
         """Wait for the entries that a command returns, and close what is over."""
@@ -386,9 +387,12 @@ class FollowedOperations:
             return inf
         return -inf if operation.is_silent else operation.deadline_s
 
-    def _on_entries(self, reply: Future[LogPart]) -> None:
-        if not reply.exception():  # else its host is lost, and the nodes are dead
-            self.store(reply.result())
+    def _on_entries(self, storing: Future[None], reply: Future[LogPart]) -> None:
+        try:
+            if not reply.exception():  # else its host is lost, and the nodes are dead
+                self.store(reply.result())
+        finally:
+            storing.set_result(None)
 
     def store(self, part: LogPart) -> None:
         """Give a log's new entries to the operations that they may concern."""

@@ -1,4 +1,4 @@
-"""A reply is done for other threads only after its callbacks."""
+"""Other threads get the outcome of a reply only after its callbacks."""
 
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -9,15 +9,20 @@ from p2pkit.cluster.backends._replies import Reply
 from p2pkit.core import ControlLost
 
 
-def test_only_its_callbacks_see_a_reply_done_while_they_run() -> None:
+def test_a_reply_is_done_during_its_callbacks_but_other_threads_wait() -> None:
     reply = Reply()
     seen = []
+
+    def look(_: object) -> None:
+        seen.append(reply.result())
+        seen.append(pool.submit(reply.done).result())
+        seen.append(type(pool.submit(reply.result, 0).exception()))
+
     with ThreadPoolExecutor(1) as pool:
-        reply.add_done_callback(lambda _: seen.append(reply.result()))
-        reply.add_done_callback(lambda _: seen.append(pool.submit(reply.done).result()))
+        reply.add_done_callback(look)
         reply.set_result(7)
 
-        assert seen == [7, False]
+        assert seen == [7, True, TimeoutError]
         assert pool.submit(reply.result).result() == 7
 
 
