@@ -17,7 +17,8 @@ def watched(kind, nodes, **options):
 
 def final_report(cluster):
     deadline_s = cluster.now() + 60
-    while not (report := director(cluster).latest_report()).is_complete:
+    # There is no report until a call has sent, which may be after it has returned.
+    while not ((report := director(cluster).latest_report()) and report.is_complete):
         assert cluster.now() < deadline_s
         cluster.advance(0.3)
     return report
