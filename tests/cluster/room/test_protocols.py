@@ -9,7 +9,7 @@ import pytest
 from p2pkit import check, measure_cost, protocols, textbook
 from p2pkit.classroom.lab_files.verify import apply_wrong_answer, read_wrong
 from p2pkit.classroom.labs.lab1_gossip import rumor_id
-from p2pkit.core import Contact, Heard, Id, topologies
+from p2pkit.core import Contact, Finished, Heard, Id, topologies
 from p2pkit.scenes.director import director
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved
@@ -59,6 +59,19 @@ def test_a_result_has_the_same_types_for_the_lecturer():
 
         assert closest == ada.lookup(5)
         assert {type(peer) for peer in closest} == {Contact}
+
+
+def test_a_long_bootstrap_reaches_the_trace_without_a_warning(caplog):
+    with hall_of(textbook.Kademlia, 100) as hall:
+        hall.join("Ada")
+
+        hall.until(
+            lambda: any(
+                record.node == "Ada" and type(record.event) is Finished
+                for record in hall.room.trace
+            )
+        )
+        assert "too large" not in caplog.text
 
 
 def test_a_rumor_reaches_all_and_its_events_reach_the_trace(monkeypatch):
