@@ -14,7 +14,9 @@ import os
 import secrets
 import ssl
 import tempfile
+import threading
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from pathlib import Path
 
 from p2pkit.core import ClusterError, brief
@@ -30,6 +32,7 @@ ITERATIONS = 200_000
 KEY_BYTES = 32
 _GROUP_CHARS = 4
 _LOOKALIKES = str.maketrans("OIL", "011")
+_hashing = threading.Lock()
 
 
 def server_context() -> tuple[ssl.SSLContext, str]:
@@ -74,9 +77,12 @@ def client_context() -> ssl.SSLContext:
 
 def is_certificate_of(code: str, certificate: bytes) -> bool:
     """Return whether this is the certificate of the room that has this code."""
-    return hmac.compare_digest(code, _code(code[:HALF_CHARS], certificate))
+    # Guests of one process share the slow hash: a room waits only so long for a hello.
+    with _hashing:
+        return hmac.compare_digest(code, _code(code[:HALF_CHARS], certificate))
 
 
+@lru_cache(maxsize=8)
 def _code(secret: str, certificate: bytes) -> str:
     digest = hashlib.pbkdf2_hmac("sha256", certificate, secret.encode(), ITERATIONS)
     return secret + "".join(ALPHABET[byte % 32] for byte in digest[:HALF_CHARS])
