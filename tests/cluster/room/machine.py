@@ -11,7 +11,6 @@ import queue
 import subprocess
 import sys
 import threading
-import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -20,6 +19,7 @@ from typing import Any, Self
 
 from p2pkit import Guest, Room, check, textbook
 from p2pkit.core import ClusterError
+from tests.support import leaks
 
 ROOT = Path(__file__).parents[3]
 LIMIT_S = 40.0
@@ -84,10 +84,7 @@ class Machine:
 
 def until(condition: Callable[[], object]) -> None:
     """Poll a condition on another process."""
-    deadline_s = time.monotonic() + LIMIT_S
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.02)
+    leaks.until(condition, LIMIT_S)
 
 
 # The rest runs in the process.
