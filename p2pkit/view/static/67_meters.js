@@ -13,7 +13,7 @@ class Meters {
   }
 
   meter({ label, text, share, is_harm }) {
-    if (share === null) return make("div", {}, make("strong", { textContent: label }), make("span", { textContent: text }));
+    if (share === null) return make("div", { "data-label": label }, make("strong", { textContent: label }), make("span", { textContent: text }));
     const percent = Math.round(100 * share);
     const bar = make("div", { className: `p2p-meter${is_harm ? " p2p-harm" : ""}`, role: "meter", "aria-label": label, "aria-valuenow": percent });
     bar.style.backgroundSize = `${percent}% 100%`;
