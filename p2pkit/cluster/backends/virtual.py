@@ -68,6 +68,9 @@ _NO_NETWORK = (
     'carrier="real", the default'
 )
 
+_ENDS_LOOP = (MUTATING_COMMANDS - {"call"}) | {"watch", "follow"}
+"""Commands after which every frame is drawn again: a loop has only unfollowed calls."""
+
 
 class VirtualCarrier:
     """Runs all nodes in virtual time; the clock advances while a caller waits.
@@ -91,7 +94,8 @@ class VirtualCarrier:
         self._ticker: NodeTimer | None = None
         self._ticks = 0
         self._idle_polled_s = 0.0
-        self._waits = 0  # those that let time pass, since the last followed call
+        self._waits = 0  # those that let time pass, since a command ended a loop
+        self._is_listening = False  # a window needs each message when it is sent
         self._frame_due_s = 0.0  # in a long loop, on the wall clock
         self._deferring_thread: int | None = None  # it has left changes unpublished
         # For the journal: whether the current action is recorded, the number of
@@ -143,8 +147,10 @@ class VirtualCarrier:
                 self._mark_changed()
             with _interrupts.NodeCode(self.simulation):
                 operation = self._population.do(command, *args)
-            if command in ("watch", "follow"):
+            if command in _ENDS_LOOP:
                 self._waits = 0
+            if command in ("listen", "unlisten"):
+                self._is_listening = command == "listen"
             if command in ("watch", "flush"):
                 self._publish(rest=True)
         return OperationFuture(operation, self.lock)
@@ -155,7 +161,7 @@ class VirtualCarrier:
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         with _interrupts.deferred(self.simulation), self.lock:
-            is_paced = self._waits >= _UNPACED_WAITS
+            is_paced = self._waits >= _UNPACED_WAITS and not self._is_listening
             publish = self._publish_if_due if is_paced else self._publish
             self._restart_ticker(publish)
             began_s = self.now()

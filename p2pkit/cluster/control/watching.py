@@ -259,7 +259,6 @@ class MessageWindow:
     @property
     def flights(self) -> list[MessageTransit]:
         """The first `limit` messages so far, in time order."""
-        self._watching.frame_builder.catch_up()
         with self._lock:
             if self._flights is None:
                 names = self._watching.frame_builder.names

@@ -58,11 +58,12 @@ def connect_dealer(
     dealer: zmq.Socket[bytes] = context.socket(zmq.DEALER)
     dealer.linger = 1_000
     dealer.identity = identity
-    dealer.curve_serverkey = handover.server_key.encode()
-    dealer.curve_publickey = handover.public_key.encode()
-    dealer.curve_secretkey = handover.secret_key.encode()
-    if handover.endpoint.startswith("ipc://"):  # replaces CURVE, as the controller does
+    if handover.endpoint.startswith("ipc://"):  # the key is never published
         dealer.plain_username = dealer.plain_password = handover.public_key.encode()
+    else:
+        dealer.curve_serverkey = handover.server_key.encode()
+        dealer.curve_publickey = handover.public_key.encode()
+        dealer.curve_secretkey = handover.secret_key.encode()
     if handover.is_remote:
         dealer.heartbeat_ivl = HEARTBEAT_MS
         dealer.heartbeat_timeout = dealer.heartbeat_ttl = HEARTBEAT_TIMEOUT_MS

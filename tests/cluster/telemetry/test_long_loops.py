@@ -73,6 +73,24 @@ def test_a_window_has_the_messages_of_a_long_loop_so_far(cluster: Cluster) -> No
         assert len(window.flights) == 2 * CALLS
 
 
+def test_a_window_inside_another_has_only_its_own_messages(cluster: Cluster) -> None:
+    with cluster.messages():
+        ping(cluster, CALLS)
+        with cluster.messages() as inner:
+            ping(cluster, 1)
+
+    assert len(inner.flights) == 2
+
+
+def test_work_after_a_long_loop_is_drawn_at_once(cluster: Cluster) -> None:
+    with cluster.frames():
+        ping(cluster, CALLS)
+        cluster.pause(3)
+        ping(cluster, 1)
+
+        assert cluster.run.frame_builder.scene.at_s == cluster.now()
+
+
 def test_another_thread_gets_the_last_frame_once_it_is_due(cluster: Cluster) -> None:
     with cluster.frames() as feed, ThreadPoolExecutor(1) as pool:
         ping(cluster, CALLS)
