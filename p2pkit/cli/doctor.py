@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from p2pkit._addons import PROBES
 from p2pkit.cli.guard import loaded, say
-from p2pkit.observe.graph import install_line
+from p2pkit.core.libraries import install_line, installer
 
 STATE_LABELS = {"ok": "[green]yes", "limited": "[yellow]limited", "missing": "[red]no"}
 
@@ -198,10 +198,18 @@ def _print_table(findings: list[Finding]) -> None:
     table = Table(box=None, pad_edge=False, header_style="bold")
     for column in ("what", "works", "found", "what to do"):
         table.add_column(column, overflow="fold")
-    for one in findings:
-        word = f"{STATE_LABELS[one.state]}[/]"
-        table.add_row(one.name, word, escape(one.found), escape(one.advice))
+    commands = {}
+    for finding in findings:
+        # A table would wrap or cut a command, so that it could not be copied.
+        advice, start, arguments = finding.advice.partition(installer())
+        if start:
+            commands[finding.name] = start + arguments
+            advice += "see below"
+        state = f"{STATE_LABELS[finding.state]}[/]"
+        table.add_row(finding.name, state, escape(finding.found), escape(advice))
     Console(file=sys.stdout).print(table)
+    for name, command in commands.items():
+        say(f"To install {name}:\n  {command}")
 
 
 # Probes: small experiments that test what this machine supports.

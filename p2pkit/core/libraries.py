@@ -1,7 +1,10 @@
 """Wrappers around third-party libraries: optional extras, bencoding, cryptography."""
 
+import re
+import shlex
 import sys
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -12,12 +15,37 @@ from p2pkit.core.errors import RemoteProtocolError
 # Extras: optional dependencies, imported on demand.
 
 
+def _quoted(argument: str) -> str:
+    """Quote an argument for this system's shell, if it needs quotes."""
+    if sys.platform == "win32":
+        return argument if re.fullmatch(r"[\w.:\\/-]+", argument) else f'"{argument}"'
+    return shlex.quote(argument)
+
+
+def installer() -> str:
+    """Return the start of a command that installs packages for the running Python.
+
+    It names the interpreter, since `python` in the user's terminal may be another one.
+    An environment that uv has made has no pip.
+    """
+    from shutil import which  # slow to import, and rarely needed
+
+    python = _quoted(sys.executable or "python")
+    if find_spec("pip") is not None:
+        return f"{python} -m pip install"
+    if which("uv"):
+        return f"uv pip install --python {python}"
+    return f"{python} -m ensurepip && {python} -m pip install"
+
+
 def install_line(extra: str) -> str:
-    """Return the pip command that installs an extra, in a checkout or elsewhere."""
+    """Return the command that installs an extra; it works in any folder."""
     checkout = Path(__file__).resolve().parents[2]
     if (checkout / "pyproject.toml").is_file():
-        return f'python -m pip install -e ".[{extra}]" in the folder of p2pkit'
-    return f'python -m pip install "p2pkit[{extra}]"'
+        return f"{installer()} -e {_quoted(f'{checkout}[{extra}]')}"
+    # p2pkit is on no index. pip and uv keep the installed copy, wherever it came from,
+    # and add what the extra requires.
+    return f"{installer()} {_quoted(f'p2pkit[{extra}]')}"
 
 
 def load(module: str, extra: str = "") -> Any:
@@ -32,7 +60,7 @@ def load(module: str, extra: str = "") -> Any:
     except ModuleNotFoundError as error:
         if error.name != module.partition(".")[0]:
             raise
-        advice = install_line(extra) if extra else f"python -m pip install {error.name}"
+        advice = install_line(extra) if extra else f"{installer()} {error.name}"
         reason = f"this needs {error.name}, which is not installed here: {advice}"
         raise ModuleNotFoundError(reason, name=error.name) from error
 

@@ -24,6 +24,17 @@ def test_table_keeps_the_bracketed_name_of_a_pip_extra(monkeypatch, capsys):
     assert one["advice"] == found[2]
 
 
+def test_install_command_is_printed_whole_on_a_narrow_terminal(monkeypatch, capsys):
+    checks = {"plots": lambda: doctor.package("no_such_package", "view", "plots")}
+    monkeypatch.setattr(doctor, "CHECKS", checks)
+    monkeypatch.setattr(doctor, "loaded", lambda _: {})
+    monkeypatch.setenv("COLUMNS", "40")
+
+    doctor.run_doctor(as_json=False)
+
+    assert f"  {doctor.install_line('view')}" in capsys.readouterr().out.splitlines()
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="Linux alone has namespaces")
 def test_denied_namespace_is_reported_with_its_step_and_advice(monkeypatch):
     monkeypatch.setenv("P2PKIT_WITHOUT", "namespaces")

@@ -93,14 +93,8 @@ def test_lab_serves_the_students_copy_of_the_course(installed, tmp_path):
     assert leaks(files_in(tmp_path)) == []
 
 
-def test_labs_list_explains_where_to_get_the_lab_sources(installed, tmp_path):
-    done = subprocess.run(
-        [installed / "p2pkit", "labs", "list"],
-        cwd=tmp_path,
-        env=ENVIRONMENT,
-        capture_output=True,
-        text=True,
-    )
+def test_labs_list_needs_no_lab_sources(installed, tmp_path):
+    listed = run(installed / "p2pkit", "labs", "list", cwd=tmp_path)
 
-    assert done.returncode != 0
-    assert "clone the p2pkit repository" in " ".join(done.stderr.split())
+    assert "lab1_gossip" in listed
+    assert "clone" not in listed

@@ -70,7 +70,7 @@ def test_without_anywidget_notebook_gets_a_picture_and_a_warning(monkeypatch):
     monkeypatch.setattr(live_view, "notebook_shell", lambda: shell)
     monkeypatch.setitem(sys.modules, "anywidget", None)
     with Cluster(Rumor, nodes=4, carrier="virtual", seed=7) as cluster:
-        with pytest.warns(UserWarning, match="a still picture.*pip install anywidget"):
+        with pytest.warns(UserWarning, match="a still picture.*install.* anywidget"):
             view = watch(cluster, show=False)
 
         assert view.widget is None

@@ -42,15 +42,28 @@ Labs = Annotated[
 @guarded
 def list_labs(course: CourseFolder = None, settings_file: SettingsFile = None) -> None:
     """List the labs of a course, with their points and number of checks."""
-    from p2pkit.classroom.lab_files import Course
+    from p2pkit.classroom.cli.lab import COPY_FOLDER
+    from p2pkit.classroom.lab_files import Course, summaries
 
-    source = Course(settings_of(settings_file, course=course).course)
-    for slug in source.require_labs():
-        lab = source.lab(slug)
-        written = sum(source.written(slug).values())
-        parts = f"{lab.points + written:4g} points, {len(lab.checks):2} checks"
-        parts += f" and {written:g} points for written answers" if written else ""
-        say(f"{slug:24} {parts}: {lab.title}")
+    folder = settings_of(settings_file, course=course).course
+    if (source := Course(folder)).slugs:
+        listed = summaries.of_sources(source)
+    elif course is not None:
+        listed = summaries.of_handouts(folder)
+    else:  # a student's folder, which holds no sources
+        listed = (
+            summaries.of_handouts(folder)
+            or summaries.of_handouts(Path())
+            or summaries.of_handouts(Path(COPY_FOLDER, "labs"))
+            or summaries.of_package()
+        )
+    if not listed:
+        fail(f"{folder} has no labs: name the folder that holds them with --course")
+    for lab in listed:
+        parts = f"{lab.points:4g} points, {lab.checks:2} checks"
+        if lab.written_points:
+            parts += f" and {lab.written_points:g} points for written answers"
+        say(f"{lab.slug:24} {parts}: {lab.title}")
 
 
 @labs.command()

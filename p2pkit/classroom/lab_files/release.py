@@ -673,8 +673,9 @@ class Course:
             reason = (
                 f"{self.root} has no labs: {self.root / SOURCE_DIR} is missing or "
                 f"empty, seen from {Path.cwd()}. The installed package holds no "
-                "solutions: clone the p2pkit repository, check out the commit that "
-                "`p2pkit --version` names, and pass its labs folder with --course"
+                "solutions. If you teach the course, clone the p2pkit repository, "
+                "check out the commit that `p2pkit --version` names, and pass its labs "
+                "folder with --course"
             )
             raise LabError(reason)
         return self.slugs

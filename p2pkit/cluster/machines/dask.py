@@ -23,6 +23,7 @@ from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes.launcher import EXIT_TIMEOUT_S
 from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import Address, ClusterError, SpawnFailed, brief, parse_address
+from p2pkit.core.libraries import install_line
 
 POLL_S = 0.1
 """Interval for polling Dask about workers and tasks."""
@@ -250,7 +251,7 @@ def _import_distributed() -> Any:
     try:
         return importlib.import_module("distributed")
     except ImportError as error:
-        reason = "a cluster over many machines needs Dask: pip install 'p2pkit[dask]'"
+        reason = f"a cluster over many machines needs Dask: {install_line('dask')}"
         raise SpawnFailed(reason) from error
 
 

@@ -21,6 +21,7 @@ import msgspec
 
 from p2pkit.core import CaptureError, Codec, Counters, validate
 from p2pkit.core.errors import os_errors_as
+from p2pkit.core.libraries import install_line
 from p2pkit.observe.capture.balance import Balance
 
 if TYPE_CHECKING:
@@ -463,7 +464,7 @@ def import_layers(name: str) -> Any:
             raise
         reason = (
             "scapy, which builds packets and takes them apart, is not installed: "
-            'pip install "p2pkit[capture]"'
+            + install_line("capture")
         )
         raise CaptureError(reason) from error
 

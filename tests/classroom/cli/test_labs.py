@@ -32,6 +32,35 @@ def test_list_names_each_lab_with_its_points() -> None:
     assert "lab1_gossip               100 points" in run.stdout
 
 
+@pytest.mark.parametrize("start", ["", "p2pkit-course", "p2pkit-course/labs"])
+def test_list_in_a_students_folder_reads_the_notebooks_there(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, start: str
+) -> None:
+    folder = tmp_path / "p2pkit-course" / "labs"
+    folder.mkdir(parents=True)
+    text = (ROOT / "labs" / "lab1_gossip.ipynb").read_text("utf-8")
+    for name in "lab1_gossip.ipynb", "lab1_gossip-Copy1.ipynb":
+        (folder / name).write_text(text, "utf-8")
+    monkeypatch.chdir(tmp_path / start)
+
+    run = labs("list")
+
+    assert run.exit_code == 0
+    (line,) = run.stdout.splitlines()
+    assert line.startswith("lab1_gossip               100 points")
+
+
+def test_list_shows_a_student_what_it_shows_the_teacher(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    expected = labs("list", *LABS).stdout
+    monkeypatch.chdir(tmp_path)
+    without_notebooks = labs("list").stdout
+    monkeypatch.chdir(ROOT / "labs")
+
+    assert labs("list").stdout == without_notebooks == expected
+
+
 @pytest.mark.parametrize("is_class", [False, True])
 def test_refuses_to_release_a_stub_that_earns_points(
     tmp_path: Path, *, is_class: bool
@@ -101,10 +130,8 @@ def test_secret_may_come_from_a_file(tmp_path: Path) -> None:
     [
         (["release", *LABS, "--student", "ada"], "need the course secret"),
         (["verify", *LABS, "lab99"], "there is no lab 'lab99'"),
-        (
-            ["list", "--course", "nowhere"],
-            "nowhere has no labs: nowhere/source is missing",
-        ),
+        (["list", "--course", "nowhere"], "nowhere has no labs: name the folder"),
+        (["verify", "--course", "nowhere"], "nowhere/source is missing"),
         (["verify", "--course", "nowhere"], "pass its labs folder with --course"),
         (["release", *LABS, "--student", "ada"], "--secret-file FILE or set P2PKIT"),
         (["release", *LABS, "--roster", "nowhere.csv"], "set P2PKIT_COURSE_SECRET"),

@@ -15,7 +15,7 @@ def test_missing_libtorrent_raises_an_error_with_an_install_hint(
 ) -> None:
     monkeypatch.setitem(sys.modules, "libtorrent", None)
 
-    with pytest.raises(LabError, match=r'pip install -e "\.\[clients\]"'):
+    with pytest.raises(LabError, match=r"pip install .*\[clients\]"):
         TorrentClient(("127.0.0.1", 6881))
 
 

@@ -81,7 +81,7 @@ def test_launcher_rejects_invalid_options(options: Any, said: str) -> None:
         ({"launcher": "tcp://127.0.0.1:8786"}, "such as DaskLauncher"),
         ({"launcher": DaskLauncher(), "addresses": "own"}, "over many machines"),
         ({"launcher": DaskLauncher(), "routers": {"symmetric": [1]}}, "one machine"),
-        ({"launcher": DaskLauncher()}, r"pip install 'p2pkit\[dask\]'"),
+        ({"launcher": DaskLauncher()}, r"pip install .*\[dask\]"),
     ],
 )
 def test_cluster_explains_unmet_launcher_requirements(

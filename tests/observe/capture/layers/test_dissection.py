@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from p2pkit.core import CaptureError
+from p2pkit.core.libraries import install_line
 from p2pkit.observe.capture import Balance, Packets, pcapng
 from p2pkit.observe.capture import packets as note
 from p2pkit.protocols import Kademlia, Swim
@@ -166,7 +167,7 @@ def test_without_scapy_bytes_are_readable_and_dissection_raises(
 
     done = subprocess.run(command, capture_output=True, text=True, check=True)
 
-    assert "takes them apart, is not installed: pip install" in done.stdout
+    assert f"is not installed: {install_line('capture')}" in done.stdout
 
 
 def test_dissects_ip_inside_link_type_unknown_to_scapy(tmp_path: Path) -> None:
