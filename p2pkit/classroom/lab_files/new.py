@@ -52,7 +52,7 @@ from . import Distance, Query, RingProtocol
 def answers(subject, case):
     node = OneNode(subject.protocol("Responder", RingProtocol), node_id=10)
     for key, steps in (13, 3), (2, 8):
-        sent = [said.message for said in node.hear(0, Query(key))]
+        sent = [reply.message for reply in node.hear(0, Query(key))]
         yield ask(f"key {key} is {steps} steps from node 10", sent == [Distance(steps)])
 """
 
