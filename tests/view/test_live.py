@@ -134,6 +134,29 @@ def test_headless_notebook_stores_the_last_call_of_a_closed_cluster():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("where", ["still", "cell"])
+def test_a_view_keeps_its_call_when_a_later_cell_watches_the_cluster(where):
+    book = run_notebook(
+        "from p2pkit import Cluster, watch\n"
+        "from p2pkit.protocols import Kademlia\n"
+        "cluster = Cluster(Kademlia, 12, k=2, carrier='virtual', seed=7,"
+        " progress='none')\n"
+        f"watch(cluster.wait_ready(), where={where!r})\n"
+        "key = cluster[3].put(b'tea')",
+        f"watch(cluster, where={where!r})\n"
+        f"watch(cluster, where={where!r})\n"
+        "cluster[5].lookup(key);",
+        "cluster.close()",
+    )
+
+    pictures = [
+        output["data"]["text/html"] for cell in book.cells for output in cell.outputs
+    ]
+    callers = [re.search(r'alt="(n\d\d)', picture)[1] for picture in pictures]
+    assert callers == ["n03", "n05", "n05"]
+
+
+@pytest.mark.slow
 def test_watch_displays_once_wherever_it_is_called_in_a_cell():
     draw = "import networkx as nx\nfrom p2pkit import watch\ng = nx.DiGraph([(1, 2)])\n"
     book = run_notebook(draw + "w = watch(g)\n0", "watch(g)", "w")

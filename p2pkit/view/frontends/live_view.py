@@ -8,6 +8,7 @@ import secrets
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Self
+from weakref import WeakSet
 
 from p2pkit.cluster import Cluster
 from p2pkit.core.errors import Closing, close_on_error
@@ -24,6 +25,19 @@ from p2pkit.view.sessions import recording
 from p2pkit.view.sessions.guides import GuidedRun
 from p2pkit.view.sessions.messages import DEFAULTS, Settings
 from p2pkit.view.sessions.session import ProtocolMenu, Session
+
+_following: WeakSet[LiveView] = WeakSet()
+"""The open views that draw each call of their cluster."""
+
+
+def freeze_earlier_views(cluster: Any, form: str) -> None:
+    """Freeze the views of this form that earlier cells show of a cluster.
+
+    They would draw the next call too, and lose the one that their cell is about.
+    """
+    for view in list(_following):
+        if view.cluster is cluster and view._where == form and view._cell.is_earlier:
+            view.freeze()
 
 
 class LiveView(Closing):
@@ -85,6 +99,7 @@ class LiveView(Closing):
         ):
             is_live = self._session is not None
             self._latest = LatestCall(self._cluster, self._redraw, is_live=is_live)
+            _following.add(self)
 
     def _redraw(self) -> None:
         if self._session is not None:
@@ -227,6 +242,7 @@ class LiveView(Closing):
     def close(self) -> None:
         """Stop watching; what is on the screen stays, and can still be scrubbed."""
         atexit.unregister(self.close)
+        _following.discard(self)
         if self._latest is not None:
             self._latest.close()
         if self._session is not None:
@@ -354,6 +370,12 @@ class CellOutput:
     def is_shown(self) -> bool:
         """Whether the view has been displayed in the notebook."""
         return self._shown_in is not None
+
+    @property
+    def is_earlier(self) -> bool:
+        """Whether a cell that ran before the current one has displayed the view."""
+        shell = notebook_shell()
+        return shell is not None and self._shown_in not in (None, shell.execution_count)
 
     def show(self) -> None:
         """Display the view in the current cell."""
