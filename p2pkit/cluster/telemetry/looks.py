@@ -34,6 +34,9 @@ RECENT_S = 10.0
 MAX_CURVES = 40
 """Maximum curves or bars of a chart."""
 
+ASIDE_GAP = 0.6
+"""Units of the layout between a drawing and the dead nodes that it has not placed."""
+
 
 def _finite(number: float) -> float:
     if not math.isfinite(number):
@@ -72,6 +75,7 @@ class LookTracker:
         self._reported: dict[str, Look] = {}
         self._resolved: dict[str, tuple[tuple[Look, int], NodeLook]] = {}
         self._errors: dict[str, str] = {}  # of the look function, by node
+        self._aside: list[str] = []  # dead nodes that only this tracker has placed
         self._low, self._high = math.inf, -math.inf
         self._has_warned = False
         self.is_stale = True
@@ -139,6 +143,7 @@ class LookTracker:
             if name in living
         ]
         looks = self._combined_looks(ids, living, now_s, errors)
+        looks |= self._set_aside(ids, looks, scene)
         if self._is_blank(looks) and not (scene.looks or errors):
             return {}
         changed = self._changed_looks(looks, ids, scene, errors)
@@ -189,6 +194,31 @@ class LookTracker:
         unknown = [name for name in looks if name not in ids]
         errors.extend(f"combine: there is no node {name!r}" for name in unknown)
         return looks
+
+    def _set_aside(
+        self, ids: Mapping[str, int], looks: Mapping[str, Look], scene: Scene
+    ) -> dict[str, Look]:
+        """Return looks that put the dead nodes without a position below all boxes.
+
+        A drawing knows nothing of a node that died before it was watched. The view's
+        layout would place that node, perhaps in the box of a group.
+        """
+        placed = [look for look in looks.values() if look.position]
+        before = [name for name in self._aside if name in ids and name not in looks]
+        if not any(look.group for look in placed):
+            self._aside = []
+            return dict.fromkeys(before, Look())
+        kept = {name for name, look in scene.looks.items() if look.position}
+        kept.difference_update(before)
+        self._aside = [name for name in ids if name not in looks and name not in kept]
+        xs, ys = zip(*(look.position for look in placed if look.position), strict=True)
+        width = max(max(xs) - min(xs), 1.0)
+        left = (min(xs) + max(xs) - width) / 2
+        step = width / (len(self._aside) + 1)
+        return {
+            name: Look(position=(left + rank * step, max(ys) + ASIDE_GAP))
+            for rank, name in enumerate(self._aside, 1)
+        }
 
     def _changed_looks(
         self,

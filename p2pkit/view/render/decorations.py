@@ -43,6 +43,15 @@ MAX_EQUAL_LABELS = 3
 GROUP_MARGIN = 22
 """Pixels between a group's box and what is drawn at its nodes."""
 
+TIGHT_GROUP_MARGIN = 4
+"""The same, where the usual margin would take in another node."""
+
+MAX_GROUP_BOXES = 3
+"""A group that is scattered more widely among other nodes gets no box."""
+
+Bounds = tuple[float, float, float, float]
+"""Left, top, right and bottom, in pixels."""
+
 
 def reach(look: NodeLook, radius: float) -> float:
     """Return how far a node with its rings and cells extends from its center."""
@@ -81,12 +90,43 @@ def _groups(drawing: Drawing, scene: Scene) -> Iterator[str]:
     for name, look in scene.looks.items():
         groups.setdefault(look.group, []).append(name)
     for group in filter(None, groups):
-        xs, ys = zip(*(drawing.points[name] for name in groups[group]), strict=True)
-        pad = GROUP_MARGIN + max(drawing.reaches[name] for name in groups[group])
+        others = dict(drawing.points)
+        members = [others.pop(name) for name in groups[group]]
+        radius = max(drawing.reaches[name] for name in groups[group])
         color = look_color(scene, group) or MUTED
-        top = min(ys) - pad
-        yield _frame(min(xs) - pad, top, max(xs) + pad, max(ys) + pad, color, 0.1)
-        yield pill(group, (min(xs) + max(xs)) / 2, top, color)
+        for left, top, right, bottom in _group_boxes(members, others.values(), radius):
+            yield _frame(left, top, right, bottom, color, 0.1)
+            yield pill(group, (left + right) / 2, top, color)
+
+
+def _group_boxes(
+    members: list[Position], others: Collection[Position], radius: float
+) -> list[Bounds]:
+    """Return boxes around all members and none of the others; none if that fails.
+
+    If one box will not do, the group is cut at the widest gaps along its longer side.
+    """
+    left, top, right, bottom = _bounds(members, 0)
+    axis = 0 if right - left >= bottom - top else 1
+    row = sorted(members, key=lambda point: point[axis])
+    gaps = sorted(range(1, len(row)), key=lambda i: row[i - 1][axis] - row[i][axis])
+    for cuts in range(MAX_GROUP_BOXES):
+        ends = [0, *sorted(gaps[:cuts]), len(row)]
+        for margin in (GROUP_MARGIN, TIGHT_GROUP_MARGIN):
+            boxes = [_bounds(row[i:j], radius + margin) for i, j in pairwise(ends)]
+            if not any(_encloses(bounds, others) for bounds in boxes):
+                return boxes
+    return []
+
+
+def _bounds(points: list[Position], pad: float) -> Bounds:
+    xs, ys = zip(*points, strict=True)
+    return min(xs) - pad, min(ys) - pad, max(xs) + pad, max(ys) + pad
+
+
+def _encloses(bounds: Bounds, points: Collection[Position]) -> bool:
+    left, top, right, bottom = bounds
+    return any(left < x < right and top < y < bottom for x, y in points)
 
 
 def _trails(drawing: Drawing, scene: Scene) -> Iterator[str]:

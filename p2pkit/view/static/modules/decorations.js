@@ -12,31 +12,61 @@ const CELLS_PER_ROW = 8;
 const KEY_LANES = 3;
 const FADED = 0.4; // the opacity of the arrows that a sentence is not about
 const LABEL_SHARES = [0.5, 0.4, 0.6, 0.3, 0.7]; // where along an arrow its label may stand
+const TIGHT_GROUP_MARGIN = 4; // pixels, where the usual margin would take in another node
+const MAX_GROUP_BOXES = 3; // a group that is scattered more widely among other nodes gets no box
 
 export function paintGroups(tools, looks) {
   const { context, layer, inks, px, drawing } = tools;
-  const boxes = new Map();
-  for (const [name, { group }] of looks) {
-    const at = group && layer.at(name);
-    if (!at) continue;
-    const pad = drawing.reach(layer, name) + (drawing.isLarge ? 0.4 : 2) * px, [x, y] = at;
-    const [left, top, right, bottom] = boxes.get(group) ?? [x, y, x, y];
-    boxes.set(group, [
-      Math.min(left, x - pad),
-      Math.min(top, y - pad - 0.7 * px), // room for a name below the label
-      Math.max(right, x + pad),
-      Math.max(bottom, y + pad),
-    ]);
-  }
-  for (const [group, [left, top, right, bottom]] of boxes) {
+  const groups = new Set([...looks.values()].map((look) => look.group).filter(Boolean));
+  if (!groups.size) return;
+  const nodes = [...drawing.view.scene.nodes.keys()].filter((name) => layer.at(name))
+    .map((name) => ({ at: layer.at(name), reach: drawing.reach(layer, name), group: looks.get(name)?.group }));
+  const usual = (drawing.isLarge ? 0.4 : 2) * px, above = 0.7 * px; // room for a name below the label
+  const margins = [[usual, usual + above], [TIGHT_GROUP_MARGIN, TIGHT_GROUP_MARGIN + above]];
+  for (const group of groups) {
+    const members = nodes.filter((node) => node.group === group), others = nodes.filter((node) => node.group !== group);
+    if (!members.length) continue;
     const color = drawing.color(group) ?? inks.edge;
-    Object.assign(context, { fillStyle: `${color}18`, strokeStyle: color, lineWidth: 1.5 });
-    context.beginPath();
-    context.roundRect(left, top, right - left, bottom - top, 10);
-    context.fill();
-    context.stroke();
-    placePill(tools, group, [[(left + right) / 2, top]], color);
+    for (const [left, top, right, bottom] of groupBoxes(members, others, margins)) {
+      Object.assign(context, { fillStyle: `${color}18`, strokeStyle: color, lineWidth: 1.5 });
+      context.beginPath();
+      context.roundRect(left, top, right - left, bottom - top, 10);
+      context.fill();
+      context.stroke();
+      placePill(tools, group, [[(left + right) / 2, top]], color);
+    }
   }
+}
+
+// Boxes around all members and none of the others; none if that fails.
+// If one box will not do, the group is cut at the widest gaps along its longer side.
+function groupBoxes(members, others, margins) {
+  const [left, top, right, bottom] = bounds(members, [0, 0]), axis = right - left >= bottom - top ? 0 : 1;
+  const row = [...members].sort((a, b) => a.at[axis] - b.at[axis]);
+  const gapBefore = (i) => row[i].at[axis] - row[i - 1].at[axis];
+  const gaps = [...row.keys()].slice(1).sort((i, j) => gapBefore(j) - gapBefore(i));
+  for (let cuts = 0; cuts < MAX_GROUP_BOXES; cuts++) {
+    const starts = [0, ...gaps.slice(0, cuts).sort((i, j) => i - j)];
+    for (const margin of margins) {
+      const boxes = starts.map((start, i) => bounds(row.slice(start, starts[i + 1]), margin));
+      if (!boxes.some((box) => encloses(box, others))) return boxes;
+    }
+  }
+  return [];
+}
+
+function bounds(nodes, [margin, topMargin]) {
+  const sides = (axis, sign) => nodes.map(({ at, reach }) => at[axis] + sign * reach);
+  return [
+    Math.min(...sides(0, -1)) - margin,
+    Math.min(...sides(1, -1)) - topMargin,
+    Math.max(...sides(0, 1)) + margin,
+    Math.max(...sides(1, 1)) + margin,
+  ];
+}
+
+function encloses([left, top, right, bottom], nodes) {
+  return nodes.some(({ at: [x, y] }) => left < x && x < right && top < y && y < bottom);
 }
 
 export function paintIdSpace(tools, axis) {
