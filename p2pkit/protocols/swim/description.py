@@ -166,8 +166,7 @@ _SWIM = Description(
     topic="Membership",
     title="SWIM",
     summary="Failure detection: each node probes one member per period, asks "
-    "others to probe if it gets no answer, and gossips suspicions. The scene keeps "
-    "killing the last node.",
+    "others to probe if it gets no answer, and gossips suspicions.",
     hints=(
         "Select a node and watch a killed member go from alive to suspect to dead.",
         "Cut one link: indirect probes keep both of its ends alive.",
