@@ -22,6 +22,10 @@ IS_IN_SIGHT = """text => {
     return inner.top > outer.top - 2 && inner.bottom < outer.bottom + 2;
 }"""
 
+STILL_CAPTIONS = """() => [...document.querySelectorAll(".p2pkit-still img")].map(
+    (image) => image.alt,
+)"""
+
 
 @pytest.mark.browser
 def test_each_picture_is_in_sight_after_shift_enter(browser, tmp_path):
@@ -35,6 +39,9 @@ def test_each_picture_is_in_sight_after_shift_enter(browser, tmp_path):
             assert tab.wait_for_function(
                 IS_IN_SIGHT, arg=text, polling=200, timeout=START_MS
             )
+
+        _, of_put = tab.evaluate(STILL_CAPTIONS)
+        assert "put reached" in of_put
 
 
 @pytest.mark.parametrize("ending", ["kill", "shut_down"])
