@@ -6,7 +6,6 @@ and the trace. ``hosts.py`` sends its commands through a backend, see ``carrier.
 
 from __future__ import annotations
 
-import itertools
 import logging
 import signal
 import socket
@@ -244,8 +243,10 @@ class ClusterRun:
     def record_of(self, index: int | str) -> NodeRecord:
         """Return a node's record by index or name; raise `IndexError` if unknown."""
         if isinstance(index, str):
-            if index not in self.by_name:
-                names = ", ".join(itertools.islice(self.by_name, 3))
+            if self._named(index) is None:
+                known = [node.name for node in self.records]
+                alike = [name for name in known if name.casefold() == index.casefold()]
+                names = ", ".join(list(dict.fromkeys([*alike, *known[:3]]))[:3])
                 reason = f"no node is called {brief(index)}: they are {names} and so on"
                 raise diagnosed(IndexError(reason))
             return self.by_name[index]
@@ -258,6 +259,11 @@ class ClusterRun:
             last = len(self.records) - 1
             reason = f"there is no node {index}: they are numbered 0 to {last}"
             raise diagnosed(IndexError(reason)) from None
+
+    def _named(self, name: str) -> NodeRecord | None:
+        """Return the node that has this name now; `by_name` also has earlier names."""
+        node = self.by_name.get(name)
+        return node if node is not None and node.name == name else None
 
     def current_task(self) -> HostConfig:
         """Return the `HostConfig` for a new host, with the current fault plan."""
@@ -488,7 +494,7 @@ class ClusterRun:
             self.apply_fault_plan()
 
     def rename(self, node: NodeRecord, name: str) -> None:
-        """Give a dead node another name; the earlier one still refers to it."""
+        """Give a dead node another name; hosts may still report the earlier one."""
         self.watching.operations.forget()  # its log has the earlier name
         self.counters_of(node)  # from which it goes on counting
         self.frame_builder.rename(node.name, name)
@@ -628,7 +634,7 @@ class ClusterRun:
         """Return the node that a handle, name, index or address refers to, if any."""
         found = None
         if isinstance(peer, str):
-            found = self.by_name.get(peer)
+            found = self._named(peer)
         elif isinstance(peer, tuple):
             found = next((one for one in self.records if one.address == peer), None)
         elif not isinstance(peer, bool) and isinstance(peer, Integral):

@@ -13,7 +13,7 @@ from p2pkit.core import Address, ClusterError, P2PError, format_address
 
 CONNECT_TIMEOUT_S = 5.0
 
-SILENCE_S = 15.0
+SILENCE_S = 10.0
 """How long the room may send nothing; it sends a heartbeat every second."""
 
 _LOST = (
@@ -81,7 +81,7 @@ class Client:
             dismissed = frames.Dismissed(_LOST)
         except (P2PError, *frames.UNDECODABLE) as error:
             dismissed = frames.Dismissed(f"cannot read the room's data: {error}")
-        self._on_end(ClusterError(dismissed.reason), dismissed.is_expected)
+        self._on_end(ClusterError(printable(dismissed.reason)), dismissed.is_expected)
 
     async def _connect(self) -> asyncio.StreamReader:
         where = format_address(self._address)
@@ -118,6 +118,11 @@ class Client:
             if isinstance(frame, frames.Dismissed):
                 return frame
             self._on_input(frame)
+
+
+def printable(text: str) -> str:
+    """Return the room's text without what could control a terminal."""
+    return "".join(char if char.isprintable() else " " for char in text)
 
 
 def _why_unreachable(where: str, error: OSError) -> str:

@@ -23,12 +23,18 @@ MAX_QUEUED = 1_000
 MAX_QUEUED_PER_SENDER = 128
 """Maximum messages that wait for one guest, in all and from one node."""
 
+MAX_BACKLOG = 5_000
+"""Maximum inputs of all kinds that wait for one guest."""
+
 MAX_UNREAD_BYTES = 4 << 20
 """Maximum bytes that a guest may leave unread."""
 
 OUTPUTS_HZ = 500
 BURST_S = 4.0
 """The rate of messages and events at which a guest is read, and what it may save up."""
+
+MAX_SHARE = 0.25
+"""The share of the room's time at which a guest is read, if her frames are costly."""
 
 # The cost of everything else, as a number of messages
 _FRAME_COST = 0.25
@@ -128,13 +134,16 @@ class Connection:
             )
             if not self.is_open:
                 return
+            began_s = time.thread_time()
             if isinstance(frame, Answer):
                 self._on_answer(frame)
             elif isinstance(frame, Report):
                 on_report(frame)
             else:
                 on_request(frame)
-            await self._pay(_cost_of(frame) + size_bytes / _BYTES_PER_MESSAGE)
+            cost = _cost_of(frame) + size_bytes / _BYTES_PER_MESSAGE
+            took_s = time.thread_time() - began_s
+            await self._pay(max(cost, took_s / MAX_SHARE * OUTPUTS_HZ))
 
     def _on_answer(self, answer: Answer) -> None:
         if not self._unanswered:
@@ -142,6 +151,9 @@ class Connection:
             raise LimitExceeded(reason)
         if _count_outputs(answer) > frames.MAX_OUTPUTS:
             reason = f"your node sends over {frames.MAX_OUTPUTS:,} messages at once"
+            raise LimitExceeded(reason)
+        if len(self._queued) > MAX_BACKLOG:
+            reason = f"more than {MAX_BACKLOG:,} timers and calls wait for your node"
             raise LimitExceeded(reason)
         self._silent_heartbeats = 0
         on_answer = self._unanswered.popleft().on_answer

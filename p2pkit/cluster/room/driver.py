@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterator
 from itertools import chain, count, islice
 from typing import Any
 
-from msgspec.structs import replace
-
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.values import dump_value
 from p2pkit.core import (
@@ -22,7 +20,6 @@ from p2pkit.core import (
     Crashed,
     Dropped,
     Event,
-    Finished,
     LocalProtocolError,
     Node,
     Record,
@@ -195,7 +192,7 @@ class GuestDriver:
             self._on_event(record)
             return
         try:
-            data = _dump_event(record.event)
+            data = dump_value(record.event, frames.MAX_VALUE_BYTES)
         except NotSerializable:
             what = (
                 f"an event {type(record.event).__name__} that is too large for a room"
@@ -235,16 +232,3 @@ class GuestDriver:
                 waits = list(islice(timer._serves(), frames.MAX_WAITS))
                 if waits != [(timer._cause, 0.0)]:
                     yield number, waits
-
-
-def _dump_event(event: Event) -> bytes:
-    """Serialize an event; of a long operation, keep only the first requests.
-
-    The kit emits `Finished`, so a student could do nothing about its size.
-    """
-    try:
-        return dump_value(event, frames.MAX_VALUE_BYTES)
-    except NotSerializable:
-        if not isinstance(event, Finished) or not event.steps:
-            raise
-        return _dump_event(replace(event, steps=event.steps[: len(event.steps) // 2]))

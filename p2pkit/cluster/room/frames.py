@@ -35,11 +35,8 @@ T = TypeVar("T")
 MAX_FRAME_BYTES = 512 << 10
 MAX_HELLO_BYTES = 32 << 10
 
-MAX_VALUE_BYTES = 16 << 10
-"""Maximum size of an event, a look, a result, or the arguments of a call."""
-
-MAX_STATE_BYTES = 64 << 10
-"""Maximum size of a node's neighbors, and of its ``inspect()``."""
+MAX_VALUE_BYTES = 64 << 10
+"""Maximum size of an event, a result, a call's arguments, or a part of a `Report`."""
 
 MAX_OUTPUTS = 1_000
 MAX_OUTPUT_BYTES = 256 << 10
@@ -61,7 +58,6 @@ CAUSE_STEP = 4
 _LENGTH_BYTES = 4
 
 Value = Annotated[bytes, Meta(max_length=MAX_VALUE_BYTES)]
-StatePart = Annotated[bytes, Meta(max_length=MAX_STATE_BYTES)]
 Delay = Annotated[float, Meta(ge=-MAX_DELAY_S, le=MAX_DELAY_S)]
 Verb = Annotated[str, Meta(pattern=r"\A[^\W\d_]\w{0,59}\Z")]
 Waits = Annotated[list[tuple[Number, Delay]], Meta(max_length=MAX_WAITS)]
@@ -211,8 +207,8 @@ class Answer(Frame, frozen=True):
 class Report(Frame, frozen=True):
     """The parts of a node's state that have changed, for the view and the oracles."""
 
-    edges: StatePart = b""
-    details: StatePart = b""
+    edges: Value = b""
+    details: Value = b""
     look: Value = b""
 
 

@@ -23,6 +23,12 @@ from p2pkit.core.errors import Closing, close_on_error
 
 _TIMEOUT_S = DEFAULT_TIMEOUT_S["real"]
 
+SEAT_TIMEOUT_S = 120.0
+"""Long enough for a full room whose students all arrive at once, and take turns."""
+
+JOIN_WAIT_S = 15.0
+"""How long a new guest waits for its node's bootstrap, which then goes on."""
+
 
 class Guest(Closing):
     """Your own node in a `Room`: your class runs here, and its messages are relayed.
@@ -76,7 +82,16 @@ class Guest(Closing):
         self._worker = Worker(self._name, protocol_class, self._client.send, self._end)
         with close_on_error(self):
             self._client.start()
-            _result(self._worker.joined, "the bootstrap of your node", _TIMEOUT_S)
+            _result(self._worker.seated, "the wait for your seat", SEAT_TIMEOUT_S)
+            if wait_for_all([self._worker.joined], JOIN_WAIT_S):
+                self._worker.joined.result()
+            else:
+                with suppress(InvalidStateError):  # no one waits for it any more
+                    self._worker.joined.set_result(None)
+                logging.getLogger("p2pkit").warning(
+                    "your node has its seat, and goes on joining the overlay: some of "
+                    "its peers do not answer"
+                )
 
     @property
     def name(self) -> str:
@@ -154,7 +169,8 @@ class Guest(Closing):
             self._error = error
         self._client.close()
         calls = list(self._worker.own_calls.values())
-        futures = [self._worker.joined, *(call.future for call in calls)]
+        futures = [self._worker.seated, self._worker.joined]
+        futures += [call.future for call in calls]
         waiting = [future for future in futures if not future.done()]
         for future in waiting:
             with suppress(InvalidStateError):  # it has just ended

@@ -27,10 +27,10 @@ class Reporter:
 
     def __init__(self, protocol: Any, nodes: int) -> None:
         look = look_function(type(protocol), nodes) or (lambda _: Look())
-        self._readers: dict[str, tuple[Callable[[], Any], int]] = {
-            "edges": (lambda: list(protocol.neighbors()), frames.MAX_STATE_BYTES),
-            "details": (partial(details_of, protocol), frames.MAX_STATE_BYTES),
-            "look": (partial(look, protocol), frames.MAX_VALUE_BYTES),
+        self._readers: dict[str, Callable[[], Any]] = {
+            "edges": lambda: list(protocol.neighbors()),
+            "details": partial(details_of, protocol),
+            "look": partial(look, protocol),
         }
         self._stale = set(self._readers)
         self._reported: dict[str, bytes] = {}
@@ -64,9 +64,8 @@ class Reporter:
         return frames.Report(**changed) if changed else None
 
     def _read(self, part: str) -> bytes:
-        read, max_bytes = self._readers[part]
         try:
-            return dump_value(read(), max_bytes)
+            return dump_value(self._readers[part](), frames.MAX_VALUE_BYTES)
         except Exception as error:  # noqa: BLE001  # her node works without its picture
             if part not in self._warned:
                 self._warned.add(part)

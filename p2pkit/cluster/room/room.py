@@ -3,7 +3,7 @@
 from ipaddress import ip_address
 from typing import Any
 
-from p2pkit.cluster.cluster import Cluster, Node
+from p2pkit.cluster.cluster import Cluster, Node, NodeSelector
 from p2pkit.cluster.room.admission import require_datagram_class
 from p2pkit.cluster.room.seating import Seating
 from p2pkit.core import Address, ClusterError, parse_address
@@ -96,9 +96,21 @@ class Room(Cluster):
 
     def add(self, nodes: int = 1) -> list[Node]:
         """Add free seats, and return their nodes; see `Cluster.add`."""
+        if self._options.overlay is not None:
+            reason = (
+                f"this room's {len(self)} seats form a fixed topology, which does not "
+                "grow: open a new room with more nodes"
+            )
+            raise ClusterError(reason)
         added: list[Node] = super().add(nodes)
         self._seats.publish()
         return added
+
+    def restart(self, index: NodeSelector, keep_state: bool = True) -> None:
+        """Restart nodes, see `Cluster.restart`; a student's begins empty."""
+        for node in self._select(index):
+            self._seats.require_connected(node.name)
+        super().restart(index, keep_state)
 
     def remove(self, name: str) -> None:
         """Disconnect a student, and give her seat back to the room's own class.

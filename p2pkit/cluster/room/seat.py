@@ -17,7 +17,15 @@ import msgspec
 
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.connection import Connection, LimitExceeded
-from p2pkit.cluster.room.values import Classes, convert, dump_value, load_value
+from p2pkit.cluster.room.looks import checked_edges, checked_look
+from p2pkit.cluster.room.values import (
+    Classes,
+    convert,
+    dump_exactly,
+    dump_value,
+    load_exactly,
+    load_value,
+)
 from p2pkit.cluster.telemetry.causes import CauseLog
 from p2pkit.core import (
     Address,
@@ -48,8 +56,9 @@ MAX_CAUSES = 4_096
 """How many causes a seat remembers; work for an older one is drawn for no call."""
 
 MAX_STORED_BYTES = 16 << 20
-"""Maximum size of the events and calls that one student adds to trace and history."""
+"""Maximum size of a student's events in the trace, and of her calls in the history."""
 
+_OWN_CALL = "her own call"
 _RECORD_BYTES = 200  # what each of those costs besides its content
 _MAX_ARGUMENT_BYTES = frames.MAX_FRAME_BYTES // 2
 _ERRORS = {kind.__name__: kind for kind in (RequestTimeout, LocalProtocolError)}
@@ -64,15 +73,29 @@ class Student:
     token: bytes
     connection: Connection
     seat: Seat | None = None
-    stored_bytes: int = 0
+    event_bytes: int = 0
+    call_bytes: int = 0
 
-    def store(self, data: bytes) -> None:
-        """Count a record of the trace or history; raise `LimitExceeded` if too many."""
-        self.stored_bytes += len(data) + _RECORD_BYTES
-        if self.stored_bytes > MAX_STORED_BYTES:
+    def store_event(self, data: bytes) -> bool:
+        """Count an event; return whether the trace has room for it.
+
+        A classmate's messages can cause her events, so she keeps her seat.
+        """
+        self.event_bytes += len(data) + _RECORD_BYTES
+        if self.event_bytes > MAX_STORED_BYTES:
+            self.connection.notify(
+                f"your node's events exceed {MAX_STORED_BYTES >> 20} MiB, so the "
+                "room's trace gets no more of them"
+            )
+        return self.event_bytes <= MAX_STORED_BYTES
+
+    def store_call(self, data: bytes) -> None:
+        """Count a call's arguments or result; raise `LimitExceeded` if too many."""
+        self.call_bytes += len(data) + _RECORD_BYTES
+        if self.call_bytes > MAX_STORED_BYTES:
             reason = (
-                f"your node's events and calls exceed {MAX_STORED_BYTES >> 20} MiB; to "
-                "join again, first ask the lecturer to remove you"
+                f"your node's calls and results exceed {MAX_STORED_BYTES >> 20} MiB; "
+                "to join again, first ask the lecturer to remove you"
             )
             raise LimitExceeded(reason)
 
@@ -84,16 +107,11 @@ class Seat:
     codec: ClassVar[Any]
     _student: ClassVar[Student]
     _classes: ClassVar[Classes]
+    _protocol_class: ClassVar[type[Any]]  # of the room
     _addresses: ClassVar[Callable[[], Targets]]
 
     def __init__(self, ctx: Any, config: Any) -> None:
         self._connection = self._student.connection
-        if not self._connection.is_open:
-            reason = (
-                f"the laptop of {self._student.name} is not connected: let her join "
-                "again, or remove her to free the seat"
-            )
-            raise ClusterError(reason)
         self.ctx = ctx
         self.config = config
         self.contacts: Sequence[Address] = ()
@@ -108,7 +126,7 @@ class Seat:
         self._answer = frames.Answer()  # the latest
         self._edges = _StatePart(self, self._checked_edges, [])
         self._details = _StatePart(self, partial(convert, kind=dict[str, Any]), {})
-        self._look = _StatePart(self, _checked_look, Look())
+        self._look = _StatePart(self, self._checked_look, Look())
         self._student.seat = self
         me = dump_value(ctx.me, frames.MAX_VALUE_BYTES)
         settings = dump_value(_settings_of(config), _MAX_ARGUMENT_BYTES)
@@ -163,18 +181,19 @@ class Seat:
         numbers = (*self._answer.running, *self._connection.pending_causes())
         return map(self._cause_of, filter(None, numbers))
 
+    @property
+    def _is_vacant(self) -> bool:
+        return self._node.state is not NodeState.DEAD and not self._connection.is_open
+
     # Inputs.
 
     def _grant(self, request: int) -> Operation[Any]:
         """Let her laptop make the call that it has asked for."""
-        return self._begin(lambda call: frames.Granted(call, request), "call")
+        return self._begin(lambda call: frames.Granted(call, request), _OWN_CALL)
 
     def _call(self, verb: str, /, *args: Any, **kwargs: Any) -> Operation[Any]:
         try:
-            if any(map(callable, (*args, *kwargs.values()))):
-                reason = "a function cannot be sent"
-                raise NotSerializable(reason)  # noqa: TRY301
-            arguments = dump_value((args, kwargs), _MAX_ARGUMENT_BYTES)
+            arguments = dump_exactly((args, kwargs), _MAX_ARGUMENT_BYTES)
         except NotSerializable as error:
             reason = f"cannot pass these arguments of {verb} to a laptop: {error}"
             raise LocalProtocolError(reason) from None
@@ -272,30 +291,35 @@ class Seat:
         if len(data) > frames.MAX_VALUE_BYTES:
             reason = f"your node has emitted an event of {len(data):,} bytes"
             raise LimitExceeded(reason)
-        self._student.store(data)
-        event = load_value(data, self._classes)
-        if isinstance(event, Event) and not isinstance(event, _DRIVER_EVENTS):
-            self.ctx.emit(event)
+        if self._student.store_event(data):
+            event = load_value(data, self._classes)
+            if isinstance(event, Event) and not isinstance(event, _DRIVER_EVENTS):
+                self.ctx.emit(event)
 
     def _end_call(self, returned: frames.Returned) -> None:
-        if returned.error is None:
-            self._student.store(returned.value)
-            result = load_value(returned.value, self._classes)
-            self._calls.pop(returned.call).finish(result)
+        kind, text = returned.error or ("", "")
+        self._student.store_call(returned.value + text.encode())
+        operation = self._calls[returned.call]
+        if returned.error is not None:
+            operation.fail(_ERRORS.get(kind, P2PError)(text))
+        elif operation.verb == _OWN_CALL:  # its result is only shown
+            operation.finish(load_value(returned.value, self._classes))
         else:
-            kind, text = returned.error
-            self._student.store(text.encode())
-            self._calls.pop(returned.call).fail(_ERRORS.get(kind, P2PError)(text))
+            try:
+                operation.finish(load_exactly(returned.value, self._classes))
+            except NotSerializable as error:
+                reason = f"cannot read what {operation.verb} has returned: {error}"
+                operation.fail(ClusterError(reason))
+        del self._calls[returned.call]
 
     def _checked_edges(self, value: Any) -> list[Edge]:
-        """Return the edges to nodes of the room; no other peer can be reached."""
-        inside = type(self)._addresses()
-        edges: list[Edge] = convert(value, list[Edge])
-        return [
-            edge
-            for edge in edges
-            if edge.to.address in inside and edge.to.id >= 0 and len(edge.kind) <= 40
-        ]
+        return checked_edges(value, type(self)._addresses())
+
+    def _checked_look(self, value: Any) -> Look:
+        nodes = len(type(self)._addresses())
+        return checked_look(
+            value, self._protocol_class, self.ctx.me, self.config, nodes
+        )
 
 
 class _StatePart:
@@ -320,13 +344,6 @@ class _StatePart:
             except (NotSerializable, msgspec.ValidationError):
                 self._connection.notify("the room cannot show a part of your state")
         return self._value
-
-
-def _checked_look(value: Any) -> Look:
-    if not isinstance(value, Look):
-        reason = "not a look"
-        raise NotSerializable(reason)
-    return value
 
 
 def _read_look(seat: Seat) -> Look:
@@ -370,6 +387,7 @@ def seat_class(
         "__module__": __name__,
         "_student": student,
         "_classes": classes,
+        "_protocol_class": protocol_class,
         "_addresses": lambda: Targets(contact.address for contact in contacts()),
     }
     return type(protocol_class.__name__, (Seat,), members)

@@ -1,8 +1,10 @@
 """Assigns a room's seats, and makes the students' calls, in the lecturer's process."""
 
 import logging
+import queue
 import threading
 from concurrent.futures import Future
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -11,13 +13,27 @@ from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.room.server import Arrived, Left, News, Requested, RoomServer
 from p2pkit.cluster.room.values import classes_of
-from p2pkit.core import Address, ClusterError, Contact, P2PError, brief, format_address
+from p2pkit.core import (
+    Address,
+    ClusterError,
+    Contact,
+    ControlLost,
+    brief,
+    format_address,
+)
+from p2pkit.core._waits import wait_for_all
 
 MAX_LISTED = 8
 """Maximum names above the overlay, which has them all."""
 
+JOIN_PATIENCE_S = 0.5
+"""How long a bootstrap holds up the next. Each take-over restarts a node, and nodes of
+a ring that restart together mislead each other."""
+
 HOST = 0
 """The one host process, which has the server and all nodes."""
+
+_log = logging.getLogger("p2pkit")
 
 
 class Seating:
@@ -32,6 +48,8 @@ class Seating:
         self._lock = threading.RLock()
         self._is_locked = False
         self._is_closed = False
+        self._arrivals = queue.SimpleQueue[Arrived | None]()
+        self._joining: Future[Any] | None = None  # the latest bootstrap
         self.former_names: dict[str, str] = {}
         run.is_confined = True  # or a guest could have nodes send to local services
         classes = classes_of(run.task.protocol_class)
@@ -39,7 +57,8 @@ class Seating:
         address, self.code = self._command("describe")
         self.address = format_address(address)
         self.publish()
-        threading.Thread(target=self._work, name="p2pkit-room", daemon=True).start()
+        for work in (self._read_news, self._seat_arrivals):
+            threading.Thread(target=work, name="p2pkit-room", daemon=True).start()
 
     def remove(self, name: str) -> None:
         """Dismiss a student, and start the room's own class at her seat."""
@@ -60,6 +79,15 @@ class Seating:
             self._is_locked = is_locked
             self._command("lock", is_locked)
             self.publish()
+
+    def require_connected(self, name: str) -> None:
+        """Raise `ClusterError` if this is a student whose laptop is gone."""
+        if name in self.former_names and not self._command("is_connected", name):
+            reason = (
+                f"the laptop of {name} is not connected: let her join again, or remove "
+                "her to free the seat"
+            )
+            raise ClusterError(reason)
 
     def close(self) -> None:
         """Tell the guests that the room closes."""
@@ -95,33 +123,50 @@ class Seating:
     def _command(self, method: str, *args: Any) -> Any:
         return self._run.hosts.request(HOST, "extension", method, *args)
 
-    def _work(self) -> None:
-        while True:
-            try:
-                batch = self._run.carrier.begin(HOST, "extension", "take_news").result()
-            except ClusterError:  # the room is closed, or the cluster reports its host
-                return
-            for news in batch:
-                with self._lock:
-                    if not self._is_closed:
+    def _read_news(self) -> None:
+        with suppress(ClusterError):  # it is closed, or itself reports its lost host
+            while True:
+                for news in self._take_news():
+                    if isinstance(news, Arrived):
+                        self._arrivals.put(news)
+                    else:
                         self._handle(news)
+        self._arrivals.put(None)
+
+    def _take_news(self) -> list[News]:
+        reply = self._run.carrier.begin(HOST, "extension", "take_news")
+        error = reply.exception()
+        if error is None or isinstance(error, ControlLost):
+            return list(reply.result())
+        _log.warning("the room has missed a student's request: %s", error)
+        return []
+
+    def _seat_arrivals(self) -> None:
+        while (news := self._arrivals.get()) is not None:
+            wait_for_all([self._joining] if self._joining else [], JOIN_PATIENCE_S)
+            self._handle(news)
 
     def _handle(self, news: News) -> None:
+        with self._lock:
+            if not self._is_closed:
+                self._act_on(news)
+
+    def _act_on(self, news: News) -> None:
         try:
             match news:
                 case Arrived():
                     self._seat(news)
                 case Left(name) if name in self.former_names:
-                    if (node := self._run.by_name[name]).state != "dead":
+                    node = self._run.by_name[name]
+                    if node.state != "dead" and self._command("is_vacant", name):
                         self._run.kill(node, "disconnected")
                 case Left():
                     self._command("abandon", news)
                 case Requested():
                     self._call(news)
-        except P2PError as error:
+        except Exception as error:  # noqa: BLE001  # the others must still be served
             if self._run.carrier.is_up(HOST):
-                text = "the room failed to serve %s: %s"
-                logging.getLogger("p2pkit").warning(text, news.name, error)
+                _log.warning("the room failed to serve %s: %s", news.name, error)
 
     def _seat(self, news: Arrived) -> None:
         run = self._run
@@ -148,9 +193,7 @@ class Seating:
         elif name in self.former_names.values():
             reason = f"the name {name} is taken by a seat of the room: choose another"
         elif not free:
-            reason = (
-                f"all {len(nodes)} seats are taken: ask the lecturer for more nodes"
-            )
+            reason = f"all {len(nodes)} seats are taken: tell the lecturer"
         else:
             return min(free, key=lambda node: node.state != "alive")
         self._command("release", name, reason)
@@ -161,7 +204,7 @@ class Seating:
         run.set_joined(node, False)
         self.publish()
         run.restart(node, keep_state=False)
-        run.begin_join(node, run.rng)
+        self._joining = run.begin_join(node, run.rng)
 
     def _call(self, news: Requested) -> None:
         """Call a student's node for her, as `ClusterRun.call_for_user` would."""

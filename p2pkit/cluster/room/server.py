@@ -136,6 +136,15 @@ class RoomServer:
         if (student := self._students.pop(name.casefold(), None)) is not None:
             self._dismiss(student.connection, reason)
 
+    def is_connected(self, name: str) -> bool:
+        """Return whether a student's laptop is connected."""
+        return self._students[name.casefold()].connection.is_open
+
+    def is_vacant(self, name: str) -> bool:
+        """Return whether a student's node runs without a laptop behind it."""
+        seat = self._students[name.casefold()].seat
+        return seat is not None and seat._is_vacant
+
     def abandon(self, news: Left) -> None:
         """Forget a student who has left before she got a seat, unless she is back."""
         if self._is_latest(*news):
@@ -307,12 +316,11 @@ class RoomServer:
             self._require_place(name, hello.token)
         new = Student(name, hello.token, connection)
         student = self._students.setdefault(key, new)
-        student.store(b"")
+        student.store_call(b"")
         if student is not new:
             reason = "you have joined again, so this is no longer your node"
             self._dismiss(student.connection, reason, is_expected=True)
             student.connection = connection
-            student.seat = None
         self._arrived_s[key] = time.monotonic()
         self._post(Arrived(student.name, connection.number))
         connection.send(_roster_input(self._roster))
@@ -349,7 +357,7 @@ class RoomServer:
         if self._requests[number] > frames.MAX_CALLS:
             reason = f"more than {frames.MAX_CALLS} of your calls have not ended"
             raise LimitExceeded(reason)
-        student.store(request.arguments)
+        student.store_call(request.arguments)
         args = load_value(request.arguments, self._classes)
         args = args if isinstance(args, tuple) else (args,)
         self._post(Requested(student.name, number, request.request, request.verb, args))
@@ -363,6 +371,8 @@ class RoomServer:
             for student in self._students.values():
                 if student.connection.is_open:
                     self._beat(student.connection)
+                elif self.is_vacant(student.name):  # as after a restart by churn
+                    self._post(Left(student.name, student.connection.number))
 
     def _beat(self, connection: Connection) -> None:
         try:
@@ -376,7 +386,7 @@ def _roster_input(nodes: dict[int, tuple[str, Contact]]) -> frames.Input:
 
 
 def _on_report(student: Student, report: frames.Report) -> None:
-    if student.seat is not None:
+    if student.seat is not None and not student.seat._is_vacant:
         student.seat._on_report(report)
 
 

@@ -1,14 +1,16 @@
 """Arguments, results, events and state as they cross a room's connection.
 
-A value names its classes, and the reader looks those names up among the frozen structs
-and named tuples of its own protocol. So a student's copy of a listing meets the
-lecturer's original, and nothing that a frame names is imported or run.
+A value names its classes, and the reader looks those names up among the structs, named
+tuples, dataclasses and enums of its own protocol. So a student's copy of a listing
+meets the lecturer's original, and nothing that a frame names is imported.
 """
 
+import dataclasses
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
-from typing import Any
+from functools import partial
+from typing import Any, cast
 
 import msgspec
 
@@ -27,7 +29,7 @@ from p2pkit.core.value_text import value_text
 Classes = Mapping[str, type[Any]]
 
 _COMMON_MODULES = (addresses, events, description, default_drawing)
-_KEPT_TYPES = (int, float, str, bytes, bytearray, tuple, list, set, frozenset, dict)
+_PLAIN_TYPES = (int, float, str, bytes, bytearray, tuple, list, set, frozenset, dict)
 _MAX_TEXT_CHARS = 200
 
 
@@ -53,21 +55,22 @@ def _modules_of(protocol_class: type[Any]) -> Iterator[Any]:
 def _is_data_class(value: Any) -> bool:
     if not isinstance(value, type):
         return False
-    if issubclass(value, msgspec.Struct):
-        return value.__struct_config__.frozen
-    return issubclass(value, tuple) and hasattr(value, "_fields")
+    is_named_tuple = issubclass(value, tuple) and hasattr(value, "_fields")
+    is_record = is_named_tuple or dataclasses.is_dataclass(value)
+    return is_record or issubclass(value, msgspec.Struct | Enum)
 
 
 def dump_value(value: Any, max_bytes: int) -> bytes:
-    """Serialize a value; a part that is not plain data becomes its text.
+    """Serialize a value that is only shown; a part that is no data becomes its text.
 
     Raises `NotSerializable` if the value is too large or too deep.
     """
-    data = dump(value, _simplify)
-    if len(data) > max_bytes:
-        reason = f"it has {len(data):,} bytes, and the limit is {max_bytes:,}"
-        raise NotSerializable(reason)
-    return data
+    return _within(dump(value, _as_data_or_text), max_bytes)
+
+
+def dump_exactly(value: Any, max_bytes: int) -> bytes:
+    """Serialize a value that a program gets; raise `NotSerializable` if no data."""
+    return _within(dump(value, _as_data), max_bytes)
 
 
 def dump_or_describe(value: Any, max_bytes: int) -> bytes:
@@ -78,15 +81,31 @@ def dump_or_describe(value: Any, max_bytes: int) -> bytes:
         return dump(_text_of(value))
 
 
-def _simplify(value: Any) -> Any:
+def _within(data: bytes, max_bytes: int) -> bytes:
+    if len(data) > max_bytes:
+        reason = f"it has {len(data):,} bytes, and the limit is {max_bytes:,}"
+        raise NotSerializable(reason)
+    return data
+
+
+def _as_data(value: Any) -> Any:
+    name = type(value).__name__
     if isinstance(value, Id):
         return Instance("Id", [int(value)])
-    if isinstance(value, tuple) and hasattr(value, "_fields"):
-        return Instance(type(value).__name__, value)
-    if isinstance(value, (*_KEPT_TYPES, msgspec.Struct)):
-        return value
     if isinstance(value, Enum):
-        return value.name
+        return Instance(name, [value.value])
+    if isinstance(value, tuple) and hasattr(value, "_fields"):
+        return Instance(name, value)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        fields = dataclasses.fields(value)
+        return Instance(name, [getattr(value, field.name) for field in fields])
+    return value
+
+
+def _as_data_or_text(value: Any) -> Any:
+    data = _as_data(value)
+    if isinstance(data, (*_PLAIN_TYPES, msgspec.Struct)):
+        return data
     form, content = unpack(value)
     if form == "mapping":
         return dict(content)
@@ -105,16 +124,34 @@ def load_value(data: bytes, classes: Classes) -> Any:
 
     def build(name: str, fields: list[Any]) -> Any:
         try:
-            return Id.parse(*fields) if name == "Id" else _build(classes[name], fields)
-        except Exception:  # noqa: BLE001  # a class may check its fields in any way
+            return _build_named(classes, name, fields)
+        except NotSerializable:
             return tuple(fields)
 
     return load_with(data, build)
 
 
+def load_exactly(data: bytes, classes: Classes) -> Any:
+    """Deserialize a value; raise `NotSerializable` unless its classes are known."""
+    return load_with(data, partial(_build_named, classes))
+
+
+def _build_named(classes: Classes, name: str, fields: list[Any]) -> Any:
+    try:
+        return Id.parse(*fields) if name == "Id" else _build(classes[name], fields)
+    except Exception:  # noqa: BLE001  # a class may check its fields in any way
+        reason = f"the protocol here has no class {name[:60]} with these fields"
+        raise NotSerializable(reason) from None
+
+
 def _build(kind: Any, fields: Iterable[Any]) -> Any:
-    if issubclass(kind, tuple):
+    if issubclass(kind, tuple | Enum):
         return kind(*fields)
+    if dataclasses.is_dataclass(kind):
+        instance = object.__new__(cast("Any", kind))
+        for field, value in zip(dataclasses.fields(kind), fields, strict=True):
+            object.__setattr__(instance, field.name, value)
+        return instance
     named = dict(zip(kind.__struct_encode_fields__, fields, strict=True))
     config = kind.__struct_config__
     if not config.array_like:

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
@@ -20,16 +20,18 @@ import msgspec
 from p2pkit.cluster.backends.population import Population, crash_error
 from p2pkit.cluster.control.calls import method_of
 from p2pkit.cluster.room import frames
+from p2pkit.cluster.room.client import printable
 from p2pkit.cluster.room.driver import GuestDriver
 from p2pkit.cluster.room.reporter import Reporter
 from p2pkit.cluster.room.values import (
     classes_of,
     convert,
+    dump_exactly,
     dump_or_describe,
     load_value,
 )
 from p2pkit.core import ClusterError, Contact, Crashed, Operation, P2PError, Record
-from p2pkit.core._proxies.values import truncate
+from p2pkit.core._proxies.values import NotSerializable, truncate
 from p2pkit.core.driver import DropWarnings
 from p2pkit.core.error_reports import running_line
 from p2pkit.faults import Plan
@@ -54,9 +56,9 @@ class _Interrupted(BaseException):
 class Worker:
     """Runs a student's class; `send` passes frames to the room from any thread.
 
-    `on_crash` gets the error of her class. `joined` completes with her first bootstrap,
-    `me` and `roster` are the latest that the room has sent, and `own_calls` has her
-    calls that have not ended, by the number of their request.
+    `on_crash` gets the error of her class. `seated` completes with her first node, and
+    `joined` with its bootstrap. `me` and `roster` are the latest from the room.
+    `own_calls` has her calls that have not ended, by the number of their request.
     """
 
     def __init__(
@@ -66,6 +68,7 @@ class Worker:
         send: Callable[[frames.Frame], None],
         on_crash: Callable[[ClusterError], None],
     ) -> None:
+        self.seated: Future[None] = Future()
         self.joined: Future[None] = Future()
         self.me = Contact(0, ("", 0))
         self.roster: dict[int, tuple[str, Contact]] = {}
@@ -145,12 +148,15 @@ class Worker:
                 changes = convert(loaded, dict[int, tuple[str, Contact]])
                 self.roster = self.roster | changes  # a copy: her own thread reads it
             case frames.Notice(text):
-                _log.warning("%s", text)
+                _log.warning("%s", printable(text))
             case frames.Declined(request, reason):
-                self._fail(request, f"{reason}: wait for the lecturer, or join again")
+                self._fail(
+                    request,
+                    f"{printable(reason)}: wait for the lecturer, or join again",
+                )
             case frames.Halt():
                 self._halt()
-                _log.warning("the lecturer has ended the node of %s", self._name)
+                _log.warning("the lecturer has crashed or restarted your node")
             case frames.Deliver() | frames.Fire() | frames.Call() | frames.Granted():
                 self._run(given)
         return self._driver.finish() if self._population else frames.Answer()
@@ -168,6 +174,8 @@ class Worker:
         protocol = population.nodes[self._name].protocol
         self._reporter = Reporter(protocol, start.nodes)
         self.is_alive = True
+        with suppress(InvalidStateError):  # she has had an earlier node
+            self.seated.set_result(None)
 
     def _run(self, given: frames.Input) -> None:
         """Pass a message, a timer or a call to the node."""
@@ -183,13 +191,13 @@ class Worker:
             case frames.Call(number, verb, arguments):
                 args, kwargs = load_value(arguments, self._classes)
                 operation = self._call_for_room(verb, args, kwargs, given.cause)
-                operation.then(partial(self._on_end, number))
+                operation.then(partial(self._on_end, number, dump_exactly))
                 if verb == "bootstrap":
                     operation.then(self._on_joined)
             case frames.Granted(number, request):
                 call = self.own_calls[request]
                 operation = self._call(*call[:4], given.cause)
-                operation.then(partial(self._on_end, number))
+                operation.then(partial(self._on_end, number, dump_or_describe))
                 operation.then(partial(self._on_own_end, request))
 
     def _call_for_room(self, verb: str, args: Any, kwargs: Any, cause: int) -> Any:
@@ -215,13 +223,19 @@ class Worker:
                 return contact
         return None
 
-    def _on_end(self, number: int, operation: Operation[Any]) -> None:
-        if (error := operation.error) is None:
-            value = dump_or_describe(operation.result, frames.MAX_VALUE_BYTES)
-            self._driver.record(frames.Returned(number, value))
-        else:
-            described = type(error).__name__[:100], truncate(error, 300)
-            self._driver.record(frames.Returned(number, error=described))
+    def _on_end(
+        self, number: int, dump: Callable[[Any, int], bytes], operation: Operation[Any]
+    ) -> None:
+        error = operation.error
+        value = b""
+        try:
+            value = b"" if error else dump(operation.result, frames.MAX_VALUE_BYTES)
+        except NotSerializable as cause:
+            error = P2PError(f"the result cannot leave {self._name}'s laptop: {cause}")
+        described = (
+            (type(error).__name__[:100], truncate(error, 300)) if error else None
+        )
+        self._driver.record(frames.Returned(number, value, described))
         if self._reporter is not None:
             self._reporter.hurry()
 
@@ -240,7 +254,7 @@ class Worker:
         def complete() -> None:
             if operation.error is not None:
                 _log.warning("your node may be cut off: %s", operation.error)
-            if not self.joined.done():
+            with suppress(InvalidStateError):
                 self.joined.set_result(None)
 
         self._endings.append(complete)
@@ -258,7 +272,7 @@ class Worker:
             population.nodes[self._name].kill()
         if not self._is_stopped:
             for request in list(self.own_calls):
-                self._fail(request, "the lecturer has ended your node: join again")
+                self._fail(request, "your node is dead: the lecturer has ended it")
 
     def _fail(self, request: int, reason: str) -> None:
         if (call := self.own_calls.pop(request, None)) is not None:

@@ -82,9 +82,33 @@ def load(data: bytes, known: Iterable[type] = ()) -> Any:
 def load_with(data: bytes, build: Build) -> Any:
     """Deserialize `data` as `load` does, and let `build` make each struct."""
     try:
-        return _load(data, build, MAX_DEPTH)
+        value = _load(data, build, MAX_DEPTH)
     except (ValueError, TypeError, RecursionError) as error:
         raise NotSerializable(str(error)) from None
+    _require_shallow(value)
+    return value
+
+
+def _require_shallow(value: Any) -> None:
+    """Raise unless a value is within `MAX_DEPTH`; msgpack's own arrays nest freely."""
+    level = [value]
+    for _ in range(MAX_DEPTH + 1):
+        level = [part for whole in level for part in _parts_of(whole)]
+        if not level:
+            return
+    reason = f"it is nested more than {MAX_DEPTH} deep"
+    raise NotSerializable(reason)
+
+
+def _parts_of(value: Any) -> Iterable[Any]:
+    if isinstance(value, (list, tuple, set, frozenset)):
+        return value
+    if isinstance(value, dict):
+        return (*value, *value.values())
+    if isinstance(value, msgspec.Struct):
+        return msgspec.structs.astuple(value)
+    fields = getattr(value, "__dataclass_fields__", ())
+    return [getattr(value, name, None) for name in fields]
 
 
 def _to_packable(value: Any, simplify: Callable[[Any], Any], depth: int) -> Any:

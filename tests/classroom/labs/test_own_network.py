@@ -62,6 +62,15 @@ def test_kademlia_satisfies_the_lectures_oracles(options: Any) -> None:
             farthest.get("song")
 
 
+def test_a_restarted_member_of_a_ring_finds_its_successor_at_once() -> None:
+    with Cluster(solved("lab3_chord"), 16, seed=1, bits=24, **VIRTUAL) as net:
+        successor = net.wait_ready()[5].table()["successor"]
+
+        net.restart(5)
+
+        assert net[5].table()["successor"] == successor
+
+
 def kademlia_harness() -> lab4.Harness:
     case = find("lab4_kademlia").case("2.1", "generic")
     return lab4.Harness(examined(solved("lab4_kademlia"), SPEC), case)

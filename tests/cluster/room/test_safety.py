@@ -6,6 +6,7 @@ import socket
 import ssl
 from collections import deque
 from contextlib import ExitStack, suppress
+from itertools import count
 
 import msgspec
 import psutil
@@ -14,11 +15,23 @@ import pytest
 from p2pkit import still, textbook
 from p2pkit.classroom.labs.lab2_search import Query
 from p2pkit.cluster.room import frames, server
+from p2pkit.cluster.room.looks import checked_look
 from p2pkit.cluster.room.values import classes_of, dump_value, load_value
-from p2pkit.core import Contact, Crashed, Edge, Finished, Heard, Id, parse_address
+from p2pkit.cluster.telemetry.default_drawing import Attributes
+from p2pkit.core import (
+    Contact,
+    Crashed,
+    Edge,
+    Finished,
+    Heard,
+    Id,
+    Protocol,
+    parse_address,
+)
 from p2pkit.core._proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.core._proxies.values import NotSerializable
 from p2pkit.core.addresses import OUTSIDE_CLUSTER
-from p2pkit.core.description import Key, Look, Trail
+from p2pkit.core.description import Description, Drawing, Key, Look, Trail
 from p2pkit.textbook.kademlia import FindNode, Ping, Store
 from tests.classroom.labs.solved_classes import solved
 from tests.cluster.room.hall import hall_of
@@ -76,11 +89,12 @@ def test_neither_a_seat_nor_its_peers_reach_a_local_service():
         ([TimerSet(n, 9.0) for n in range(frames.MAX_TIMERS + 1)], "1,000 timers"),
         ([TimerSet(1, float("nan"))], "invalid timer"),
         ([Sent(("127.0.0.1", 1), b"")] * (frames.MAX_OUTPUTS + 1), "1,000 messages"),
-        ([Emitted(bytes(20_000))], "an event of 20,000 bytes"),
+        ([Emitted(bytes(70_000))], "an event of 70,000 bytes"),
+        ([Emitted(b"\x91" * 700 + b"\x01")], "nested more than"),
         ([Emitted(bytes(600_000))], "exceeds the limit"),
         ([Emitted(b"\xc1")], "cannot read"),
     ],
-    ids=["timers", "delay", "messages", "event", "frame", "value"],
+    ids=["timers", "delay", "messages", "event", "depth", "frame", "value"],
 )
 def test_a_guest_beyond_a_bound_is_dropped_with_the_reason(effects, why):
     with hall_of(KADEMLIA, 3) as hall:
@@ -105,6 +119,51 @@ def test_idle_connections_do_not_keep_a_student_out():
         assert hall.join("Ada").state == "alive"
         with suppress(ConnectionResetError):
             assert idle[0].recv(1) == b""
+
+
+@on_sockets
+def test_timers_that_are_canceled_after_they_fire_cannot_pile_up():
+    with hall_of(KADEMLIA, 3) as hall:
+        raw = hall.raw()
+        raw.take_seat()
+        numbers = range(0)
+
+        for first in count(0, 400):
+            effects = list(map(TimerCanceled, numbers))
+            numbers = range(first, first + 400)
+            raw.send(frames.Answer(effects + [TimerSet(n, 0.0) for n in numbers]))
+            if isinstance(frame := raw.read(), frames.Dismissed):
+                break
+
+        assert "wait for your node" in frame.reason
+
+
+@pytest.mark.parametrize(
+    "look",
+    [
+        Look(rings=["red"] * 300),
+        Look(badge="x" * 300),
+        Look(position=(1e9, 0)),
+        Look(keys=[Key(1, "x" * 300)]),
+        Look(trails=[Trail(["a", "b"], width=500)]),
+        Look(data=Attributes({"mood": 5})),
+        Look(float("nan")),
+        "no look",
+    ],
+)
+def test_a_look_that_would_spoil_the_picture_is_refused(look):
+    class Undrawn(Protocol):
+        pass
+
+    class Drawn(Protocol):
+        description = Description(drawing=Drawing(lambda _: Look()))
+
+    kind = Undrawn if getattr(look, "data", None) else Drawn
+    node = Contact(5, ("127.0.0.1", 1)), None, 3
+
+    assert checked_look(Look("red", "7"), Drawn, *node) == Look("red", "7")
+    with pytest.raises(NotSerializable):
+        checked_look(look, kind, *node)
 
 
 class Fuzzer:

@@ -1,7 +1,9 @@
 """Joining, leaving and losing a seat, and what the lecturer can do about it."""
 
+import enum
 import socket
 import threading
+from dataclasses import dataclass
 
 import pytest
 
@@ -24,6 +26,16 @@ class Note(Message, frozen=True):
     text: str
 
 
+class Role(enum.Enum):
+    READER = 1
+
+
+@dataclass
+class Tally:
+    yes: int
+    role: Role
+
+
 class Writer(Protocol):
     codec = MsgpackCodec(Note)
 
@@ -36,6 +48,10 @@ class Writer(Protocol):
 
     def read(self):
         return self.inbox
+
+    def make(self, what: str):
+        made = {"tally": Tally(3, Role.READER), "long": bytes(99_000), "odd": range(3)}
+        return made[what]
 
     def refuse(self):
         raise P2PError("not today")
@@ -117,6 +133,35 @@ def test_her_calls_behave_as_those_of_a_cluster(hall):
     assert ada.state == "alive"
 
 
+def test_the_lecturer_gets_a_students_result_as_it_is_or_an_error(hall):
+    ada = hall.join("Ada")
+
+    assert hall.room["Ada"].make("tally") == Tally(3, Role.READER)
+    with pytest.raises(
+        P2PError, match="cannot leave Ada's laptop: it has 99,005 bytes"
+    ):
+        hall.room["Ada"].make("long")
+    with pytest.raises(P2PError, match="a range cannot be sent"):
+        hall.room["Ada"].make("odd")
+    assert (ada.make("long"), ada.make("odd")) == (bytes(99_000), range(3))
+
+
+def test_churn_does_not_revive_or_blame_an_absent_student(hall):
+    hall.join("Ada").close()
+    hall.until(lambda: hall.room["Ada"].state == "dead")
+    run = hall.room.run
+
+    run.rejoin(run.by_name["Ada"], run.rng)
+
+    hall.until(lambda: hall.room["Ada"].state == "dead")
+    assert run.crashed == set()
+
+
+def test_a_fixed_topology_says_that_it_cannot_grow(hall):
+    with pytest.raises(ClusterError, match="open a new room with more nodes"):
+        hall.room.add(2)
+
+
 def test_she_gets_her_seat_back_after_an_edit_even_in_a_locked_room(hall):
     hall.join("Ben")
     first = hall.join("Ada")
@@ -163,6 +208,8 @@ def test_a_removed_student_leaves_her_seat_to_the_rooms_class(hall, caplog):
     assert_goes_on(hall, ben, hall.room[0])
     with pytest.raises(ClusterError, match="no student is called 'Ada'"):
         hall.room.remove("Ada")
+    with pytest.raises(IndexError, match="no node is called 'Ada': they are n00, Ben"):
+        hall.room.kill("Ada")
     assert hall.join("Ada").address == ada.address
 
 

@@ -168,6 +168,12 @@ class ChordProtocol(LabProtocol):
         match message:
             case Find() if self._is_joined:
                 self.on_find(message)
+            case Found() if not self._is_joined and message.owner == self.me:
+                # After a restart, our predecessor still names us. It knows who is next.
+                self.ctx.send(sender, Ask(message.tag))
+            case Neighbors() if not self._is_joined and message.tag in self._lookups:
+                others = (peer for peer in message.successors if peer != self.me)
+                self._lookups.pop(message.tag)(next(others, self.me), 0)
             case Found():
                 self._on_found(message)
             case Ask() if self._is_joined:
